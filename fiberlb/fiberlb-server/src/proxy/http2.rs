@@ -28,12 +28,14 @@
 
 mod answers;
 mod budget;
+mod frames;
 mod incoming;
 mod outgoing;
 mod queue;
 mod requests;
 mod sent;
 mod served;
+mod trailers;
 mod trunks;
 mod wire;
 
@@ -48,7 +50,7 @@ use fiberlb_http::HEAD_BYTES_MAX;
 use h2::{Reason, client, server};
 use tokio::io::ReadBuf;
 
-pub(super) use self::{budget::Budget, served::Served, trunks::Trunks, wire::Wire};
+pub(super) use self::{budget::Budget, served::Served, trailers::Trailers, trunks::Trunks, wire::Wire};
 
 /// Requests of one connection at the same time. As many as most servers allow, and browsers expect.
 const STREAMS_MAX: u32 = 128;

@@ -27,7 +27,7 @@ use crate::{
         alarm::Alarm,
         door::Inside,
         failure::Failure,
-        http2::{Budget, Served, Wire, for_clients},
+        http2::{Budget, Served, Trailers, Wire, for_clients},
         line::Line,
         room::Place,
     },
@@ -104,7 +104,8 @@ impl Client {
             _places,
         } = self;
         let (budget, patience) = (Rc::new(Budget::of_client()), patience(&inside));
-        let wire = Wire::of_client(line, &budget);
+        let trailers = Rc::new(Trailers::default());
+        let wire = Wire::of_client(line, &budget, &trailers);
         let Ok(Ok(connection)) = timeout(patience.min(HEAD_TIME_MAX), for_clients().handshake(wire)).await
         else {
             return;
@@ -138,7 +139,7 @@ impl Client {
                 // It hears so in the answer, and then has to go.
                 streams.leave();
             }
-            let (served, fault) = Served::new(request, respond);
+            let (served, fault) = Served::new(request, respond, &trailers);
             let mut client = origin.client(Line::translated(served, &origin.desk.shelf));
             let busy = Rc::clone(&origin.busy);
             drop(spawn_local(async move {

@@ -2,6 +2,7 @@
 
 use std::{
     io, mem,
+    rc::Rc,
     task::{Context, Poll, ready},
 };
 
@@ -11,7 +12,7 @@ use h2::RecvStream;
 use http::HeaderMap;
 use tokio::io::ReadBuf;
 
-use super::{broken, queue::Queue};
+use super::{Trailers, broken, invalid, queue::Queue, requests::is_trimmed};
 
 #[derive(Debug)]
 pub(super) struct Incoming {
@@ -22,11 +23,19 @@ pub(super) struct Incoming {
     /// that is whole.
     last: Bytes,
     has_ended: bool,
+    /// What a client has sent of them.
+    trailers: Option<Rc<Trailers>>,
+    /// The trailers were refused.
+    is_malformed: bool,
 }
 
 impl Incoming {
-    pub(super) fn new(stream: RecvStream, framing: Framing) -> Self {
-        Self { stream, framing, last: Bytes::new(), has_ended: false }
+    pub(super) fn new(stream: RecvStream, framing: Framing, trailers: Option<Rc<Trailers>>) -> Self {
+        Self { stream, framing, last: Bytes::new(), has_ended: false, trailers, is_malformed: false }
+    }
+
+    pub(super) fn is_malformed(&self) -> bool {
+        self.is_malformed
     }
 
     /// Reads the queue, and then as much as is there and fits, so that small frames go on together. It reads nothing if nothing comes any more.
@@ -95,13 +104,22 @@ impl Incoming {
 
     /// Writes what comes behind the data.
     fn poll_last(&mut self, cx: &mut Context<'_>, queue: &mut Queue) -> Poll<io::Result<()>> {
+        let trailers = ready!(self.stream.poll_trailers(cx)).map_err(broken)?;
+        self.is_malformed |= trailers.as_ref().is_some_and(|trailers| !self.are_sound(trailers));
+        if self.is_malformed {
+            return Poll::Ready(Err(invalid("the trailers are malformed")));
+        }
         if self.framing == Framing::Chunked {
-            let trailers = ready!(self.stream.poll_trailers(cx)).map_err(broken)?;
             queue.push(end(&trailers.unwrap_or_default()));
         } else if !self.last.is_empty() {
             queue.push(mem::take(&mut self.last));
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn are_sound(&self, trailers: &HeaderMap) -> bool {
+        let are_all = |sent: &Rc<Trailers>| sent.are_all(self.stream.stream_id().as_u32(), trailers.len());
+        trailers.values().all(is_trimmed) && self.trailers.as_ref().is_none_or(are_all)
     }
 }
 

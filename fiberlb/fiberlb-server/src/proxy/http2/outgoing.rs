@@ -114,8 +114,13 @@ impl Outgoing {
         }
         match trailers.map(|trailers| self.send(Vec::new(), trailers, true)) {
             Some(Ok(())) => {}
-            _ => self.stream.send_reset(Reason::INTERNAL_ERROR),
+            _ => self.reset(Reason::INTERNAL_ERROR),
         }
+    }
+
+    /// Ends the stream in an error.
+    pub(super) fn reset(&mut self, reason: Reason) {
+        self.stream.send_reset(reason);
     }
 
     /// Fails if the other side wants no more of it. Otherwise the task is woken when that is so.

@@ -21,6 +21,11 @@ pub(super) fn is_for_both(name: &str) -> bool {
     !OF_CONNECTIONS.iter().any(|other| name.eq_ignore_ascii_case(other))
 }
 
+/// Whether a value has no space around it, which HTTP/1.1 would take for one that belongs to nothing (RFC 9113 §8.2.1).
+pub(super) fn is_trimmed(value: &HeaderValue) -> bool {
+    value.as_bytes().trim_ascii().len() == value.len()
+}
+
 /// Whether a message is one of gRPC. gRPC-Web is plain HTTP to everybody but its clients.
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
@@ -47,8 +52,7 @@ pub(super) fn to_http1(request: &Parts, has_data: bool) -> Result<(Vec<u8>, Fram
     put(&mut text, [method.as_bytes(), b" ", path(&request.uri)?.as_bytes(), b" HTTP/1.1\r\n"]);
     put(&mut text, [b"host: ", host(request)?, b"\r\n"]);
     for (name, value) in &request.headers {
-        // HTTP/1.1 would take the space for one that belongs to nothing.
-        if value.as_bytes().trim_ascii().len() != value.len() {
+        if !is_trimmed(value) {
             return Err(Fault::HeaderValue);
         }
         let is_apart = [HOST, COOKIE, TE].contains(name) || is_websocket && name == "sec-websocket-key";
@@ -85,14 +89,18 @@ fn path(uri: &Uri) -> Result<&str, Fault> {
     if is_http && (path.starts_with('/') || path == "*") { Ok(path) } else { Err(Fault::Target) }
 }
 
-/// What `:authority` and `Host` agree on (RFC 9113 §8.3.1).
+/// What `:authority` and `Host` agree on, whether or not they name their scheme's port (RFC 9113 §8.3.1).
 fn host(request: &Parts) -> Result<&[u8], Fault> {
     let authority = request.uri.authority().map(|authority| authority.as_str().as_bytes());
     let mut hosts = request.headers.get_all(HOST).iter().map(HeaderValue::as_bytes);
+    let port: &[u8] = if request.uri.scheme() == Some(&Scheme::HTTPS) { b":443" } else { b":80" };
+    let are_same = |one: &[u8], other: &[u8]| {
+        one.strip_suffix(port).unwrap_or(one).eq_ignore_ascii_case(other.strip_suffix(port).unwrap_or(other))
+    };
     match (authority, hosts.next(), hosts.next()) {
         (Some(authority), None, _) => Ok(authority),
         (None, Some(host), None) => Ok(host),
-        (Some(authority), Some(host), None) if authority.eq_ignore_ascii_case(host) => Ok(host),
+        (Some(authority), Some(host), None) if are_same(authority, host) => Ok(authority),
         _ => Err(Fault::Host),
     }
 }

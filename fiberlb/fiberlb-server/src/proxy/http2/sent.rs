@@ -90,7 +90,7 @@ impl Translated for Sent {
                     let (head, stream) = ready!(Pin::new(response).poll(cx)).map_err(broken)?.into_parts();
                     let (text, framing) = answers::to_http1(&head, asked, !stream.is_end_stream());
                     self.queue.push(text);
-                    self.stage = Stage::Data(Incoming::new(stream, framing));
+                    self.stage = Stage::Data(Incoming::new(stream, framing, None));
                 }
             }
         }

@@ -3,6 +3,7 @@
 use std::{
     cell::Cell,
     io::{self, IoSlice},
+    rc::Rc,
     task::{Context, Poll},
 };
 
@@ -13,7 +14,8 @@ use http::Request;
 use tokio::io::ReadBuf;
 
 use super::{
-    Translated, answers, broken, incoming::Incoming, invalid, outgoing::Outgoing, queue::Queue, requests,
+    Trailers, Translated, answers, broken, incoming::Incoming, invalid, outgoing::Outgoing, queue::Queue,
+    requests,
 };
 
 #[derive(Debug)]
@@ -44,6 +46,7 @@ impl Served {
     pub(in crate::proxy) fn new(
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
+        trailers: &Rc<Trailers>,
     ) -> (Self, Option<Fault>) {
         let (head, stream) = request.into_parts();
         let is_websocket = requests::is_websocket(&head);
@@ -58,7 +61,7 @@ impl Served {
         };
         let served = Self {
             queue,
-            incoming: Incoming::new(stream, framing),
+            incoming: Incoming::new(stream, framing, Some(Rc::clone(trailers))),
             answer: Stage::Head(respond),
             asked: if is_websocket { asked.upgrading() } else { asked },
             is_grpc: requests::is_grpc(&head.headers),
@@ -95,7 +98,14 @@ impl Translated for Served {
             self.queue.read(room);
             return Poll::Ready(Ok(()));
         }
-        self.incoming.poll_read(cx, &mut self.queue, room)
+        let read = self.incoming.poll_read(cx, &mut self.queue, room);
+        if self.incoming.is_malformed() {
+            match &mut self.answer {
+                Stage::Head(respond) => respond.send_reset(Reason::PROTOCOL_ERROR),
+                Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.reset(Reason::PROTOCOL_ERROR),
+            }
+        }
+        read
     }
 
     fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {

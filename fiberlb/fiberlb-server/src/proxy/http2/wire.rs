@@ -13,7 +13,11 @@ use tokio::{
     time::Instant,
 };
 
-use super::budget::{Budget, Frames};
+use super::{
+    Budget, Trailers,
+    frames::{Frames, Piece, SETTINGS},
+    invalid,
+};
 use crate::proxy::{alarm::Alarm, buffer::Buffer, line::Line, stream::Stream};
 
 /// What a client says before its first frame, by which it is known.
@@ -30,28 +34,31 @@ pub(in crate::proxy) struct Wire {
     budget: Rc<Budget>,
     received: Frames,
     sent: Frames,
-    /// The other side is a client.
-    is_served: bool,
+    /// The type of the first frame that has come.
+    first: Option<u8>,
+    /// They are there if the other side is a client.
+    trailers: Option<Rc<Trailers>>,
     /// When nobody waits for the other side any more. It is there from our last word on.
     ending: Option<(Alarm, Instant)>,
 }
 
 impl Wire {
     /// The connection of a client.
-    pub(in crate::proxy) fn of_client(line: Line, budget: &Rc<Budget>) -> Self {
-        Self::new(line, budget, true)
+    pub(in crate::proxy) fn of_client(line: Line, budget: &Rc<Budget>, trailers: &Rc<Trailers>) -> Self {
+        Self::new(line, budget, Some(Rc::clone(trailers)))
     }
 
     /// A connection to a member.
     pub(super) fn to_member(line: Line, budget: &Rc<Budget>) -> Self {
-        Self::new(line, budget, false)
+        Self::new(line, budget, None)
     }
 
-    fn new(line: Line, budget: &Rc<Budget>, is_served: bool) -> Self {
+    fn new(line: Line, budget: &Rc<Budget>, trailers: Option<Rc<Trailers>>) -> Self {
+        let is_served = trailers.is_some();
         let (stream, begun) = line.into_parts();
         let preface = |is_there: bool| Frames::behind(if is_there { PREFACE.len() } else { 0 });
         let (received, sent) = (preface(is_served), preface(!is_served));
-        Self { stream, begun, budget: Rc::clone(budget), received, sent, is_served, ending: None }
+        Self { stream, begun, budget: Rc::clone(budget), received, sent, first: None, trailers, ending: None }
     }
 
     /// Whether these bytes begin a connection of HTTP/2 (RFC 9113 §3.4); `None` if there are too few to say.
@@ -64,10 +71,32 @@ impl Wire {
         }
     }
 
+    /// # Errors
+    /// If the other side has not begun with its settings (RFC 9113 §3.4). The library would let that pass.
+    fn count_received(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.received.follow(bytes, |piece| {
+            if let Piece::Head(frame) = piece {
+                self.first.get_or_insert(frame.kind);
+                self.budget.received(frame);
+            }
+            if let Some(trailers) = &self.trailers {
+                trailers.follow(piece);
+            }
+        });
+        match self.first {
+            None | Some(SETTINGS) => Ok(()),
+            Some(_) => Err(invalid("the first frame of HTTP/2 is not SETTINGS")),
+        }
+    }
+
     fn count_sent(&mut self, pieces: &[IoSlice<'_>], mut bytes: usize) {
         for piece in pieces {
             let part = &piece[..piece.len().min(bytes)];
-            self.sent.follow(part, |frame| self.budget.sent(frame));
+            self.sent.follow(part, |piece| {
+                if let Piece::Head(frame) = piece {
+                    self.budget.sent(frame);
+                }
+            });
             bytes -= part.len();
         }
     }
@@ -89,8 +118,7 @@ impl AsyncRead for Wire {
             this.begun.consume(bytes);
             this.begun.rest();
         }
-        this.received.follow(&room.filled()[before..], |frame| this.budget.received(frame));
-        Poll::Ready(Ok(()))
+        Poll::Ready(this.count_received(&room.filled()[before..]))
     }
 }
 
@@ -129,7 +157,7 @@ impl AsyncWrite for Wire {
         let until = Instant::now() + LINGER_TIME;
         let (alarm, until) = this.ending.get_or_insert_with(|| (Alarm::new(until), until));
         let mut ignored = [0; 1_024];
-        while this.is_served && alarm.poll(*until, cx).is_pending() {
+        while this.trailers.is_some() && alarm.poll(*until, cx).is_pending() {
             let mut room = ReadBuf::new(&mut ignored);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut room))?;
             if room.filled().is_empty() {

@@ -1,7 +1,9 @@
 //! Clients that speak HTTP/2. Members of these tests speak HTTP/1.1, but for those in `members`.
 
+mod conformance;
 mod floods;
 mod members;
+mod raw;
 
 use std::{net::SocketAddr, thread, time::Duration};
 

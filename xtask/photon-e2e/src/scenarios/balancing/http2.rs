@@ -2,6 +2,7 @@
 
 mod echo;
 mod floods;
+mod secured;
 
 use std::{process::Command, time::Duration};
 
@@ -47,6 +48,7 @@ pub(in crate::scenarios) async fn clients_and_servers_speak_http2_and_grpc(run: 
         let seen = curl(port, how)?;
         ensure!(seen == expected, "{how}: {seen}");
     }
+    secured::keeps_to_rfc_9113(&cloud, &run.folder, &members[0].address)?;
     floods::harm_nobody(&cloud, port, "one").await?;
     cloud.photon(&["lb", "delete", NAME, "--cascade"])?;
 

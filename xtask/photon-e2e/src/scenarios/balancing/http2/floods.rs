@@ -28,7 +28,8 @@ const GROWTH_BYTES_MAX: u64 = 64 << 20;
 const GET: &[u8] = b"\x82\x86\x84\x41\x01a";
 
 fn frame(kind: u8, flags: u8, stream: u32, data: &[u8]) -> Vec<u8> {
-    let mut frame = vec![0, 0, u8::try_from(data.len()).unwrap_or(u8::MAX), kind, flags];
+    let [high, low] = u16::try_from(data.len()).unwrap_or(u16::MAX).to_be_bytes();
+    let mut frame = vec![0, high, low, kind, flags];
     frame.extend_from_slice(&stream.to_be_bytes());
     frame.extend_from_slice(data);
     frame
@@ -61,6 +62,8 @@ pub(super) async fn harm_nobody(cloud: &Cloud, port: u16, member: &str) -> Resul
         frame(6, 0, 0, b"12345678").repeat(FRAMES as usize),
         frame(4, 0, 0, b"").repeat(FRAMES as usize),
         [frame(1, 0, 1, GET), frame(9, 0, 1, b"").repeat(FRAMES as usize)].concat(),
+        // A header of 4,000 bytes that HPACK's table keeps, and then 12,000 times its index.
+        frame(1, 5, 1, &[GET, b"\x40\x01a\x7f\xa1\x1e", &[b'a'; 4_000], &[0xbe; 12_000]].concat()),
     ];
     try_join_all(floods.iter().cycle().take(CONNECTIONS * floods.len()).map(|frames| flood(port, frames)))
         .await?;
