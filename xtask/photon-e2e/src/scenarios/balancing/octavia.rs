@@ -10,6 +10,8 @@ pub(in crate::scenarios) use self::tempest::tests_of_octavia_pass;
 use super::{
     super::{Run, openstack::Client, say, suites::done},
     Clients, members,
+    rules::{answers, only, outcome},
+    streams::{name_server, names_are_answered},
     tls::{curl, issue},
 };
 use crate::{
@@ -21,29 +23,82 @@ use crate::{
 
 const CLIENTS: [&str; 3] =
     ["python-openstackclient==10.5.0", "python-octaviaclient==3.15.0", "python-barbicanclient==7.6.0"];
+const HOSTS: [&str; 2] = ["a.example", "b.example"];
 const ONLINE_AT_MOST: Duration = Duration::from_secs(30);
 /// Machines tell every ten seconds what they have counted.
 const COUNTED_AT_MOST: Duration = Duration::from_secs(30);
 
-/// Has the pool answer by HTTPS as well, with a certificate that comes out of a file of PKCS#12.
-fn terminate_tls(client: &Client, folder: &Path) -> Result<()> {
-    issue(folder, "web", "a.example")?;
-    let pack = ["pkcs12", "-export", "-inkey", "web.key", "-in", "web.crt", "-passout", "pass:"];
-    done(folder, Command::new("openssl").args(pack).args(["-out", "web.p12"]))?;
-    let payload = done(folder, Command::new("openssl").args(["base64", "-in", "web.p12"]))?;
+/// Stores a new certificate for a host, with its key, as a file of PKCS#12; returns the secret's reference.
+fn store(client: &Client, folder: &Path, host: &str) -> Result<String> {
+    issue(folder, host, host)?;
+    let pack = format!("pkcs12 -export -inkey {host}.key -in {host}.crt -passout pass: -out {host}.p12");
+    done(folder, Command::new("openssl").args(pack.split(' ')))?;
+    let payload = done(folder, Command::new("openssl").args(["base64", "-in", &format!("{host}.p12")]))?;
     #[rustfmt::skip]
     let secret = client.call(&[
-        "secret", "store", "--name", "tls_secret1", "-t", "application/octet-stream", "-e", "base64",
+        "secret", "store", "--name", host, "-t", "application/octet-stream", "-e", "base64",
         "--payload", &payload, "-f", "value", "-c", "Secret href",
     ])?;
-    let (port, secret) = (ports::free(1)?[0], secret.trim());
+    Ok(secret.trim().to_owned())
+}
+
+/// Has the pool answer by HTTPS as well, with the certificate of the host that a client names.
+fn terminate_tls(client: &Client, folder: &Path) -> Result<()> {
+    let (first, second) = (store(client, folder, HOSTS[0])?, store(client, folder, HOSTS[1])?);
+    let port = ports::free(1)?[0];
     client.run(&format!(
         "loadbalancer listener create --name listener2 --protocol TERMINATED_HTTPS --protocol-port {port} \
-         --default-pool pool1 --default-tls-container-ref {secret} --wait lb1"
+         --default-pool pool1 --default-tls-container-ref {first} --sni-container-refs {first} {second} \
+         --wait lb1"
     ))?;
-    let answer = curl(port, "a.example", &folder.join("web.crt"), &[])?;
-    ensure!(["one", "two"].contains(&answer.as_str()), "{answer}");
+    for host in HOSTS {
+        let answer = curl(port, host, &folder.join(format!("{host}.crt")), &[])?;
+        ensure!(["one", "two"].contains(&answer.as_str()), "{host}: {answer}");
+    }
     Ok(())
+}
+
+/// Sends whoever comes to another port to the same path by HTTPS.
+fn redirect(client: &Client) -> Result<()> {
+    let port = ports::free(1)?[0];
+    for words in [
+        &format!("listener create --name listener3 --protocol HTTP --protocol-port {port} --wait lb1"),
+        "l7policy create --name policy1 --action REDIRECT_PREFIX --redirect-prefix https://a.example/ \
+         --wait listener3",
+        "l7rule create --type PATH --compare-type STARTS_WITH --value / --wait policy1",
+    ] {
+        client.run(&format!("loadbalancer {words}"))?;
+    }
+    let moved = outcome(port, "/cart?item=1")?;
+    ensure!(moved == "302 https://a.example/cart?item=1", "{moved}");
+    Ok(())
+}
+
+/// Has a browser come back to its member.
+fn persist(client: &Client, folder: &Path, port: u16) -> Result<()> {
+    let jar = folder.join("browser.cookies");
+    let seen = answers(port, &jar)?;
+    ensure!(seen.len() == 2, "without persistence, only {seen:?} has answered");
+    client.run("loadbalancer pool set --session-persistence type=HTTP_COOKIE --wait pool1")?;
+    only(port, &jar).map(drop)
+}
+
+/// Puts a server of names behind a port of UDP.
+async fn pass_datagrams(client: &Client, folder: &Path) -> Result<()> {
+    let free = ports::free(2)?;
+    let (port, served) = (free[0], free[1]);
+    let _server = name_server(folder, served).await?;
+    for words in [
+        &format!("listener create --name listener4 --protocol UDP --protocol-port {port} --wait lb1"),
+        "pool create --name pool2 --lb-algorithm ROUND_ROBIN --listener listener4 --protocol UDP --wait",
+        "healthmonitor create --delay 3 --max-retries 2 --timeout 2 --type UDP-CONNECT --wait pool2",
+        &format!(
+            "member create --subnet-id machines --address 127.0.0.1 --protocol-port {served} --wait pool2"
+        ),
+    ] {
+        client.run(&format!("loadbalancer {words}"))?;
+    }
+    names_are_answered(port)
 }
 
 /// Waits until `openstack` tells of what has passed; so do `photon` and, at a listener of its own, the load balancer.
@@ -66,7 +121,7 @@ async fn count(cloud: &Cloud, client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// The load balancers of Octavia's cookbook, with and without TLS, step by step, with clients that ask at the end.
+/// The load balancers of Octavia's cookbook, step by step, with clients that ask all the while.
 pub(in crate::scenarios) async fn octavias_cookbook_works_as_it_is_typed(run: Run) -> Result<()> {
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
     let cloud = Cloud::start(&run.folder, layout).await?;
@@ -92,18 +147,21 @@ pub(in crate::scenarios) async fn octavias_cookbook_works_as_it_is_typed(run: Ru
     wait_for("the load balancer to be online", ONLINE_AT_MOST, online).await?;
     let mut clients = Clients::start(port);
     clients.until_answered_by(&["one", "two"]).await?;
-    terminate_tls(&client, &run.folder)?;
+    terminate_tls(&client, &run.folder).context("HTTPS")?;
+    redirect(&client).context("a redirect")?;
+    persist(&client, &run.folder, port).context("persistence")?;
+    pass_datagrams(&client, &run.folder).await.context("UDP")?;
 
     let listed = client.ask("loadbalancer member list pool1")?;
     let first = listed[0]["id"].as_str().context("there is no member")?;
     client.run(&format!("loadbalancer member set --weight 0 --wait pool1 {first}"))?;
     let status = client.run("loadbalancer status show lb1")?;
     ensure!(status.contains("DRAINING"), "{status}");
-    let answers = clients.end().await?;
+    let answered = clients.end().await?;
     count(&cloud, &client).await?;
     client.run("loadbalancer delete --cascade --wait lb1")?;
     let left = client.ask("loadbalancer list")?;
     ensure!(left.as_array().is_some_and(Vec::is_empty), "the load balancer is still there");
-    say(&format!("{answers} requests were answered while openstack changed the pool"));
+    say(&format!("{answered} requests were answered while openstack changed the pool"));
     Ok(())
 }

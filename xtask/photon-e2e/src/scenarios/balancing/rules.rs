@@ -25,18 +25,18 @@ fn get(port: u16, path: &str, more: &[&str]) -> Result<String> {
 }
 
 /// The status and where the client is sent to.
-fn outcome(port: u16, path: &str) -> Result<String> {
+pub(super) fn outcome(port: u16, path: &str) -> Result<String> {
     get(port, path, &["--output", "/dev/null", "--write-out", "%{http_code} %{redirect_url}"])
 }
 
 /// Who answers a client with this cookie jar, however often it asks.
-fn answers(port: u16, jar: &Path) -> Result<BTreeSet<String>> {
+pub(super) fn answers(port: u16, jar: &Path) -> Result<BTreeSet<String>> {
     let jar = jar.display().to_string();
     (0..REQUESTS).map(|_| get(port, "/", &["--cookie", &jar, "--cookie-jar", &jar])).collect()
 }
 
 /// The one who answers.
-fn only(port: u16, jar: &Path) -> Result<String> {
+pub(super) fn only(port: u16, jar: &Path) -> Result<String> {
     let answers = answers(port, jar)?;
     ensure!(answers.len() == 1, "a client that is bound to one server was answered by {answers:?}");
     answers.into_iter().next().context("nobody has answered")

@@ -140,15 +140,29 @@ fn ask(port: u16) -> Result<String> {
     output(Command::new("dig").args(question))
 }
 
+/// Starts a server of names, and waits until it answers.
+pub(super) async fn name_server(folder: &Path, port: u16) -> Result<Process> {
+    let (own, log) = (std::env::current_exe()?.display().to_string(), folder.join(format!("dns-{port}.log")));
+    let process = Process::start(&own, &["dns-echo", &port.to_string()], &log)?;
+    let answered = async || ask(port).ok().filter(|answer| !answer.is_empty());
+    wait_for("a server of names to answer", TOLD_AT_MOST, answered).await?;
+    Ok(process)
+}
+
+/// Asks a port of a load balancer many times; a [`name_server`] has to answer each time.
+pub(super) fn names_are_answered(port: u16) -> Result<()> {
+    (0..QUERIES).try_for_each(|_| {
+        let answer = ask(port)?;
+        ensure!(answer.trim() == "10.0.0.1", "a host is at {answer:?}");
+        Ok(())
+    })
+}
+
 async fn members_die_behind_a_port_of_udp(cloud: &Cloud, folder: &Path) -> Result<()> {
-    let own = std::env::current_exe()?.display().to_string();
     let (listen, servers) = (ports::free(1)?[0], ports::free(2)?);
     let mut processes = Vec::new();
     for port in &servers {
-        let log = folder.join(format!("dns-{port}.log"));
-        processes.push(Process::start(&own, &["dns-echo", &port.to_string()], &log)?);
-        let answered = async || ask(*port).ok().filter(|answer| !answer.is_empty());
-        wait_for("a server of names to answer", TOLD_AT_MOST, answered).await?;
+        processes.push(name_server(folder, *port).await?);
     }
     let members: Vec<String> = servers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let port = format!("{listen}/udp");
@@ -157,21 +171,14 @@ async fn members_die_behind_a_port_of_udp(cloud: &Cloud, folder: &Path) -> Resul
         "lb", "create", "names", "--listen", &port, "--member", &members.join(","),
         "--check-interval-ms", "200", "--check-rise", "1", "--check-fall", "1",
     ])?;
-    let all_answer = || {
-        (0..QUERIES).try_for_each(|_| {
-            let answer = ask(listen)?;
-            ensure!(answer.trim() == "10.0.0.1", "a host is at {answer:?}");
-            anyhow::Ok(())
-        })
-    };
-    all_answer()?;
+    names_are_answered(listen)?;
     processes[0].kill_9()?;
     let is_told = async || {
         let shown = cloud.photon(&["lb", "show", "names"]).ok()?;
         says(&shown, &members[0], "no", "down: connection refused").then_some(())
     };
     wait_for("a member that refuses datagrams to be down", TOLD_AT_MOST, is_told).await?;
-    all_answer().context("one of two servers has died")?;
+    names_are_answered(listen).context("one of two servers has died")?;
     cloud.photon(&["lb", "delete", "names", "--cascade"]).map(drop)
 }
 
