@@ -19,7 +19,7 @@ use crate::{progress, rocksdb, workspace};
 const BUILD: [&str; 2] = ["g++", "libclang-dev"];
 
 /// What the tests and benchmarks need besides: clients, peers and probes, and what suites of others are built with.
-const TEST: [&str; 49] = [
+const TEST: [&str; 51] = [
     "bind9",
     "bind9-dnsutils",
     "bird2",
@@ -28,6 +28,7 @@ const TEST: [&str; 49] = [
     "caddy",
     "clang-14",
     "curl",
+    "dbus",
     "dhcpcd-base",
     "dnsperf",
     "docker.io",
@@ -66,6 +67,7 @@ const TEST: [&str; 49] = [
     "slowhttptest",
     "strace",
     "syslinux",
+    "systemd",
     "wrk",
     "xz-utils",
     "zstd",

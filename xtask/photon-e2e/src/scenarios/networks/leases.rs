@@ -26,15 +26,21 @@ while [ "$reason" = PREINIT6 ] && ip -6 address show dev "$interface" tentative 
   sleep 0.1
 done
 "#;
-/// Gives systemd-networkd folders of its own. Where nobody can write to /sys, it does not wait for udev.
+/// Gives systemd-networkd folders and a bus of its own, and has it renew its lease. Where nobody can write to /sys, it does not wait for udev.
 const NETWORKD: &str = "mount --make-rprivate /
-mount -t tmpfs tmpfs /run/systemd
-mkdir /run/systemd/network /run/systemd/netif
-chown systemd-network:systemd-network /run/systemd/netif
+mount -t tmpfs tmpfs /run
+mkdir -p /run/dbus /run/systemd/network /run/systemd/netif/leases
+chown -R systemd-network:systemd-network /run/systemd/netif
 printf '[Match]\\nName=eth0\\n\\n[Network]\\nDHCP=yes\\n' > /run/systemd/network/eth0.network
 mount -o bind,ro /sys /sys
-exec /lib/systemd/systemd-networkd
+dbus-daemon --system --nopidfile --fork
+SYSTEMD_LOG_LEVEL=debug /lib/systemd/systemd-networkd &
+until grep -qs ADDRESS= /run/systemd/netif/leases/*; do sleep 0.1; done
+networkctl renew eth0
+wait
 ";
+/// Has dhclient renew its lease at once.
+const IMPATIENT: &str = "supersede dhcp-renewal-time 1;";
 /// Some look whether another guest has their address already, which takes seconds.
 const TOLD_AT_MOST: Duration = Duration::from_secs(20);
 
@@ -79,7 +85,12 @@ async fn ask(folder: PathBuf) -> Result<()> {
     let process = client.is_told("dhclient", &dhclient, &DHCLIENT).await?;
     client.has_said("dhclient", &[LEASE_IS_STORED]).await?;
     drop(process);
-    drop(client.is_told("dhclient-again", &dhclient, &["reason=REBOOT", DHCLIENT[0]]).await?);
+    let impatient = folder.join("dhclient.conf");
+    fs::write(&impatient, IMPATIENT)?;
+    let dhclient = format!("{dhclient} -cf {}", impatient.display());
+    let process = client.is_told("dhclient-again", &dhclient, &["reason=REBOOT", DHCLIENT[0]]).await?;
+    client.has_said("dhclient-again", &["reason=RENEW"]).await?;
+    drop(process);
     let dhclient = format!("dhclient -6 -1 -d -sf {script} {} eth0", files("dhclient-6"));
     drop(client.is_told("dhclient-6", &dhclient, &DHCLIENT_6).await?);
     let udhcpc = format!("busybox udhcpc -i eth0 -f -O mtu -s {script}");
@@ -88,18 +99,24 @@ async fn ask(folder: PathBuf) -> Result<()> {
     client.has_said("udhcpc", &["event=renew"]).await?;
     drop(process);
     let options = "-o domain_name -o domain_name_servers -o interface_mtu";
-    let dhcpcd = format!("dhcpcd -4 -1 -B -f /dev/null -c {script} {options} eth0");
-    drop(client.is_told("dhcpcd", &dhcpcd, &DHCLIENT).await?);
+    let dhcpcd = format!("dhcpcd -4 -B -f /dev/null -c {script} {options} eth0");
+    let process = client.is_told("dhcpcd", &dhcpcd, &DHCLIENT).await?;
+    process.signal(Signal::SIGUSR1)?;
+    client.has_said("dhcpcd", &["reason=RENEW"]).await?;
+    drop(process);
     let networkd = folder.join("networkd");
     fs::write(&networkd, NETWORKD)?;
-    let networkd = format!("unshare --mount sh {}", networkd.display());
-    drop(client.is_told("networkd", &networkd, &OF_NETWORKD).await?);
+    let networkd = format!("unshare --mount --pid --mount-proc --kill-child sh {}", networkd.display());
+    let process = client.is_told("networkd", &networkd, &OF_NETWORKD).await?;
+    let has_renewed = |said: &str| said.matches("DHCPv4 client: ACK").count() > 1;
+    client.until("networkd", has_renewed).await.context("networkd has not renewed its lease")?;
+    drop(process);
 
     let advertised = web.run("rdisc6 -1 eth0")?.split_whitespace().collect::<Vec<_>>().join(" ");
     for text in RDISC6 {
         ensure!(advertised.contains(text), "the router's advertisement does not say {text:?}: {advertised}");
     }
-    say("dhclient, udhcpc, dhcpcd, systemd-networkd and rdisc6 were told the same");
+    say("dhclient, udhcpc, dhcpcd and systemd-networkd were told the same, and renewed their leases");
     Ok(())
 }
 
@@ -142,12 +159,14 @@ impl Client<'_> {
     }
 
     async fn has_said(&self, name: &str, expected: &[&str]) -> Result<()> {
+        let has_all = |said: &str| expected.iter().all(|text| said.contains(text));
+        self.until(name, has_all).await.with_context(|| format!("{name} was to say {expected:?}"))
+    }
+
+    async fn until(&self, name: &str, is_said: impl Fn(&str) -> bool) -> Result<()> {
         let said = || fs::read_to_string(self.log(name)).unwrap_or_default();
-        let has_all = async || {
-            let said = said();
-            expected.iter().all(|text| said.contains(text)).then_some(())
-        };
-        let waited = wait_for("a guest to be told its address", TOLD_AT_MOST, has_all).await;
-        waited.with_context(|| format!("{name} was to say {expected:?}, and has said: {}", said()))
+        let is_told = async || is_said(&said()).then_some(());
+        let waited = wait_for("a guest to be told its address", TOLD_AT_MOST, is_told).await;
+        waited.with_context(|| format!("it has said: {}", said()))
     }
 }

@@ -2,7 +2,7 @@
 
 mod damage;
 
-use std::{mem, time::Duration};
+use std::{fs, mem, time::Duration};
 
 use anyhow::{Context as _, Result};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -72,6 +72,10 @@ async fn go_on(run: Run, length: Length) -> Result<()> {
         replace(&mut site, BUSY[number % BUSY.len()]).await?;
     }
     traffic.goes_on().await.context("a process was replaced")?;
+    for machine in BUSY {
+        replace_layout(&mut site, machine).await?;
+    }
+    traffic.goes_on().await.context("the tables got another layout")?;
 
     site.cloud.kill_9(DATABASE)?;
     sleep(length.outage).await;
@@ -101,5 +105,17 @@ async fn replace(site: &mut Site, machine: usize) -> Result<()> {
     let done = wait_for("the new process to take over", TAKEN_OVER_AT_MOST, taken_over).await;
     done.with_context(|| old.last_words())?;
     until_ended(&mut old).await?;
+    site.until_ready(machine).await
+}
+
+/// Has the next process find a program at work whose tables are in another format than its own. It must fill new ones before its program takes over.
+async fn replace_layout(site: &mut Site, machine: usize) -> Result<()> {
+    // A process that lives would miss its tables, and make them again.
+    site.processes[machine].kill_9()?;
+    let (own, other) = (damage::folder(machine).join("rows-1"), damage::folder(machine).join("rows-0"));
+    fs::rename(&own, &other).with_context(|| format!("there are no tables in {}", own.display()))?;
+    site.processes[machine] = site.launch(machine)?;
+    let are_gone = async || (own.exists() && !other.exists()).then_some(());
+    wait_for("the old tables to be gone", TAKEN_OVER_AT_MOST, are_gone).await?;
     site.until_ready(machine).await
 }

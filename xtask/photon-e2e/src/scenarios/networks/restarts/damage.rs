@@ -92,9 +92,14 @@ fn delete_rows(machine: usize, victim: Station) -> Result<()> {
     Ok(())
 }
 
-/// All files by which the kernel keeps something for a machine.
+/// Where the kernel keeps what a machine has told it.
+pub(super) fn folder(machine: usize) -> PathBuf {
+    Path::new(PINS).join(format!("node-{}", machine + 1))
+}
+
+/// All files there.
 fn pins(machine: usize) -> Result<Vec<PathBuf>> {
-    let mut folders = vec![Path::new(PINS).join(format!("node-{}", machine + 1))];
+    let mut folders = vec![folder(machine)];
     let mut pins = Vec::new();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
