@@ -93,6 +93,9 @@ pub(crate) trait Word: Copy {
     fn or(self, other: Self) -> Self;
     fn xor(self, other: Self) -> Self;
     fn turned_left(self, bits: u32) -> Self;
+
+    /// The same value, computed before whatever follows. Compilers would add constants last, and so lengthen what each step waits for.
+    fn ready(self) -> Self;
 }
 
 impl Word for u32 {
@@ -118,6 +121,13 @@ impl Word for u32 {
 
     fn turned_left(self, bits: u32) -> Self {
         self.rotate_left(bits)
+    }
+
+    fn ready(self) -> Self {
+        #[cfg(target_arch = "x86_64")]
+        return crate::x86::ready_one(self);
+        #[cfg(not(target_arch = "x86_64"))]
+        self
     }
 }
 
@@ -150,18 +160,20 @@ fn round<W: Word, const ROUND: usize>(state: &mut [W; 4], words: &[W; 16]) {
         for (at, bits) in TURNS[ROUND].into_iter().enumerate() {
             let (step, [a, b, c, d]) = (four + at, *state);
             let sum = a.plus(words[(times * step + more) % 16]).plus(W::all(SINES[ROUND][step]));
-            *state = [d, b.plus(sum.plus(mixed::<W, ROUND>(b, c, d)).turned_left(bits)), b, c];
+            *state = [d, b.plus(mixed::<W, ROUND>(sum, b, c, d).turned_left(bits)), b, c];
         }
     }
 }
 
-/// F, G, H and I of the RFC.
+/// A sum plus F, G, H or I of the RFC. `b` is the outcome of the step before, so all that can do without it comes first.
 #[inline(always)]
-fn mixed<W: Word, const ROUND: usize>(b: W, c: W, d: W) -> W {
+fn mixed<W: Word, const ROUND: usize>(sum: W, b: W, c: W, d: W) -> W {
+    let not_d = d.xor(W::all(u32::MAX));
     match ROUND {
-        0 => d.xor(b.and(c.xor(d))),
-        1 => c.xor(d.and(b.xor(c))),
-        2 => b.xor(c).xor(d),
-        _ => c.xor(b.or(d.xor(W::all(u32::MAX)))),
+        0 => sum.ready().plus(d.xor(b.and(c.xor(d)))),
+        // The two halves of G have no bit in common.
+        1 => sum.plus(c.and(not_d)).ready().plus(b.and(d)),
+        2 => sum.ready().plus(b.xor(c.xor(d).ready())),
+        _ => sum.ready().plus(c.xor(b.or(not_d))),
     }
 }

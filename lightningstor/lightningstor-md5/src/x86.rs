@@ -3,7 +3,7 @@
 //! Invariant: a value of [`Sixteen`] or [`Eight`] exists only inside the functions that [`fastest`] gives, which it does where
 //! the processor has these instructions.
 
-use std::arch::x86_64::*;
+use std::arch::{asm, x86_64::*};
 
 use crate::{
     BLOCK_BYTES,
@@ -23,22 +23,36 @@ struct Eight(__m256i);
 
 /// What this processor does best; `None`: hash one stream after the other.
 pub(crate) fn fastest() -> Option<Hash> {
-    if is_x86_feature_detected!("avx512f") {
+    if has_avx512() {
         // SAFETY: the processor has AVX-512.
-        return Some(|state, blocks, _| unsafe { by_sixteen(state, blocks) });
+        return Some(|state, blocks, needed| unsafe { by_sixteen(state, blocks, needed) });
     }
     // SAFETY: the processor has AVX2.
     is_x86_feature_detected!("avx2")
         .then_some(|state, blocks, needed| unsafe { by_eight(state, blocks, needed) })
 }
 
-#[target_feature(enable = "avx512f")]
-fn by_sixteen(state: &mut [[u32; LANES]; 4], blocks: &[Blocks<'_>; LANES]) {
-    hash::<Sixteen, LANES>(state.each_mut(), blocks);
+fn has_avx512() -> bool {
+    is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512vl")
+}
+
+/// Half a register is faster where it is enough.
+#[target_feature(enable = "avx512f,avx512vl")]
+fn by_sixteen(state: &mut [[u32; LANES]; 4], blocks: &[Blocks<'_>; LANES], needed: usize) {
+    if needed <= LANES / 2 {
+        in_halves(state, blocks, needed);
+    } else {
+        hash::<Sixteen, LANES>(state.each_mut(), blocks);
+    }
 }
 
 #[target_feature(enable = "avx2")]
 fn by_eight(state: &mut [[u32; LANES]; 4], blocks: &[Blocks<'_>; LANES], needed: usize) {
+    in_halves(state, blocks, needed);
+}
+
+#[inline(always)]
+fn in_halves(state: &mut [[u32; LANES]; 4], blocks: &[Blocks<'_>; LANES], needed: usize) {
     let halves = blocks.as_chunks::<{ LANES / 2 }>().0.iter().enumerate();
     for (half, blocks) in halves.take(needed.div_ceil(LANES / 2)) {
         hash::<Eight, { LANES / 2 }>(state.each_mut().map(|word| &mut word.as_chunks_mut().0[half]), blocks);
@@ -74,16 +88,22 @@ fn hash<R: Register<L>, const L: usize>(state: [&mut [u32; L]; 4], blocks: &[Blo
 /// Puts the same word of all streams side by side, four words of four streams at a time.
 #[inline(always)]
 fn words<R: Register<L>, const L: usize>(blocks: &[Blocks<'_>; L], at: usize) -> [R; 16] {
-    let mut words = [R::all(0); 16];
+    let (blocks, mut words) = (blocks.map(|blocks| &blocks[at]), [R::all(0); 16]);
     for (quarter, words) in words.as_chunks_mut::<4>().0.iter_mut().enumerate() {
-        let row = |stream: usize| R::joined(|group| load(&blocks[4 * group + stream][at], quarter));
-        let (first, second, third, fourth) = (row(0), row(1), row(2), row(3));
+        let (first, second) = (row::<R, L>(&blocks, 0, quarter), row::<R, L>(&blocks, 1, quarter));
+        let (third, fourth) = (row::<R, L>(&blocks, 2, quarter), row::<R, L>(&blocks, 3, quarter));
         let (low, high) = (first.first_32(second), third.first_32(fourth));
         (words[0], words[1]) = (low.first_64(high), low.last_64(high));
         let (low, high) = (first.last_32(second), third.last_32(fourth));
         (words[2], words[3]) = (low.first_64(high), low.last_64(high));
     }
     words
+}
+
+/// Four words of one stream of each group. As a closure, it would be compiled for processors without these registers, and be called.
+#[inline(always)]
+fn row<R: Register<L>, const L: usize>(blocks: &[&[u8; BLOCK_BYTES]; L], stream: usize, quarter: usize) -> R {
+    R::joined(|group| load(blocks[4 * group + stream], quarter))
 }
 
 /// Four words of a block.
@@ -104,7 +124,7 @@ macro_rules! run {
 
 /// Makes a register's type of its instructions. Each of those in brackets has a method that joins two registers by it.
 macro_rules! register {
-    ($register:ident of $lanes:literal, $load:ident, $store:ident, $all:ident, $turned:ident, $joined:ident,
+    ($register:ident of $lanes:literal, $load:ident, $store:ident, $all:ident, $turned:ident, $joined:ident, $ready:ident,
      [$($of_word:ident: $by:ident),*], [$($of_groups:ident: $beside:ident),*]) => {
         impl Word for $register {
             #[inline(always)]
@@ -115,6 +135,11 @@ macro_rules! register {
             #[inline(always)]
             fn turned_left(self, bits: u32) -> Self {
                 $turned(self, bits)
+            }
+
+            #[inline(always)]
+            fn ready(self) -> Self {
+                Self(run!($ready(self.0)))
             }
 
             $(#[inline(always)]
@@ -148,16 +173,39 @@ macro_rules! register {
 }
 
 register!(
-    Sixteen of 16, _mm512_loadu_si512, _mm512_storeu_si512, _mm512_set1_epi32, turned_sixteen, joined_sixteen,
+    Sixteen of 16, _mm512_loadu_si512, _mm512_storeu_si512, _mm512_set1_epi32, turned_sixteen, joined_sixteen, ready_sixteen,
     [plus: _mm512_add_epi32, and: _mm512_and_si512, or: _mm512_or_si512, xor: _mm512_xor_si512],
     [first_32: _mm512_unpacklo_epi32, last_32: _mm512_unpackhi_epi32, first_64: _mm512_unpacklo_epi64, last_64: _mm512_unpackhi_epi64]
 );
 
 register!(
-    Eight of 8, _mm256_loadu_si256, _mm256_storeu_si256, _mm256_set1_epi32, turned_eight, joined_eight,
+    Eight of 8, _mm256_loadu_si256, _mm256_storeu_si256, _mm256_set1_epi32, turned_eight, joined_eight, ready_eight,
     [plus: _mm256_add_epi32, and: _mm256_and_si256, or: _mm256_or_si256, xor: _mm256_xor_si256],
     [first_32: _mm256_unpacklo_epi32, last_32: _mm256_unpackhi_epi32, first_64: _mm256_unpacklo_epi64, last_64: _mm256_unpackhi_epi64]
 );
+
+#[inline]
+#[target_feature(enable = "avx512f")]
+fn ready_sixteen(mut word: __m512i) -> __m512i {
+    // SAFETY: there is no instruction.
+    unsafe { asm!("/* {} */", inout(zmm_reg) word, options(pure, nomem, nostack, preserves_flags)) };
+    word
+}
+
+#[inline]
+#[target_feature(enable = "avx2")]
+fn ready_eight(mut word: __m256i) -> __m256i {
+    // SAFETY: there is no instruction.
+    unsafe { asm!("/* {} */", inout(ymm_reg) word, options(pure, nomem, nostack, preserves_flags)) };
+    word
+}
+
+#[inline]
+pub(crate) fn ready_one(mut word: u32) -> u32 {
+    // SAFETY: there is no instruction.
+    unsafe { asm!("/* {:e} */", inout(reg) word, options(pure, nomem, nostack, preserves_flags)) };
+    word
+}
 
 #[inline(always)]
 fn turned_sixteen(word: Sixteen, bits: u32) -> Sixteen {
@@ -202,18 +250,21 @@ mod tests {
             data[lane].iter().for_each(|block| one(&mut state, block));
             state
         });
-        let check = |hash: fn(&mut [[u32; LANES]; 4], &[Blocks<'_>; LANES])| {
-            let mut state = begun;
-            hash(&mut state, &blocks);
-            assert_eq!(from_fn(|lane| state.map(|word| word[lane])), expected);
+        let check = |hash: Hash| {
+            for needed in [LANES / 2, LANES] {
+                let mut state = begun;
+                hash(&mut state, &blocks, needed);
+                let found: [_; LANES] = from_fn(|lane| state.map(|word| word[lane]));
+                assert_eq!(found[..needed], expected[..needed]);
+            }
         };
-        if is_x86_feature_detected!("avx512f") {
+        if has_avx512() {
             // SAFETY: the processor has AVX-512.
-            check(|state, blocks| unsafe { by_sixteen(state, blocks) });
+            check(|state, blocks, needed| unsafe { by_sixteen(state, blocks, needed) });
         }
         if is_x86_feature_detected!("avx2") {
             // SAFETY: the processor has AVX2.
-            check(|state, blocks| unsafe { by_eight(state, blocks, LANES) });
+            check(|state, blocks, needed| unsafe { by_eight(state, blocks, needed) });
         }
     }
 }
