@@ -1,18 +1,22 @@
 //! Data of objects on its way to and from disks. `arriving` is the way there.
 
 mod arriving;
+mod notes;
 mod room;
 
-use std::{iter, ops::Range, time::Duration};
+use std::{iter, ops::Range};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use lightningstor_extents::DataId;
-use metadata_store::{Compare, Version, Write};
+use metadata_store::Write;
 use sync_wrapper::SyncStream;
 use uuid::Uuid;
 
-use self::room::Room;
+use self::{
+    notes::{Note, Notes},
+    room::Room,
+};
 use crate::{
     blocks::{Block, BlockError, Blocks},
     clock,
@@ -35,10 +39,6 @@ pub(crate) const INLINE_BYTES_MAX: usize = 8 << 10;
 const PIECE_BYTES_MAX: u64 = 1 << 20;
 /// What a download has in memory: a piece that is being sent, and one that is read ahead.
 const READ_BYTES: usize = 2 << 20;
-/// Data that is not claimed in this time belongs to nobody: an upload that was given up, or whose process has ended.
-const UNCLAIMED_S: u64 = 24 * 3_600;
-/// While data is still arriving, the note of it is renewed after this time.
-const RENEWED: Duration = Duration::from_secs(UNCLAIMED_S / 4);
 /// Data that is not needed any more stays for those who are still reading it.
 pub(crate) const GRACE_S: u64 = 600;
 
@@ -46,7 +46,7 @@ pub(crate) const GRACE_S: u64 = 600;
 #[derive(Debug, Clone)]
 pub(crate) struct Data {
     blocks: Blocks,
-    commits: Commits,
+    notes: Notes,
     hashing: Hashing,
     /// Memory of uploads, and of downloads.
     arriving: Room,
@@ -68,9 +68,7 @@ pub(crate) struct Arrived {
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) stored: Stored,
-    /// The record by which it would be deleted.
-    key: String,
-    version: Version,
+    note: Note,
 }
 
 /// Why data did not arrive.
@@ -89,31 +87,18 @@ pub(crate) enum ArrivalError<E> {
 
 impl Data {
     pub(crate) fn new(blocks: Blocks, commits: Commits, hashing: Hashing) -> Self {
-        Self { blocks, commits, hashing, arriving: Room::default(), leaving: Room::default() }
+        Self {
+            blocks,
+            notes: Notes::new(commits),
+            hashing,
+            arriving: Room::default(),
+            leaving: Room::default(),
+        }
     }
 
     /// The time of the process whose clock is furthest behind.
     pub(crate) fn earliest_unix_ms(&self) -> u64 {
         self.blocks.disks().peers().earliest_unix_ms()
-    }
-
-    /// Notes that there will be data, before any of it is there: whatever happens, it is found again. `before` is an earlier note,
-    /// which this one replaces. Returns the record that says so.
-    async fn announce(
-        &self,
-        data: DataId,
-        before: Option<(String, Version)>,
-    ) -> Result<(String, Version), Refused> {
-        let key = keys::dead(clock::unix_s() + UNCLAIMED_S, data);
-        let mut change = Change { writes: vec![put_dead(&key, &[data])], ..Change::default() };
-        if let Some((before, version)) = before {
-            change.compares.push(Compare { key: before.clone(), version });
-            if before != key {
-                change.writes.push(Write::Delete { key: before });
-            }
-        }
-        let version = self.commits.commit(change).await?;
-        Ok((key, version))
     }
 
     /// Reads a part of an object's data, as a stream of pieces.
@@ -209,17 +194,14 @@ fn piece_at(data: DataId, stored: &Stored, range: Range<u64>) -> Option<(Block, 
 impl Kept {
     /// Adds to a change what claims the data from the dead. The change is refused if the data was deleted meanwhile.
     pub(crate) fn claim(&self, change: &mut Change) {
-        change.compares.push(Compare { key: self.key.clone(), version: self.version });
-        change.writes.push(Write::Delete { key: self.key.clone() });
+        self.note.claim(change);
     }
 
     /// Nobody wants the data. It stays for a while: its last blocks may still be on their way to disks that are slow, and would stay
     /// there for ever if they came after it was deleted.
     pub(crate) fn give_up(&self, change: &mut Change) {
         self.claim(change);
-        if let Ok(data) = self.stored.data_id[..].try_into() {
-            bury_data(&[DataId(data)], change);
-        }
+        bury_data(&[self.note.data], change);
     }
 }
 

@@ -1,13 +1,10 @@
 //! Data that arrives: small data becomes a part of the head, the rest goes to disks, block by block.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use lightningstor_extents::{BLOCK_BYTES_MAX, Buffer, DataId};
-use uuid::Uuid;
+use lightningstor_extents::{BLOCK_BYTES_MAX, Buffer};
 
-use super::{ArrivalError, Arrived, Data, INLINE_BYTES_MAX, Kept, RENEWED};
+use super::{ArrivalError, Arrived, Data, INLINE_BYTES_MAX, Kept};
 use crate::{
     blocks::{Block, BlockError},
     digests::Digests,
@@ -79,7 +76,8 @@ impl Data {
             first.truncate(filled);
             return inline(&first.freeze(), arriving.digests, sealer);
         }
-        let data = DataId(Uuid::now_v7().into_bytes());
+        let mut note = self.notes.take().await?;
+        let data = note.data;
         let key = sealer.as_ref().map(|sealer| sealer.key.of(&data.0)).transpose();
         let key = key.map_err(BlockError::from)?;
         let room_in = |block: usize| if key.is_some() { encryption::data_bytes(block) } else { block };
@@ -87,7 +85,6 @@ impl Data {
         let usual = if is_small { SMALL_BLOCK_BYTES } else { BLOCK_BYTES_MAX };
         let share = self.arriving.take(usual, SMALL_BLOCK_BYTES);
         let block_bytes = room_in(share.bytes);
-        let (mut note, mut since) = (self.announce(data, None).await?, Instant::now());
         let (code, hashing) = (self.blocks.code(), self.hashing.stream());
         let (mut number, mut bytes) = (0, 0);
         // Many may send a little at the same time, so that a whole block for each would be much. The byte more shows where it ends.
@@ -102,9 +99,7 @@ impl Data {
                 break;
             }
             let is_last = sent.len() < block_bytes;
-            if since.elapsed() >= RENEWED {
-                (note, since) = (self.announce(data, Some(note)).await?, Instant::now());
-            }
+            self.notes.renew(&mut note).await?;
             bytes += sent.len() as u64;
             let (md5, to_hash) = (std::mem::take(&mut arriving.digests.md5), sent.clone());
             let kept = match &key {
@@ -125,8 +120,7 @@ impl Data {
         let block_bytes = u32::try_from(block_bytes).unwrap_or(u32::MAX);
         let data_id = Bytes::copy_from_slice(&data.0);
         let stored = Stored { data_id, bytes, block_bytes, code: KeptAs::from(code).into() };
-        let (key, version) = note;
-        let stored = Some(Kept { stored, key, version });
+        let stored = Some(Kept { stored, note });
         let computed = arriving.digests.finish();
         Ok(Arrived { bytes, computed, inline: Bytes::new(), stored, sealer })
     }

@@ -1,8 +1,7 @@
-//! Notes of data on its way, and pieces of objects.
+//! Data on its way, and pieces of objects.
 
 use futures::TryStreamExt as _;
 use lightningstor_extents::BLOCK_BYTES_MAX;
-use metadata_store::MetadataStore as _;
 use proptest::prelude::*;
 
 use super::*;
@@ -29,22 +28,6 @@ fn object_of_all_the_parts_there_can_be_is_buried_by_one_write() {
     let buried: DeadRecord = metadata_store::decode("dead", value).unwrap();
     assert_eq!(buried.data.len(), 10_000);
     assert!(value.len() < 1 << 20 && head.encode().len() < 1 << 20, "{}", value.len());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn data_that_takes_long_to_arrive_has_one_note_and_that_is_the_last() {
-    let site = Site::new(1, Code::Copies).await;
-    let (data, id) = (site.objects().data, DataId([7; 16]));
-    let first = data.announce(id, None).await.unwrap();
-    let (key, version) = data.announce(id, Some(first.clone())).await.unwrap();
-    let noted = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
-    assert_eq!(
-        noted.iter().map(|record| (&record.key, record.version)).collect::<Vec<_>>(),
-        [(&key, version)]
-    );
-    // Who deletes the data has the note first.
-    let late = data.announce(id, Some(first)).await;
-    assert!(matches!(late, Err(Refused::Conflict(_))), "{late:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
