@@ -98,7 +98,7 @@ impl Then {
                 Some(true) => break,
             }
         }
-        while connection.next().map_err(|_| "the connection stays open after its error")?.is_some() {}
+        while connection.next().map_err(|_silent| "the connection stays open after its error")?.is_some() {}
         Ok(())
     }
 
