@@ -175,6 +175,7 @@ fn by_name() -> impl Iterator<Item = Scenario> {
         Flaredb objects::bucket_of_a_million_keys_is_listed_in_milliseconds,
         Flaredb objects::uploads_and_downloads_of_256_mib_take_little_memory,
         Embedded objects::room_of_ten_times_2_gib_comes_back,
+        Embedded balancing::large_and_compressed_messages_of_autobahn_end_the_same,
         Embedded signatures::hundred_thousand_requests_that_botocore_signs_are_accepted,
     ]
     .into_iter()
@@ -254,6 +255,7 @@ fn of_services() -> impl Iterator<Item = Scenario> {
         Embedded balancing::no_request_fails_while_members_change_200_times,
         Flaredb balancing::load_is_balanced_while_the_database_and_the_api_restart,
         Flaredb balancing::load_balancers_belong_to_their_project,
+        Embedded balancing::wrong_load_balancers_are_refused_and_change_nothing,
         Flaredb networks::networks_belong_to_their_project,
         Flaredb networks::addresses_are_given_out_once,
         Embedded balancing::hosts_have_certificates_that_change_under_their_clients,

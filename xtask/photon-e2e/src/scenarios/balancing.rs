@@ -17,6 +17,7 @@ mod octavia;
 mod outages;
 mod packets;
 mod projects;
+mod refusals;
 mod rules;
 mod slow;
 mod streams;
@@ -51,6 +52,7 @@ pub(super) use self::{
     outages::load_is_balanced_while_the_database_and_the_api_restart,
     packets::kernel_balances_packets_without_the_process,
     projects::load_balancers_belong_to_their_project,
+    refusals::wrong_load_balancers_are_refused_and_change_nothing,
     rules::requests_go_by_rules_and_clients_back_to_their_server,
     slow::slow_clients_take_little_memory_and_nothing_from_others,
     streams::streams_and_datagrams_pass_as_they_are,
@@ -63,7 +65,10 @@ pub(super) use self::{
         no_client_notices_a_minute_without_the_database_and_new_processes,
         no_client_notices_a_thousand_changes_in_a_minute,
     },
-    websockets::cases_of_autobahn_end_the_same_through_a_load_balancer,
+    websockets::{
+        cases_of_autobahn_end_the_same_through_a_load_balancer,
+        large_and_compressed_messages_of_autobahn_end_the_same,
+    },
 };
 use super::{Run, say};
 use crate::{

@@ -1,10 +1,6 @@
 //! Members are drained, removed, added and weighed while clients ask, and hundreds take over from them. No client notices.
 
-use std::{
-    net::{Ipv4Addr, TcpListener},
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{path::Path, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use fiberlb_proto::v1::{CreateMemberRequest, DeleteMemberRequest, MemberSpec, UpdateMemberRequest};
@@ -14,7 +10,6 @@ use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
     s3::Connection,
-    wait::wait_for,
 };
 
 const CHANGES: usize = 200;
@@ -22,8 +17,6 @@ const CHANGES: usize = 200;
 const REQUESTS_AFTER: usize = 20;
 /// Members that are created at once: not many fewer than one request may have.
 const MANY: usize = 400;
-/// A machine tries again every few seconds to listen at a port that it could not have.
-const SERVED_AT_MOST: Duration = Duration::from_secs(15);
 
 /// Two of the three members are there at any time.
 pub(in crate::scenarios) async fn no_request_fails_while_members_change_200_times(run: Run) -> Result<()> {
@@ -53,7 +46,6 @@ pub(in crate::scenarios) async fn no_request_fails_while_members_change_200_time
 
     let _many = many_take_over(&cloud, &run.folder, &format!("{NAME}-{port}")).await?;
     clients.until_answered_by(&["many"]).await?;
-    port_is_served_once_it_is_free(&cloud).await?;
     let answers = clients.end().await?;
     cloud.photon(&["lb", "delete", NAME, "--cascade"])?;
     let left = cloud.photon(&["lb", "list"])?;
@@ -71,21 +63,6 @@ async fn many_take_over(cloud: &Cloud, folder: &Path, listener: &str) -> Result<
     cloud.photon(&["lb", "pool", "create", NAME, "many", "--member", &addresses])?;
     cloud.photon(&["lb", "listener", "update", listener, "--pool", "many"])?;
     Ok(server)
-}
-
-/// While another program has the port of a new listener, the command says so.
-async fn port_is_served_once_it_is_free(cloud: &Cloud) -> Result<()> {
-    let port = ports::free(1)?[0];
-    let other = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-    let created = cloud.photon(&["lb", "listener", "create", NAME, &port.to_string(), "--pool", "many"]);
-    let refused = created.err().context("nobody is told that another program has the port")?;
-    ensure!(format!("{refused:#}").contains("is taken by another program"), "{refused:#}");
-    drop(other);
-    let answered = async || {
-        let mut connection = Connection::open(&format!("127.0.0.1:{port}")).await.ok()?;
-        answer(&mut connection).await.ok()
-    };
-    wait_for("an answer at a port that is free again", SERVED_AT_MOST, answered).await.map(drop)
 }
 
 /// The steps of a member, in turn: drained, removed, added, with twice the weight.

@@ -13,7 +13,7 @@ use tokio::{
 use super::super::{Clients, say};
 use crate::{
     cloud::Cloud,
-    process::{forget_resident_bytes_max, resident_bytes_max},
+    process::{cpu_s, forget_resident_bytes_max, resident_bytes_max},
 };
 
 /// Connections of each kind at the same time.
@@ -23,6 +23,8 @@ const FRAMES: u32 = 20_000;
 const ENDED_AT_MOST: Duration = Duration::from_secs(20);
 /// What the balancer may take more for it. Each connection may fill its windows, which nobody does here.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
+/// CPU time that one connection may cost before it is cut off, also in a build for debugging.
+const CPU_S_MAX: f64 = 0.05;
 
 /// `GET http://a/`, as HPACK has it.
 const GET: &[u8] = b"\x82\x86\x84\x41\x01a";
@@ -65,14 +67,18 @@ pub(super) async fn harm_nobody(cloud: &Cloud, port: u16, member: &str) -> Resul
         // A header of 4,000 bytes that HPACK's table keeps, and then 12,000 times its index.
         frame(1, 5, 1, &[GET, b"\x40\x01a\x7f\xa1\x1e", &[b'a'; 4_000], &[0xbe; 12_000]].concat()),
     ];
-    try_join_all(floods.iter().cycle().take(CONNECTIONS * floods.len()).map(|frames| flood(port, frames)))
-        .await?;
+    // Honest clients take CPU time as well, so they are counted with the floods.
+    let (connections, cpu_before) = (CONNECTIONS * floods.len(), cpu_s([balancer.pid()])?);
+    try_join_all(floods.iter().cycle().take(connections).map(|frames| flood(port, frames))).await?;
+    let each_s = (cpu_s([balancer.pid()])? - cpu_before) / f64::from(u32::try_from(connections)?);
+    ensure!(each_s <= CPU_S_MAX, "a connection that floods costs {each_s:.3} s of CPU time");
     clients.until_answered_by(&[member]).await?;
     let (answers, growth) = (clients.end().await?, resident_bytes_max(balancer)?.saturating_sub(before));
     ensure!(growth < GROWTH_BYTES_MAX, "the load balancer has taken {} MiB more", growth >> 20);
     say(&format!(
-        "{answers} requests were answered during floods, for which {} MiB were taken",
-        growth >> 20
+        "{answers} requests were answered during floods, for which {} MiB were taken, and {:.1} ms of CPU time for each connection",
+        growth >> 20,
+        each_s * 1e3
     ));
     Ok(())
 }
