@@ -1,11 +1,13 @@
 //! Datagrams that the kernel balances, beside nftables: each is sent back with other addresses, and then dropped.
 //!
 //! Everything happens on one core, in the thread that sends, so its CPU time is that of the whole way. What a datagram costs that is dropped
-//! where it would be balanced is taken off.
+//! where it would be balanced is taken off. For the program's XDP form, XDP drops them; for its TC form and for nftables, nftables does.
+
+mod sink;
 
 use std::{
     fs::File,
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::{Ipv4Addr, SocketAddrV4, UdpSocket},
     path::Path,
     process::Command,
     sync::Arc,
@@ -14,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use fiberlb_xdp::{Hop, Kernel, Seat, Service, Transport, interfaces};
+use fiberlb_xdp::{Form, Hop, Interface, Kernel, Seat, Service, Transport, interfaces};
 use nix::{
     sched::{CloneFlags, CpuSet, sched_setaffinity, setns},
     sys::{
@@ -24,6 +26,7 @@ use nix::{
     unistd::Pid,
 };
 
+use self::sink::{End, Sink};
 use crate::{
     apart::Apart,
     bench::{Options, Row, Side},
@@ -31,13 +34,13 @@ use crate::{
     wait::wait_for,
 };
 
-const NAME: &str = "udp datagrams in the kernel";
+const FORMS: [(&str, Form); 2] = [("udp in the kernel, xdp", Form::Xdp), ("udp in the kernel, tc", Form::Tc)];
 const DATAGRAMS: u32 = 300_000;
-const SOCKETS: u16 = 16;
+const FLOWS: u16 = 16;
 const DATA: [u8; 22] = [0; 22];
 const CPU: usize = 1;
-const SERVICE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 214, 0, 1)), 7_777);
-const MEMBER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 214, 0, 2)), 9);
+const SERVICE: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 214, 0, 1), 7_777);
+const MEMBER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 214, 0, 2), 9);
 const KNOWN_AFTER_AT_MOST: Duration = Duration::from_secs(5);
 
 /// Has the kernel drop what arrives at an interface.
@@ -47,41 +50,56 @@ const NAT: &str = "table ip lb {
     chain post { type nat hook postrouting priority 100; udp dport 9 masquerade; }
 }";
 
-/// Measures it, if it is asked for.
+/// Two ends of a veth: `lb0` here, and `eth0` in a namespace, where datagrams come from and go to.
+struct Network {
+    namespace: String,
+}
+
+/// Measures the forms that are asked for.
 ///
 /// # Errors
 /// When the kernel refuses anything.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    if !NAME.contains(&options.filter) {
-        return Ok(Vec::new());
+    let (mut rows, rounds) = (Vec::new(), options.rounds);
+    for (name, form) in FORMS.into_iter().filter(|(name, _)| name.contains(&options.filter)) {
+        let (ours, theirs) = Apart::start(move || compare(form, rounds)).outcome().await?;
+        rows.push(Row::of(name, "nft", FLOWS.into(), &ours, &theirs));
     }
-    let rounds = options.rounds;
-    let (ours, theirs) = Apart::start(move || compare(rounds)).outcome().await?;
-    Ok(vec![Row::of(NAME, "nft", SOCKETS.into(), &ours, &theirs)])
+    Ok(rows)
 }
 
 fn run(program: &str, words: &[&str]) -> Result<()> {
     output(Command::new(program).args(words)).map(drop)
 }
 
-async fn compare(rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
-    let namespace = format!("photon-bench-{}", std::process::id());
-    run("ip", &["netns", "add", &namespace])?;
-    let compared = take_turns(&namespace, rounds).await;
-    run("ip", &["netns", "delete", &namespace])?;
+async fn compare(form: Form, rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
+    let network = Network { namespace: format!("photon-bench-{}", std::process::id()) };
+    run("ip", &["netns", "add", &network.namespace])?;
+    let compared = take_turns(&network, form, rounds).await;
+    run("ip", &["netns", "delete", &network.namespace])?;
     compared
 }
 
-async fn take_turns(namespace: &str, rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
-    let sockets = prepare(namespace)?;
+async fn take_turns(network: &Network, form: Form, rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
+    network.connect()?;
+    let found = async || Hop::find((*MEMBER.ip()).into(), &interfaces().ok()?).ok().flatten();
+    let hop = wait_for("the other end to be known", KNOWN_AFTER_AT_MOST, found).await?;
+    let (sockets, sink) = (network.sockets()?, Sink::compile()?);
+    let send_us = || network.at_far_end(|| cost_us(&sockets));
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         run("nft", &[&DROP.replace("DEVICE", "lb0")])?;
-        let way_us = cost_us(&sockets)?;
+        let way_us = send_us()?;
         run("nft", &["delete", "table", "netdev", "drops"])?;
-        ours.push(side(balanced_us(&sockets).await? - way_us));
+        let balanced = || balanced_us(form, hop, send_us);
+        ours.push(side(match form {
+            Form::Xdp => {
+                sink.during(network, End::Far, balanced)? - sink.during(network, End::Near, send_us)?
+            }
+            Form::Tc => balanced()? - way_us,
+        }));
         run("nft", &[NAT])?;
-        theirs.push(side(cost_us(&sockets)? - way_us));
+        theirs.push(side(send_us()? - way_us));
         run("nft", &["delete", "table", "ip", "lb"])?;
     }
     Ok((ours, theirs))
@@ -91,36 +109,44 @@ fn side(us: f64) -> Side {
     Side { rate: 1e6 / us, p50_us: us, p99_us: us, cpu_us: us, ..Side::default() }
 }
 
-/// Makes a network of two ends, and returns sockets at the other one, where all is dropped that comes back.
-fn prepare(namespace: &str) -> Result<Vec<UdpSocket>> {
-    run("mount", &["-t", "bpf", "bpf", "/sys/fs/bpf"])?;
-    run("ip", &["link", "add", "lb0", "type", "veth", "peer", "name", "eth0", "netns", namespace])?;
-    run("ip", &["address", "add", "10.214.0.1/24", "dev", "lb0"])?;
-    run("ip", &["-n", namespace, "address", "add", "10.214.0.2/24", "dev", "eth0"])?;
-    run("ip", &["link", "set", "lb0", "up"])?;
-    run("ip", &["-n", namespace, "link", "set", "eth0", "up"])?;
-    run("ip", &["netns", "exec", namespace, "nft", &DROP.replace("DEVICE", "eth0")])?;
-    run("sysctl", &["-qw", "net.ipv4.ip_forward=1"])?;
-    let place = File::open(Path::new("/run/netns").join(namespace))?;
-    // A socket stays in the namespace in which it was made.
-    let made = thread::spawn(move || {
-        setns(place, CloneFlags::CLONE_NEWNET)?;
+impl Network {
+    fn connect(&self) -> Result<()> {
+        let far = self.namespace.as_str();
+        run("mount", &["-t", "bpf", "bpf", "/sys/fs/bpf"])?;
+        run("ip", &["link", "add", "lb0", "type", "veth", "peer", "name", "eth0", "netns", far])?;
+        run("ip", &["address", "add", "10.214.0.1/24", "dev", "lb0"])?;
+        run("ip", &["-n", far, "address", "add", "10.214.0.2/24", "dev", "eth0"])?;
+        run("ip", &["link", "set", "lb0", "up"])?;
+        run("ip", &["-n", far, "link", "set", "eth0", "up"])?;
+        run("sysctl", &["-qw", "net.ipv4.ip_forward=1"])
+    }
+
+    /// Does something in a thread of its own, in the namespace of the far end.
+    fn at_far_end<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        let place = File::open(Path::new("/run/netns").join(&self.namespace))?;
+        let there = || {
+            setns(place, CloneFlags::CLONE_NEWNET)?;
+            work()
+        };
+        thread::scope(|scope| scope.spawn(there).join()).ok().context("a thread has panicked")?
+    }
+
+    /// Sockets at the far end, where all is dropped that comes back.
+    fn sockets(&self) -> Result<Vec<UdpSocket>> {
+        run("ip", &["netns", "exec", &self.namespace, "nft", &DROP.replace("DEVICE", "eth0")])?;
         let socket = |_number| {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
             socket.connect(SERVICE)?;
-            anyhow::Ok(socket)
+            Ok(socket)
         };
-        (0..SOCKETS).map(socket).collect()
-    });
-    made.join().ok().context("the sockets could not be made")?
+        self.at_far_end(|| (0..FLOWS).map(socket).collect())
+    }
 }
 
 /// CPU time for each datagram while the program balances them.
-async fn balanced_us(sockets: &[UdpSocket]) -> Result<f64> {
-    let found = async || Hop::find(MEMBER.ip(), &interfaces().ok()?).ok().flatten();
-    let hop = wait_for("the other end to be known", KNOWN_AFTER_AT_MOST, found).await?;
+fn balanced_us(form: Form, hop: Hop, send_us: impl FnOnce() -> Result<f64>) -> Result<f64> {
     let service = Service {
-        at: SERVICE,
+        at: SERVICE.into(),
         transport: Transport::Udp,
         is_by_address: false,
         is_direct: false,
@@ -128,32 +154,30 @@ async fn balanced_us(sockets: &[UdpSocket]) -> Result<f64> {
         silence: Duration::from_secs(50),
     };
     let mut kernel = Kernel::open(Path::new("/sys/fs/bpf/bench"))?;
-    let seat = Seat { at: MEMBER, hop: Some(hop), takes: true, is_down: false };
+    let seat = Seat { at: MEMBER.into(), hop: Some(hop), takes: true, is_down: false };
     // One member has all places.
     kernel.put(&service, &[seat], &Arc::from(vec![0; 65_537]))?;
-    let ends: Vec<_> = interfaces()?.into_iter().filter(|interface| interface.name == "lb0").collect();
-    kernel.attach(&ends)?;
+    let end = interfaces()?.into_iter().find(|interface| interface.name == "lb0").context("lb0 is gone")?;
+    // With XDP at its other end, a veth is as good as a card.
+    let attached = kernel.attach(&[Interface { is_card: form == Form::Xdp, ..end }])?;
+    ensure!(attached == form, "the program runs as {attached:?} instead of {form:?}");
     let before = kernel.counted(&service)?;
-    let us = cost_us(sockets)?;
+    let us = send_us()?;
     let bytes = kernel.counted(&service)?.received_bytes - before.received_bytes;
     kernel.attach(&[])?;
     ensure!(bytes == u64::from(DATAGRAMS) * DATA.len() as u64, "datagrams were lost: {bytes} bytes arrived");
     Ok(us)
 }
 
-/// CPU time for each datagram, in the thread that sends them.
+/// CPU time for each datagram that this thread sends. It has done next to nothing else.
 fn cost_us(sockets: &[UdpSocket]) -> Result<f64> {
-    let send = || {
-        let mut cpu = CpuSet::new();
-        cpu.set(CPU)?;
-        sched_setaffinity(Pid::from_raw(0), &cpu)?;
-        for socket in sockets.iter().cycle().zip(0..DATAGRAMS).map(|(socket, _)| socket) {
-            socket.send(&DATA)?;
-        }
-        // The thread has done nothing else.
-        let used = getrusage(UsageWho::RUSAGE_THREAD)?;
-        let us = used.user_time().num_microseconds() + used.system_time().num_microseconds();
-        anyhow::Ok(f64::from(u32::try_from(us)?) / f64::from(DATAGRAMS))
-    };
-    thread::scope(|scope| scope.spawn(send).join()).ok().context("the thread that sends has panicked")?
+    let mut cpu = CpuSet::new();
+    cpu.set(CPU)?;
+    sched_setaffinity(Pid::from_raw(0), &cpu)?;
+    for (socket, _) in sockets.iter().cycle().zip(0..DATAGRAMS) {
+        socket.send(&DATA)?;
+    }
+    let used = getrusage(UsageWho::RUSAGE_THREAD)?;
+    let us = used.user_time().num_microseconds() + used.system_time().num_microseconds();
+    Ok(f64::from(u32::try_from(us)?) / f64::from(DATAGRAMS))
 }
