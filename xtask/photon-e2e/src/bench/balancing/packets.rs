@@ -21,6 +21,7 @@ use nix::{
     sched::{CloneFlags, CpuSet, sched_setaffinity, setns},
     sys::{
         resource::{UsageWho, getrusage},
+        socket::{setsockopt, sockopt::UdpGsoSegment},
         time::TimeValLike as _,
     },
     unistd::Pid,
@@ -35,7 +36,10 @@ use crate::{
 };
 
 const FORMS: [(&str, Form); 2] = [("udp in the kernel, xdp", Form::Xdp), ("udp in the kernel, tc", Form::Tc)];
-const DATAGRAMS: u32 = 300_000;
+/// Datagrams that arrive together, as a busy network card hands them over.
+const BURST: u32 = 64;
+const BURSTS: u32 = 10_000;
+const DATAGRAMS: u32 = BURSTS * BURST;
 const FLOWS: u16 = 16;
 const DATA: [u8; 22] = [0; 22];
 const CPU: usize = 1;
@@ -117,7 +121,8 @@ impl Network {
         run("ip", &["address", "add", "10.214.0.1/24", "dev", "lb0"])?;
         run("ip", &["-n", far, "address", "add", "10.214.0.2/24", "dev", "eth0"])?;
         run("ip", &["link", "set", "lb0", "up"])?;
-        run("ip", &["-n", far, "link", "set", "eth0", "up"])?;
+        // Otherwise a burst would cross as one large packet.
+        run("ip", &["-n", far, "link", "set", "eth0", "gso_max_segs", "1", "up"])?;
         run("sysctl", &["-qw", "net.ipv4.ip_forward=1"])
     }
 
@@ -137,6 +142,7 @@ impl Network {
         let socket = |_number| {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
             socket.connect(SERVICE)?;
+            setsockopt(&socket, UdpGsoSegment, &i32::try_from(DATA.len())?)?;
             Ok(socket)
         };
         self.at_far_end(|| (0..FLOWS).map(socket).collect())
@@ -174,8 +180,9 @@ fn cost_us(sockets: &[UdpSocket]) -> Result<f64> {
     let mut cpu = CpuSet::new();
     cpu.set(CPU)?;
     sched_setaffinity(Pid::from_raw(0), &cpu)?;
-    for (socket, _) in sockets.iter().cycle().zip(0..DATAGRAMS) {
-        socket.send(&DATA)?;
+    let burst = DATA.repeat(BURST as usize);
+    for (socket, _) in sockets.iter().cycle().zip(0..BURSTS) {
+        socket.send(&burst)?;
     }
     let used = getrusage(UsageWho::RUSAGE_THREAD)?;
     let us = used.user_time().num_microseconds() + used.system_time().num_microseconds();
