@@ -11,6 +11,9 @@ use crate::{
 
 /// Where there is another node to ask, one node gets only this part of a call's time.
 const SHARES: u32 = 4;
+/// No attempt begins in this last part of a call's time. Its answer might come too late, and a write that was refused so far would be in doubt.
+const LAST_PART: u32 = 10;
+const LAST_PART_MAX: Duration = Duration::from_millis(100);
 
 /// The attempts of a call.
 #[derive(Debug)]
@@ -19,6 +22,8 @@ pub struct Retries<'a, S> {
     route: Route,
     attempts: Attempts,
     deadline: Instant,
+    /// When it is too late for another attempt.
+    too_late: Instant,
     /// How long one node may take.
     share: Duration,
 }
@@ -39,11 +44,13 @@ impl<'a, S: Default> Retries<'a, S> {
     pub fn new(pool: &'a Pool<S>, route: Route, safety: Safety, timeout: Duration) -> Self {
         // A write without an id has one attempt that may take effect, which therefore gets all the time there is.
         let shares = if safety == Safety::Once || pool.len() == 1 { 1 } else { SHARES };
+        let deadline = Instant::now() + timeout;
         Self {
             pool,
             route,
             attempts: Attempts::new(safety),
-            deadline: Instant::now() + timeout,
+            deadline,
+            too_late: deadline - (timeout / LAST_PART).min(LAST_PART_MAX),
             share: timeout / shares,
         }
     }
@@ -93,7 +100,7 @@ impl<'a, S: Default> Retries<'a, S> {
             }
         };
         let pause = round.map_or(Duration::ZERO, |round| pause(round, rand::random()));
-        if Instant::now() + pause >= self.deadline {
+        if Instant::now() + pause >= self.too_late {
             return Err(self.attempts.given_up(error));
         }
         if !pause.is_zero() {
@@ -136,6 +143,43 @@ where
                 retries.failed(&attempt.node, &status, outcome).await?;
             }
             Err(_elapsed) => retries.unanswered(&attempt).await?,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Dialer;
+
+    #[derive(Debug, PartialEq, Eq)]
+    enum Failed {
+        Unavailable,
+        Indeterminate,
+    }
+
+    impl CallError for Failed {
+        fn unavailable(_source: NodeError) -> Self {
+            Self::Unavailable
+        }
+
+        fn indeterminate(_source: NodeError) -> Self {
+            Self::Indeterminate
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn write_that_is_refused_to_the_end_is_not_left_in_doubt() {
+        let dialer = Dialer::new(None, None, false, Duration::from_secs(1));
+        let pool = Pool::<()>::new(dialer, &["http://127.0.0.1:1".to_owned()], 0).unwrap();
+        let refuse = |_: &Attempt<()>| async {
+            sleep(Duration::from_millis(20)).await;
+            Err::<Response<()>, _>(Status::unavailable("no leader"))
+        };
+        for ms in 300..600 {
+            let retries = Retries::new(&pool, Route::Leader, Safety::Once, Duration::from_millis(ms));
+            let ended = until_answered(retries, refuse, |_, _| Outcome::<Failed>::Unavailable).await;
+            assert_eq!(ended.err(), Some(Failed::Unavailable), "with {ms} ms");
         }
     }
 }
