@@ -136,7 +136,7 @@ impl Attempts {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[derive(Debug)]
-    enum Failed {
+    pub(crate) enum Failed {
         NotFound,
         Unavailable,
         Indeterminate,

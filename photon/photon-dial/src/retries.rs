@@ -150,23 +150,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Dialer;
-
-    #[derive(Debug, PartialEq, Eq)]
-    enum Failed {
-        Unavailable,
-        Indeterminate,
-    }
-
-    impl CallError for Failed {
-        fn unavailable(_source: NodeError) -> Self {
-            Self::Unavailable
-        }
-
-        fn indeterminate(_source: NodeError) -> Self {
-            Self::Indeterminate
-        }
-    }
+    use crate::{Dialer, attempts::tests::Failed};
 
     #[tokio::test(start_paused = true)]
     async fn write_that_is_refused_to_the_end_is_not_left_in_doubt() {
@@ -179,7 +163,7 @@ mod tests {
         for ms in 300..600 {
             let retries = Retries::new(&pool, Route::Leader, Safety::Once, Duration::from_millis(ms));
             let ended = until_answered(retries, refuse, |_, _| Outcome::<Failed>::Unavailable).await;
-            assert_eq!(ended.err(), Some(Failed::Unavailable), "with {ms} ms");
+            assert!(matches!(ended, Err(Failed::Unavailable)), "with {ms} ms");
         }
     }
 }
