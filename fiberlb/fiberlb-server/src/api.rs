@@ -14,6 +14,7 @@ mod policies;
 mod pools;
 mod projects;
 mod stats;
+mod trial;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};

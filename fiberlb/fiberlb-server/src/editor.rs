@@ -32,7 +32,7 @@ use uuid::Uuid;
 use self::draft::Draft;
 pub(crate) use self::{
     addresses::AddressError,
-    balancers::{CreateBalancer, DeleteBalancer, UpdateBalancer},
+    balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
     listeners::{CreateListener, DeleteListener, UpdateListener},
     members::{CreateMember, DeleteMember, UpdateMember},

@@ -56,6 +56,7 @@ pub(crate) struct Seen {
 struct Finding {
     gets_traffic: bool,
     is_down: bool,
+    is_barred: bool,
     message: String,
 }
 
@@ -82,8 +83,21 @@ impl Reports {
         let finding = trouble.map(|(gets_traffic, why)| Finding {
             gets_traffic,
             is_down: !gets_traffic,
+            is_barred: false,
             message: cut(why),
         });
+        self.note(id, finding);
+    }
+
+    /// The machine cannot have the port or the address of a listener, until somebody changes the machine.
+    pub(crate) fn barred(&self, id: Uuid, why: String) {
+        self.note(
+            id,
+            Some(Finding { gets_traffic: false, is_down: true, is_barred: true, message: cut(why) }),
+        );
+    }
+
+    fn note(&self, id: Uuid, finding: Option<Finding>) {
         self.0.send_if_modified(|seen| {
             let is_new = seen.listeners.get(&id) != finding.as_ref();
             match finding {
@@ -193,8 +207,8 @@ fn remarks<'a>(found: impl Iterator<Item = (&'a Uuid, &'a Finding)>, room: &mut 
         remarks.entry(finding).or_default().insert(*id);
     }
     let remark = |(finding, ids): (&Finding, BTreeSet<Uuid>)| {
-        let Finding { gets_traffic, is_down, message } = finding.clone();
-        Remark { gets_traffic, is_down, message, ids }
+        let Finding { gets_traffic, is_down, is_barred, message } = finding.clone();
+        Remark { gets_traffic, is_down, is_barred, message, ids }
     };
     remarks.into_iter().map(remark).collect()
 }
@@ -210,7 +224,7 @@ fn finding(report: &Report<'_, Target>, is_checked: bool) -> Option<(Uuid, Findi
     (!is_well).then(|| {
         let message = cut(report.to_string());
         let is_down = matches!(report.state, State::Down | State::Ejected);
-        let finding = Finding { gets_traffic: report.is_in_turn, is_down, message };
+        let finding = Finding { gets_traffic: report.is_in_turn, is_down, is_barred: false, message };
         (Uuid::from_u128(report.member.id), finding)
     })
 }
@@ -281,6 +295,7 @@ mod tests {
         let remark = Remark {
             gets_traffic: false,
             is_down: true,
+            is_barred: false,
             message: "down: connection refused".to_owned(),
             ids,
         };
@@ -310,6 +325,7 @@ mod tests {
                 let finding = Finding {
                     gets_traffic: false,
                     is_down: true,
+                    is_barred: false,
                     message: "the address is elsewhere".to_owned(),
                 };
                 (Uuid::from_u128(number), finding)

@@ -165,7 +165,7 @@ mod tests {
     use crate::plan::examples;
 
     fn remark(message: &str, id: Uuid) -> Vec<Remark> {
-        vec![Remark { gets_traffic: false, is_down: true, message: message.to_owned(), ids: [id].into() }]
+        vec![Remark { is_down: true, message: message.to_owned(), ids: [id].into(), ..Remark::default() }]
     }
 
     fn stored<E>(record: E, version: u64) -> Stored<E> {

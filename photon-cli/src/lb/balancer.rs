@@ -16,7 +16,7 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, Unserved, all, answer, certificate,
+    Session, Unserved, all, answer,
     change::{Change, Naming, State, Terms, Wait},
     check::CheckArgs,
     clients::persistence,
@@ -162,7 +162,7 @@ impl Create {
     }
 }
 
-/// Creates a load balancer and shows what the machines make of it. If none of them can have one of its ports, it is deleted again.
+/// Creates a load balancer and shows what the machines make of it.
 ///
 /// # Errors
 /// The call's status, or [`Unserved`] when clients do not reach it everywhere.
@@ -172,9 +172,8 @@ pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
     given::once(&wanted.members)?;
     let (name, wait) = (wanted.name.clone(), Wait { no_wait: wanted.wait.no_wait });
     let is_ordered = wanted.identity.is_ordered();
-    let spec = wanted.spec()?;
-    let brings_certificate = !spec.certificates.is_empty();
-    let request = CreateLoadBalancerRequest { project: session.project(), spec: Some(spec) };
+    let (project, spec) = (session.project(), Some(wanted.spec()?));
+    let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
     let created = session.client.load_balancers().create_load_balancer(session.request(request)).await;
     let has_certificate = created.as_ref().is_err_and(|status| {
         status.code() == Code::AlreadyExists && status.message().contains("has a certificate")
@@ -185,14 +184,6 @@ pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
         return show::run(&created.id, session).await;
     }
     session.until_served(created.version, &wait).await?;
-    if let Some(obstacle) = session.obstacle(&created.id, None).await? {
-        let terms = Terms { if_version: 0, wait };
-        remove(&created.id, true, &terms, session).await?;
-        if brings_certificate {
-            certificate::remove(&name, &terms, session).await?;
-        }
-        return answer(Err(obstacle), || format!("load balancer {name} was not created"));
-    }
     let issued = if is_ordered { session.until_issued(&name, "").await?.1 } else { Ok(()) };
     let shown = session.first_status(&created.id).await?;
     shown.print(session.output)?;
@@ -253,14 +244,9 @@ pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
     let Delete { balancer, cascade, yes, terms } = delete;
     let with = if cascade { " with its listeners, pools and members" } else { "" };
     confirm(&format!("This deletes load balancer {balancer}{with}."), yes, Alone::Done)?;
-    remove(&balancer, cascade, &terms, session).await?;
-    Ok(line(&format!("deleted {balancer}"))?)
-}
-
-async fn remove(balancer: &str, cascade: bool, terms: &Terms, session: &Session) -> Result<()> {
     let request = DeleteLoadBalancerRequest {
         project: session.project(),
-        load_balancer: balancer.to_owned(),
+        load_balancer: balancer.clone(),
         expected_version: terms.if_version,
         cascade,
     };
@@ -268,12 +254,13 @@ async fn remove(balancer: &str, cascade: bool, terms: &Terms, session: &Session)
     let is_used = deleted.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
     let deleted = answer(deleted, || match is_used {
         true => {
-            let next = session.command(&["delete", balancer, "--cascade"]);
+            let next = session.command(&["delete", &balancer, "--cascade"]);
             format!("load balancer {balancer} was not deleted; with all that it has: {next}")
         }
         false => format!("load balancer {balancer} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await
+    session.until_served(deleted.version, &terms.wait).await?;
+    Ok(line(&format!("deleted {balancer}"))?)
 }
 
 #[cfg(test)]

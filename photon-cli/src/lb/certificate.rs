@@ -255,15 +255,6 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
 
 async fn delete(named: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
     confirm(&format!("This deletes certificate {named} with its private key."), yes, Alone::Done)?;
-    remove(named, terms, session).await?;
-    Ok(line(&format!("deleted {named}"))?)
-}
-
-/// Deletes a certificate without a word.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn remove(named: &str, terms: &Terms, session: &Session) -> Result<()> {
     let (project, certificate) = (session.project(), named.to_owned());
     let request = DeleteCertificateRequest { project, certificate, expected_version: terms.if_version };
     let deleted = session.client.certificates().delete_certificate(session.request(request)).await;
@@ -277,5 +268,6 @@ pub(super) async fn remove(named: &str, terms: &Terms, session: &Session) -> Res
         }
         false => format!("certificate {named} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await
+    session.until_served(deleted.version, &terms.wait).await?;
+    Ok(line(&format!("deleted {named}"))?)
 }

@@ -146,7 +146,11 @@ pub(super) async fn run(verb: ListenerVerb, session: &Session) -> Result<()> {
         ListenerVerb::Update(wanted) => update(wanted, session).await,
         ListenerVerb::Delete { listener, yes, terms } => {
             confirm(&format!("This deletes listener {listener}."), yes, Alone::Done)?;
-            remove(&listener, &terms, session).await?;
+            let (project, expected_version) = (session.project(), terms.if_version);
+            let request = DeleteListenerRequest { project, listener: listener.clone(), expected_version };
+            let deleted = session.client.listeners().delete_listener(session.request(request)).await;
+            let deleted = answer(deleted, || format!("listener {listener} was not deleted"))?;
+            session.until_served(deleted.version, &terms.wait).await?;
             Ok(line(&format!("deleted {listener}"))?)
         }
     }
@@ -199,29 +203,13 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         ..settings.spec()?
     };
     let (project, load_balancer) = (session.project(), balancer.clone());
-    let request = CreateListenerRequest { project, load_balancer, spec: Some(spec) };
+    let request = CreateListenerRequest { project, load_balancer, spec: Some(spec), no_wait: wait.no_wait };
     let created = session.client.listeners().create_listener(session.request(request)).await;
-    let failed = || format!("load balancer {balancer} does not listen at port {port}");
-    let created = answer(created, failed)?;
-    if wait.no_wait {
-        return show(created, session).await;
-    }
+    let created = answer(created, || format!("load balancer {balancer} does not listen at port {port}"))?;
     session.until_served(created.version, &wait).await?;
     let (balancer, id) = (created.load_balancer_id.clone(), created.id.clone());
-    if let Some(obstacle) = session.obstacle(&balancer, Some(&id)).await? {
-        remove(&id, &Terms { if_version: 0, wait }, session).await?;
-        return answer(Err(obstacle), failed);
-    }
     show(created, session).await?;
-    session.ensure_reached(&balancer, &id).await
-}
-
-async fn remove(listener: &str, terms: &Terms, session: &Session) -> Result<()> {
-    let (project, expected_version) = (session.project(), terms.if_version);
-    let request = DeleteListenerRequest { project, listener: listener.to_owned(), expected_version };
-    let deleted = session.client.listeners().delete_listener(session.request(request)).await;
-    let deleted = answer(deleted, || format!("listener {listener} was not deleted"))?;
-    session.until_served(deleted.version, &terms.wait).await
+    if wait.no_wait { Ok(()) } else { session.ensure_reached(&balancer, &id).await }
 }
 
 async fn update(Update { listener, settings, change }: Update, session: &Session) -> Result<()> {

@@ -13,7 +13,6 @@ use photon_runtime::{
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
 use super::{
     Session, Unserved, answer,
@@ -30,9 +29,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const NO_MACHINE: &str = "no machine balances load";
 /// What a machine says that cannot read what a newer program has written.
 const TOO_OLD: &str = "this machine runs an older version";
-/// What a machine says that cannot have a listener's port or address.
-const CANNOT_LISTEN: [&str; 3] =
-    ["is taken by another program", "is no address of the machine", "may not listen on port"];
 
 /// A load balancer with all that it has and what the machines say of it, as the API has it.
 #[derive(Debug, Serialize)]
@@ -215,15 +211,6 @@ impl Shown {
         meant.find_map(refusal)
     }
 
-    /// Why no machine can have the port or the address of one of these listeners.
-    fn obstacle(&self, is_meant: impl Fn(&ListenerRow) -> bool) -> Option<String> {
-        let cannot = |finding: &FindingRow| CANNOT_LISTEN.iter().any(|words| finding.message.contains(words));
-        let mut meant = self.listeners.iter().filter(|shown| is_meant(&shown.listener));
-        let deaf = meant.find(|shown| !shown.findings.is_empty() && shown.findings.iter().all(cannot))?;
-        let said = |finding: &FindingRow| format!("{} ({})", finding.message, finding.machines.join(", "));
-        Some(deaf.findings.iter().map(said).collect::<Vec<_>>().join("; "))
-    }
-
     /// What a machine serves as it was before, or not at all, because it cannot read what is wanted.
     fn misread(&self) -> Option<String> {
         let said = self.table().into_iter().find(|said| said.why.contains(TOO_OLD))?;
@@ -262,12 +249,6 @@ impl Session {
         let status = self.client.load_balancers().get_load_balancer_status(self.request(request)).await;
         let status = answer(status, || format!("load balancer {balancer} cannot be shown"))?;
         Ok(Shown { project: self.project(), ..status.into() })
-    }
-
-    /// Why no machine can listen for a load balancer, or for this one of its listeners. Only the machines can tell, so the API has accepted it.
-    pub(super) async fn obstacle(&self, balancer: &str, listener: Option<&str>) -> Result<Option<Status>> {
-        let why = self.status(balancer).await?.obstacle(|row| listener.is_none_or(|id| row.id == id));
-        Ok(why.map(Status::failed_precondition))
     }
 
     /// Makes sure that clients reach a listener. Both are ids.
@@ -420,18 +401,5 @@ mod tests {
         };
         assert!(checked("up") && checked("not checked, as the pool has no health monitor"));
         assert!(!checked("not checked") && !checked("not checked (others get the requests)"));
-    }
-
-    #[test]
-    fn only_a_port_that_no_machine_can_have_is_an_obstacle() {
-        let taken = || finding(false, "port 80 is taken by another program of the machine", &["b"]);
-        let obstacle = |findings| shown(findings, Vec::new(), &["a", "b"]).obstacle(|_| true);
-        assert_eq!(obstacle(vec![finding(true, "it listens", &["a"]), taken()]), None);
-        assert_eq!(obstacle(vec![finding(false, "it is disabled", &["a", "b"])]), None);
-        assert_eq!(obstacle(Vec::new()), None);
-        assert_eq!(
-            obstacle(vec![finding(false, "10.0.0.9 is no address of the machine", &["a"]), taken()]).unwrap(),
-            "10.0.0.9 is no address of the machine (a); port 80 is taken by another program of the machine (b)"
-        );
     }
 }

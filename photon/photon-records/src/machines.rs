@@ -103,20 +103,33 @@ impl<M: Machine> Machines<M> {
     /// # Errors
     /// Those of [`Machines::all`].
     pub async fn wait_for(&self, version: Version, limit: Duration) -> Result<Progress, StoreError> {
+        let is_behind = |machine: &M| machine.version() < version;
+        let machines = self.until(limit, |machines| !machines.values().any(is_behind)).await?;
+        let behind = machines.iter().filter(|(_, machine)| is_behind(machine));
+        Ok(Progress { waiting_for: behind.map(|(name, _)| name.clone()).collect(), machines: machines.len() })
+    }
+
+    /// The machines that count, as soon as they have told enough, or as they are after `limit`.
+    ///
+    /// # Errors
+    /// Those of [`Machines::all`].
+    pub async fn until(
+        &self,
+        limit: Duration,
+        is_enough: impl Fn(&BTreeMap<String, M>) -> bool,
+    ) -> Result<BTreeMap<String, M>, StoreError> {
         let until = Instant::now() + limit;
         let (mut changes, mut heard) = (self.records.versions(), self.heard.subscribe());
         loop {
             let machines = self.living().await?;
-            let behind = machines.iter().filter(|(_, machine)| machine.version() < version);
-            let waiting_for: Vec<String> = behind.map(|(name, _)| name.clone()).collect();
             let news = async {
                 tokio::select! {
                     _ = changes.changed() => {}
                     _ = heard.changed() => {}
                 }
             };
-            if waiting_for.is_empty() || timeout_at(until, news).await.is_err() {
-                return Ok(Progress { waiting_for, machines: machines.len() });
+            if is_enough(&machines) || timeout_at(until, news).await.is_err() {
+                return Ok(machines);
             }
         }
     }

@@ -67,14 +67,17 @@ impl LoadBalancers for Api {
         request: Request<CreateLoadBalancerRequest>,
     ) -> Result<Response<LoadBalancer>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let CreateLoadBalancerRequest { project, spec } = request.into_inner();
+        let CreateLoadBalancerRequest { project, spec, no_wait } = request.into_inner();
         let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
         let change = CreateBalancer { spec: &spec };
         let edited = self.editor.edit(&project, &caller.author(), &change).await;
         // Wipes their private keys.
         spec.certificates.into_iter().map(Given).for_each(drop);
-        let ((id, record), version) = edited?;
-        Ok(Response::new(self.shown(Stored { project, id, version, record })))
+        let ((id, founded), version) = edited?;
+        if !no_wait {
+            self.try_balancer(&caller, &Place { project: project.clone(), id }, &founded, version).await?;
+        }
+        Ok(Response::new(self.shown(Stored { project, id, version, record: founded.record })))
     }
 
     async fn get_load_balancer(

@@ -22,12 +22,15 @@ impl Listeners for Api {
         request: Request<CreateListenerRequest>,
     ) -> Result<Response<Listener>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let CreateListenerRequest { project, load_balancer, spec } = request.into_inner();
+        let CreateListenerRequest { project, load_balancer, spec, no_wait } = request.into_inner();
         let place = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let (Place { project, id: balancer }, spec) = (place, given(spec)?);
         let pool = self.pool(&project, spec.default_pool.as_deref()).await?;
         let change = CreateListener { balancer, spec: &spec, pool };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        if !no_wait {
+            self.try_listener(&caller, &Place { project: project.clone(), id }, version).await?;
+        }
         Ok(Response::new(wire::listener(Stored { project, id, version, record })))
     }
 

@@ -142,7 +142,7 @@ impl Node {
 
     /// Creates a load balancer in the caller's project.
     async fn create(&self, token: &Token, spec: LoadBalancerSpec) -> Result<v1::LoadBalancer, Status> {
-        let request = v1::CreateLoadBalancerRequest { project: String::new(), spec: Some(spec) };
+        let request = v1::CreateLoadBalancerRequest { spec: Some(spec), ..Default::default() };
         Ok(self.balancers().create_load_balancer(by(token, request)).await?.into_inner())
     }
 

@@ -24,8 +24,16 @@ pub(crate) struct CreateBalancer<'a> {
     pub(crate) spec: &'a LoadBalancerSpec,
 }
 
+/// A new load balancer, and what has come with it.
+#[derive(Debug)]
+pub(crate) struct Founded {
+    pub(crate) record: BalancerRecord,
+    pub(crate) listeners: Vec<Uuid>,
+    pub(crate) certificates: Vec<Uuid>,
+}
+
 impl Change for CreateBalancer<'_> {
-    type Made = (Uuid, BalancerRecord);
+    type Made = (Uuid, Founded);
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
         let record = BalancerRecord { stamp: draft.stamp(), ..spec::balancer(self.spec, None, draft.reach)? };
@@ -35,9 +43,10 @@ impl Change for CreateBalancer<'_> {
         draft.held.gain(Kind::Balancer, 1)?;
         draft.rename(Kind::Balancer, id, "", &record.name).await?;
         draft.records.create(keys::object(Kind::Balancer, draft.project, id), &record)?;
+        let (mut listeners, mut certificates) = (Vec::new(), Vec::new());
         for (index, spec) in self.spec.certificates.iter().enumerate() {
             let made = draft.add_certificate(spec).await;
-            made.map_err(|error| error.within("certificates", index))?;
+            certificates.push(made.map_err(|error| error.within("certificates", index))?.0);
         }
         let mut pools = BTreeMap::new();
         for (index, spec) in self.spec.pools.iter().enumerate() {
@@ -51,7 +60,8 @@ impl Change for CreateBalancer<'_> {
             let pool = named.map(|name| pools.get(name).copied().ok_or_else(|| without(name)));
             let pool = pool.transpose().map_err(within)?;
             let at = Frontend { balancer: id, address: record.address, pool: pool.map(|(pool, _)| pool) };
-            let (_, made) = draft.add_listener(at, spec).await.map_err(within)?;
+            let (listener, made) = draft.add_listener(at, spec).await.map_err(within)?;
+            listeners.push(listener);
             let used = made.pools();
             for (name, (pool, speaks)) in pools.iter().filter(|(_, (pool, _))| used.contains(pool)) {
                 let field = if made.pool == Some(*pool) { "default_pool" } else { "redirect_pool" };
@@ -59,7 +69,7 @@ impl Change for CreateBalancer<'_> {
                 fits.map_err(|error| within(error.into()))?;
             }
         }
-        Ok((id, record))
+        Ok((id, Founded { record, listeners, certificates }))
     }
 }
 

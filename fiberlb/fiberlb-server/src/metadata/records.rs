@@ -332,13 +332,16 @@ pub(crate) struct MachineRecord {
 }
 
 /// The same that is to be said of several listeners or members.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Remark {
     /// New requests are taken or sent there all the same.
     pub(crate) gets_traffic: bool,
     /// It fails; otherwise something else is to be said of it.
     #[serde(default)]
     pub(crate) is_down: bool,
+    /// The machine cannot have the listener's port or address until somebody changes the machine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_barred: bool,
     /// For people.
     pub(crate) message: String,
     pub(crate) ids: BTreeSet<Uuid>,

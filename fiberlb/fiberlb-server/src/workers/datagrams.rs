@@ -16,7 +16,7 @@ use photon_runtime::Takeover;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{
-    sockets::{explain, is_without_ipv6},
+    sockets::{is_without_ipv6, tell_unbound},
     troubles::Troubles,
 };
 use crate::{plan::Plan, reports::Reports};
@@ -65,21 +65,22 @@ impl UdpSockets {
                 self.troubles.tell(listener, plan, reports);
                 continue;
             }
-            let bound = self.open(*address, plan.addresses.contains_key(&address.ip()));
-            reports.listener(listener.id, bound.as_ref().err().map(|error| explain(*address, error)));
-            match bound {
+            match self.open(*address, plan.addresses.contains_key(&address.ip())) {
                 Ok(sockets) => {
                     for (number, socket) in sockets.into_iter().enumerate() {
                         new[number % self.workers].push((*address, socket));
                     }
                     self.bound.insert(*address);
                     self.missing.remove(address);
+                    reports.listener(listener.id, None);
                     self.troubles.tell(listener, plan, reports);
                 }
-                Err(error) if self.missing.insert(*address) => {
-                    tracing::warn!(listener = %listener.id, %address, %error, "a listener is not served");
+                Err(error) => {
+                    if self.missing.insert(*address) {
+                        tracing::warn!(listener = %listener.id, %address, %error, "a listener is not served");
+                    }
+                    tell_unbound(listener.id, *address, &error, reports);
                 }
-                Err(_) => {}
             }
         }
         new

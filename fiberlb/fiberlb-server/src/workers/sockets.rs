@@ -14,6 +14,7 @@ use metadata_store::Version;
 use nix::libc::EAFNOSUPPORT;
 use photon_runtime::Takeover;
 use socket2::{Domain, Protocol, Socket, Type};
+use uuid::Uuid;
 
 use super::troubles::Troubles;
 use crate::{plan::Plan, reports::Reports};
@@ -84,7 +85,7 @@ impl Sockets {
                     if self.missing.insert(*address) {
                         tracing::warn!(listener = %listener.id, %address, %error, "a listener is not served");
                     }
-                    reports.listener(listener.id, Some(explain(*address, &error)));
+                    tell_unbound(listener.id, *address, &error, reports);
                 }
             }
         }
@@ -177,16 +178,24 @@ fn finish(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Why nobody can listen at an address, for whoever wanted it.
-pub(super) fn explain(address: SocketAddr, error: &io::Error) -> String {
+/// Tells whoever wanted a listener why nobody can listen at its address.
+pub(super) fn tell_unbound(listener: Uuid, address: SocketAddr, error: &io::Error, reports: &Reports) {
+    match bar(address, error) {
+        Some(why) => reports.barred(listener, why),
+        None => reports.listener(listener, Some(format!("cannot listen on {address}: {error}"))),
+    }
+}
+
+/// What keeps the machine from an address, if that does not pass by itself as a lack of files does.
+fn bar(address: SocketAddr, error: &io::Error) -> Option<String> {
     let (ip, port) = (address.ip(), address.port());
     match error.kind() {
-        io::ErrorKind::AddrInUse => format!("port {port} is taken by another program of the machine"),
-        io::ErrorKind::AddrNotAvailable => format!("{ip} is no address of the machine"),
-        io::ErrorKind::PermissionDenied => {
-            format!("the process may not listen on port {port}; below 1024 it needs CAP_NET_BIND_SERVICE")
-        }
-        _ => format!("cannot listen on {address}: {error}"),
+        io::ErrorKind::AddrInUse => Some(format!("port {port} is taken by another program of the machine")),
+        io::ErrorKind::AddrNotAvailable => Some(format!("{ip} is no address of the machine")),
+        io::ErrorKind::PermissionDenied => Some(format!(
+            "the process may not listen on port {port}; below 1024 it needs CAP_NET_BIND_SERVICE"
+        )),
+        _ => None,
     }
 }
 
@@ -209,7 +218,8 @@ mod tests {
 
         let theirs = TcpListener::bind(any()).unwrap();
         let error = bind(theirs.local_addr().unwrap(), 1).unwrap_err();
-        assert!(explain(address, &error).ends_with("is taken by another program of the machine"), "{error}");
+        let why = bar(address, &error).unwrap();
+        assert!(why.ends_with("is taken by another program of the machine"), "{why}");
     }
 
     #[test]

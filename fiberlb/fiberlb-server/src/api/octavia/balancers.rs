@@ -43,8 +43,10 @@ pub(super) async fn create(
     let project = octavia.home(&visit, &caller, &named).await?;
     let spec = octavia.placed(wanted::balancer(fields)?).await?;
     let change = CreateBalancer { spec: &spec };
-    let ((id, _), _) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
-    octavia.balancer(&visit, &Place { project, id }).await.map(created)
+    let ((id, founded), version) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
+    let place = Place { project, id };
+    octavia.api.try_balancer(&caller, &place, &founded, version).await?;
+    octavia.balancer(&visit, &place).await.map(created)
 }
 
 pub(super) async fn show(

@@ -82,8 +82,10 @@ pub(super) async fn create(
     octavia.ensure_let_in(&spec, &project, balancer).await?;
     let pool = octavia.api.pool(&project, spec.default_pool.as_deref()).await?;
     let change = CreateListener { balancer, spec: &spec, pool };
-    let ((id, _), _) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
-    octavia.listener(&visit, &Place { project, id }).await.map(created)
+    let ((id, _), version) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
+    let place = Place { project, id };
+    octavia.api.try_listener(&caller, &place, version).await?;
+    octavia.listener(&visit, &place).await.map(created)
 }
 
 pub(super) async fn show(

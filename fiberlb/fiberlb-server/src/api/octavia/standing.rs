@@ -193,7 +193,7 @@ mod tests {
 
     fn machine(version: u64, down: &[Uuid]) -> MachineRecord {
         let ids = down.iter().copied().collect();
-        let down = Remark { gets_traffic: false, is_down: true, message: "down".to_owned(), ids };
+        let down = Remark { is_down: true, message: "down".to_owned(), ids, ..Remark::default() };
         MachineRecord { version: Version(version), members: vec![down], ..MachineRecord::default() }
     }
 

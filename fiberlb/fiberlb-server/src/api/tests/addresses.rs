@@ -31,7 +31,7 @@ async fn address_of_a_pool_is_given_out_once() {
     let wanted = || LoadBalancerSpec { address_pool: "office".to_owned(), ..LoadBalancerSpec::default() };
     let mut creates = JoinSet::new();
     for token in [eve, max, eve, max, eve] {
-        let request = v1::CreateLoadBalancerRequest { project: String::new(), spec: Some(wanted()) };
+        let request = v1::CreateLoadBalancerRequest { spec: Some(wanted()), ..Default::default() };
         let (mut balancers, request) = (node.balancers(), by(token, request));
         creates.spawn(async move { balancers.create_load_balancer(request).await });
     }

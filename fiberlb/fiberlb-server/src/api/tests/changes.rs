@@ -47,7 +47,7 @@ async fn names_ports_and_members_are_given_out_once() {
     let mut creates = JoinSet::new();
     for port in 80..88 {
         let (mut balancers, spec) = (node.balancers(), Some(web("web", port, 1)));
-        let request = by(eve, v1::CreateLoadBalancerRequest { project: String::new(), spec });
+        let request = by(eve, v1::CreateLoadBalancerRequest { spec, ..Default::default() });
         creates.spawn(async move { balancers.create_load_balancer(request).await.map(drop) });
     }
     let outcomes = creates.join_all().await;

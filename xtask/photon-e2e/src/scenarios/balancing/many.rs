@@ -65,7 +65,7 @@ async fn create(api: (Channel, BearerToken), number: usize, port: u16, served: u
         ..ListenerSpec::default()
     };
     let (load_balancer, spec) = (NAME.to_owned(), Some(listener));
-    let request = CreateListenerRequest { load_balancer, spec, ..Default::default() };
+    let request = CreateListenerRequest { load_balancer, spec, no_wait: true, ..Default::default() };
     ListenersClient::with_interceptor(channel, token).create_listener(request).await?;
     Ok(())
 }

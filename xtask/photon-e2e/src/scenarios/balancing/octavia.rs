@@ -2,7 +2,7 @@
 
 mod tempest;
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{net::TcpListener, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -71,6 +71,19 @@ fn redirect(client: &Client) -> Result<()> {
     }
     let moved = outcome(port, "/cart?item=1")?;
     ensure!(moved == "302 https://a.example/cart?item=1", "{moved}");
+    Ok(())
+}
+
+/// Asks for a port that another program has.
+fn refuse_taken_port(client: &Client) -> Result<()> {
+    let other = TcpListener::bind("127.0.0.1:0")?;
+    let port = other.local_addr()?.port();
+    let create =
+        format!("loadbalancer listener create --name taken --protocol HTTP --protocol-port {port} lb1");
+    let error = format!("{:#}", client.run(&create).err().context("a taken port is accepted")?);
+    ensure!(error.contains("is taken by another program") && error.contains("409"), "{error}");
+    let listeners = client.run("loadbalancer listener list")?;
+    ensure!(!listeners.contains("taken"), "the listener has stayed: {listeners}");
     Ok(())
 }
 
@@ -149,6 +162,7 @@ pub(in crate::scenarios) async fn octavias_cookbook_works_as_it_is_typed(run: Ru
     clients.until_answered_by(&["one", "two"]).await?;
     terminate_tls(&client, &run.folder).context("HTTPS")?;
     redirect(&client).context("a redirect")?;
+    refuse_taken_port(&client)?;
     persist(&client, &run.folder, port).context("persistence")?;
     pass_datagrams(&client, &run.folder).await.context("UDP")?;
 

@@ -143,8 +143,9 @@ impl Api for Server {
                 let protocol_port = Some(port(key));
                 let spec = Some(ListenerSpec { name, description, protocol_port, ..ListenerSpec::default() });
                 let load_balancer = COMMON.to_owned();
+                // The history has one change for each call, so none is taken back.
                 let request =
-                    CreateListenerRequest { load_balancer, spec, ..CreateListenerRequest::default() };
+                    CreateListenerRequest { load_balancer, spec, no_wait: true, ..Default::default() };
                 Ok(self.listeners().create_listener(request).await?.into_inner().into())
             }
             Kind::Member => {

@@ -216,7 +216,9 @@ impl Edits {
             ..ListenerSpec::default()
         };
         let load_balancer = NAME.to_owned();
-        let request = CreateListenerRequest { load_balancer, spec: Some(spec), ..Default::default() };
+        // An answer that waits for the machines would hide how long they take.
+        let request =
+            CreateListenerRequest { load_balancer, spec: Some(spec), no_wait: true, ..Default::default() };
         client.create_listener(request).await?;
         Ok(())
     }
