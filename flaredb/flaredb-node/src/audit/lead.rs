@@ -140,6 +140,7 @@ mod tests {
             voter: *hash >= 0,
             matched_index: None,
             short_of_space: false,
+            silent: false,
         };
         let members: Vec<MemberStatus> = (1..).zip(hashes).map(member).collect();
         let heard = |hash: &i8| (*hash != 0).then(|| vec![hash.unsigned_abs(); 32]);

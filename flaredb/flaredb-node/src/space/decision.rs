@@ -48,6 +48,7 @@ mod tests {
             voter: true,
             matched_index: None,
             short_of_space,
+            silent: false,
         };
         (1..).zip(short).map(member).collect()
     }

@@ -70,6 +70,8 @@ pub struct MemberStatus {
     pub matched_index: Option<u64>,
     /// Its disk is full or about to be: this node by itself, of others what they told this node while it led.
     pub short_of_space: bool,
+    /// On the leader: it did not answer the last time.
+    pub silent: bool,
 }
 
 /// What a replica knows of its region. Indexes count entries from 1.
@@ -130,6 +132,7 @@ fn members(replica: &Replica, metrics: &RaftMetrics) -> Vec<MemberStatus> {
         endpoint: node.addr.clone(),
         voter: voters.contains(id),
         matched_index: matched(id).map(|log_id| position(log_id.as_ref())),
+        silent: replica.network.addresses.is_silent(*id),
         short_of_space: match *id == replica.node_id {
             true => replica.log.space().is_short(),
             false => replica.network.addresses.is_short(*id),

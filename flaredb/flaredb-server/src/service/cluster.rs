@@ -13,7 +13,7 @@ use flaredb_proto::v1::{
     RegionStatus, RemoveMemberRequest, StatusRequest, StatusResponse, TransferLeaderRequest,
     TransferLeaderResponse, cluster_server::Cluster,
 };
-use flaredb_raft::{ChangeError, GroupStatus};
+use flaredb_raft::{ChangeError, GroupStatus, Role};
 use photon_runtime::{Action, Health};
 use tonic::{Request, Response, Status};
 
@@ -53,6 +53,7 @@ impl Cluster for Api {
         let region = self.allow_cluster(&request, Action::Admin)?;
         let request = request.into_inner();
         check_member(&request)?;
+        check_vacant(&request, &region.group.status())?;
         region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
         if !request.learner {
             promote(region, request.node_id, CATCH_UP_PATIENCE).await?;
@@ -116,6 +117,19 @@ fn check_member(request: &AddMemberRequest) -> Result<(), Refusal> {
         return Err(Refusal::invalid("endpoint", found, DIALABLE));
     }
     Ok(())
+}
+
+/// A node would never catch up where another member answers. It may have the address of one that is lost, which only the leader knows.
+fn check_vacant(request: &AddMemberRequest, status: &GroupStatus) -> Result<(), Refusal> {
+    let wanted = request.endpoint.trim_end_matches('/');
+    let mut others = status.members.iter().filter(|member| member.id != request.node_id && !member.silent);
+    match others.find(|member| member.endpoint.trim_end_matches('/') == wanted) {
+        Some(member) if status.role == Role::Leader => {
+            let found = format!("{:?}, where node {} answers", request.endpoint, member.id);
+            Err(Refusal::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn members(region: &Region) -> MembersResponse {

@@ -54,6 +54,35 @@ async fn any_node_reads_what_was_just_written_and_a_stopped_leader_is_replaced()
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn new_node_gets_the_address_of_a_lost_member_and_not_of_one_that_answers() {
+    let cloud = Cloud::new();
+    let mut nodes = cluster(&cloud, 3).await;
+    let client = cloud.client(&nodes);
+    create(&client, "notes", NamespaceMode::Strong).await;
+    let first = leader(&cloud, &nodes).await;
+    // The third node may have been silent until a moment ago.
+    let has_all = async || {
+        let members = cloud.client([&nodes[first]]).cluster().members().await.ok()?;
+        members.iter().all(|member| member.matched_index > Some(1)).then_some(())
+    };
+    wait_for("all nodes have the log", has_all).await;
+    for (id, node) in (1..).zip(&nodes) {
+        let error = client.cluster().add(4, &node.endpoint, true).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("where node {id} answers")), "{error}");
+    }
+    assert_eq!(client.cluster().members().await.unwrap().len(), 3);
+
+    let lost = nodes.remove((first + 1) % 3);
+    let endpoint = lost.endpoint.clone();
+    lost.stop().await;
+    let added = async || client.cluster().add(4, &endpoint, true).await.ok();
+    assert_eq!(wait_for("the address is vacant", added).await.len(), 4);
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
 /// Writes a key that nobody else writes, and reads it after each write; returns how often.
 async fn write_and_read(client: &RdbClient, key: String, is_over: &AtomicBool) -> u64 {
     let (mut version, mut reads) = (0, 0);
