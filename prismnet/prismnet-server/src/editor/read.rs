@@ -85,12 +85,13 @@ impl Editor {
             if project.is_some_and(|project| project != home) {
                 continue;
             }
-            let page =
-                read::<RulesRecord>(self.store(), &keys::page(&home, group, keys::page_of(id))).await?;
-            let Some((version, mut page)) = page else { continue };
-            let version = page.version_of(id, version);
-            if let Some(record) = page.rules.remove(&id) {
-                return Ok((group, Stored { project: home, id, version, record }));
+            for number in 0.. {
+                let key = keys::page(&home, group, keys::page_of(id, number));
+                let Some((version, mut page)) = read::<RulesRecord>(self.store(), &key).await? else { break };
+                let version = page.version_of(id, version);
+                if let Some(record) = page.rules.remove(&id) {
+                    return Ok((group, Stored { project: home, id, version, record }));
+                }
             }
         }
         Err(EditError::Missing { kind: Kind::Rule, named: id.to_string() })

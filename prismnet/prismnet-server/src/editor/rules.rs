@@ -1,6 +1,6 @@
 //! Changes of the rules of security groups.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use metadata_store::{MetadataStore as _, Page, Version};
 use prismnet_proto::v1::RuleSpec;
@@ -17,6 +17,8 @@ use crate::{
 
 /// Most rules that are added at once, which is one commit. Of those that name other groups, some hundred fit into that.
 const RULES_MAX: usize = 10_000;
+/// A record with so many rules gets no more. A change rewrites one record of each chain at most, so it fits into a commit however large the group is.
+const FULL: usize = 32;
 /// What the deletion of a group needs beside its rules, at most, and one rule more.
 pub(super) const OPERATIONS_OF_GROUP: usize = 20;
 
@@ -54,16 +56,17 @@ impl Change for DeleteRule {
     type Made = ();
 
     fn wants(&self, project: &str) -> Vec<String> {
-        vec![keys::page(project, self.group, keys::page_of(self.id))]
+        vec![keys::page(project, self.group, keys::page_of(self.id, 0))]
     }
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let mut page = draft.page(self.group, keys::page_of(self.id)).await?;
         let missing = || EditError::Missing { kind: Kind::Rule, named: self.id.to_string() };
-        let rule = page.record.rules.remove(&self.id).ok_or_else(missing)?;
+        let mut pages = draft.chains(self.group, vec![self.id]).await?.into_iter().flatten();
+        let taken = pages.find_map(|mut page| Some((page.record.rules.remove(&self.id)?, page)));
+        let (rule, mut page) = taken.ok_or_else(missing)?;
         page.record.versions.remove(&self.id);
         draft.lose_rule(self.group, self.id, &rule);
-        draft.put_page(self.group, keys::page_of(self.id), &page)
+        draft.put_page(page)
     }
 }
 
@@ -77,21 +80,22 @@ fn name(project: &str, rule: &RuleSpec) -> Option<String> {
 /// A record with some rules of a group, while it is changed.
 #[derive(Debug)]
 struct RulesPage {
+    key: String,
     version: Version,
     record: RulesRecord,
 }
 
 impl RulesPage {
-    fn new(version: Version, mut record: RulesRecord) -> Self {
+    fn new(key: String, version: Version, mut record: RulesRecord) -> Self {
         // The record gets another version, and the rules keep theirs.
         for id in record.rules.keys() {
             record.versions.entry(*id).or_insert(version);
         }
-        Self { version, record }
+        Self { key, version, record }
     }
 }
 
-/// What a rule lets pass. In which record a rule is follows from these words, so they stay the same for ever. All addresses of a family are anybody's.
+/// What a rule lets pass. In which chain a rule is follows from these words, so they stay the same for ever. All addresses of a family are anybody's.
 fn said(rule: &RuleRecord) -> String {
     let RuleRecord { is_egress, is_ipv6, protocol, first_port, last_port, remote, .. } = *rule;
     let direction = if is_egress { "egress" } else { "ingress" };
@@ -116,8 +120,8 @@ fn needs(group: Uuid, rule: &RuleRecord) -> Option<Uuid> {
     }
 }
 
-/// The number of the record that has the rules that say this.
-fn record_of(said: &str) -> u8 {
+/// The number of the chain that has the rules that say this.
+fn chain_of(said: &str) -> u8 {
     // FNV-1a.
     let add = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     let hash = said.bytes().fold(0x811c_9dc5, add);
@@ -155,45 +159,60 @@ impl Draft<'_, '_> {
         Ok(RuleRecord { stamp: self.stamp(), ..spec::rule(spec, remote)? })
     }
 
-    /// A record with some rules of a group, which is empty if it is not there.
-    async fn page(&mut self, group: Uuid, id: Uuid) -> Result<RulesPage, EditError> {
-        let (version, record) =
-            self.records.read(&keys::page(self.project, group, id)).await?.unwrap_or_default();
-        Ok(RulesPage::new(version, record))
+    /// The chains that these rules are in, each up to its last record, which is empty if it is not there.
+    async fn chains(&mut self, group: Uuid, rules: Vec<Uuid>) -> Result<Vec<Vec<RulesPage>>, EditError> {
+        let mut chains: Vec<Vec<RulesPage>> = rules.iter().map(|_| Vec::new()).collect();
+        for number in 0.. {
+            let goes_on = |chain: &[RulesPage]| chain.last().is_none_or(|last| last.record.has_next);
+            let open = chains.iter_mut().zip(&rules).filter(|(chain, _)| goes_on(chain));
+            let key = |rule: &Uuid| keys::page(self.project, group, keys::page_of(*rule, number));
+            let open: Vec<_> = open.map(|(chain, rule)| (chain, key(rule))).collect();
+            if open.is_empty() {
+                break;
+            }
+            self.records.fetch(open.iter().map(|(_, key)| key.clone()).collect()).await?;
+            for (chain, key) in open {
+                let (version, record) = self.records.read(&key).await?.unwrap_or_default();
+                chain.push(RulesPage::new(key, version, record));
+            }
+        }
+        Ok(chains)
     }
 
-    /// Writes it anew, or takes it away if nothing is left.
-    fn put_page(&mut self, group: Uuid, id: Uuid, page: &RulesPage) -> Result<(), EditError> {
-        let key = keys::page(self.project, group, id);
-        if page.record.rules.is_empty() {
-            self.records.delete(key, page.version);
+    /// Writes it anew, or takes it away if nothing is left in it or behind it.
+    fn put_page(&mut self, RulesPage { key, version, mut record }: RulesPage) -> Result<(), EditError> {
+        record.has_next |= record.rules.len() >= FULL;
+        if record.rules.is_empty() && !record.has_next {
+            self.records.delete(key, version);
             return Ok(());
         }
-        Ok(self.records.replace(key, page.version, &page.record)?)
+        Ok(self.records.replace(key, version, &record)?)
     }
 
-    /// Adds rules to a group that stays, or is new. None of them may say what another one says.
+    /// Adds rules to a group that stays, or is new. None of them may say what another one says; the project's record, which counts rules,
+    /// keeps anybody from adding one meanwhile.
     pub(super) async fn add_rules(
         &mut self,
         group: Uuid,
         rules: Vec<RuleRecord>,
     ) -> Result<Vec<(Uuid, RuleRecord)>, EditError> {
-        let mut by_record: BTreeMap<u8, Vec<(String, usize)>> = BTreeMap::new();
+        let mut by_chain: BTreeMap<u8, Vec<(String, usize)>> = BTreeMap::new();
         for (place, rule) in rules.iter().enumerate() {
             let said = said(rule);
-            by_record.entry(record_of(&said)).or_default().push((said, place));
+            by_chain.entry(chain_of(&said)).or_default().push((said, place));
         }
-        let pages = by_record.keys().map(|record| keys::rule_id(group, 0, *record));
-        let pages: Vec<String> = pages.map(|id| keys::page(self.project, group, id)).collect();
-        self.records.fetch(pages).await?;
+        let firsts = by_chain.keys().map(|chain| keys::rule_id(group, 0, *chain)).collect();
+        let chains = self.chains(group, firsts).await?;
         // Later rules have larger numbers, so that people see them in the order in which they were made.
         let first = (photon_records::unix_ms() << 12) | u64::from(rand::random::<u16>() >> 4);
         let mut ids = vec![Uuid::nil(); rules.len()];
-        for (record, wanted) in by_record {
-            let id = keys::rule_id(group, 0, record);
-            let mut page = self.page(group, id).await?;
-            let known = page.record.rules.iter().map(|(id, rule)| (said(rule), Some(*id)));
-            let mut known: HashMap<String, Option<Uuid>> = known.collect();
+        for ((chain, wanted), mut pages) in by_chain.into_iter().zip(chains) {
+            let there = || pages.iter().flat_map(|page| &page.record.rules);
+            let mut known: HashMap<_, _> = there().map(|(id, rule)| (said(rule), Some(*id))).collect();
+            let mut taken: HashSet<Uuid> = there().map(|(id, _)| *id).collect();
+            // Earlier versions have let records grow. Such a one is the last of its chain, which goes on only by a change of it.
+            let roomy = pages.iter().position(|page| page.record.rules.len() < FULL);
+            let mut page = pages.swap_remove(roomy.unwrap_or(pages.len() - 1));
             for (said, place) in wanted {
                 match known.insert(said.clone(), None) {
                     Some(Some(rule)) => return Err(EditError::SameRule { rule }),
@@ -201,16 +220,16 @@ impl Draft<'_, '_> {
                     None => {}
                 }
                 let mut number = first + place as u64;
-                while page.record.rules.contains_key(&keys::rule_id(group, number, record)) {
+                while !taken.insert(keys::rule_id(group, number, chain)) {
                     number += 1;
                 }
-                let (rule, id) = (&rules[place], keys::rule_id(group, number, record));
+                let (rule, id) = (&rules[place], keys::rule_id(group, number, chain));
                 self.held.gain(Kind::Rule, 1)?;
                 needs(group, rule).map_or(Ok(()), |other| self.bind(other, (Kind::Rule, id)))?;
                 page.record.rules.insert(id, rule.clone());
                 ids[place] = id;
             }
-            self.put_page(group, id, &page)?;
+            self.put_page(page)?;
         }
         Ok(ids.into_iter().zip(rules).collect())
     }
@@ -229,18 +248,22 @@ impl Draft<'_, '_> {
         loop {
             let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
             for found in records {
-                let mut page = RulesPage::new(found.version, found.decode()?);
+                if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
+                    return Ok(false);
+                }
+                let record = found.decode()?;
+                let mut page = RulesPage::new(found.key, found.version, record);
                 while let Some((id, rule)) = page.record.rules.pop_first() {
                     if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
                         // The next commit goes on with it.
                         page.record.rules.insert(id, rule);
-                        self.records.replace(found.key, page.version, &page.record)?;
+                        self.records.replace(page.key, page.version, &page.record)?;
                         return Ok(false);
                     }
                     page.record.versions.remove(&id);
                     self.lose_rule(group, id, &rule);
                 }
-                self.records.delete_along(found.key);
+                self.records.delete_along(page.key);
             }
             token = next;
             if token.is_none() {

@@ -140,16 +140,16 @@ pub(crate) fn page(project: &str, group: Uuid, id: Uuid) -> String {
     format!("{}{id}", rules(project, group))
 }
 
-/// The id of a rule: that of its group up to the middle, a number of 54 bits, and that of its record. So a rule is found by its id alone.
-pub(crate) fn rule_id(group: Uuid, number: u64, record: u8) -> Uuid {
+/// The id of a rule: that of its group up to the middle, a number of 54 bits, and that of its chain of records. So a rule is found by its id alone.
+pub(crate) fn rule_id(group: Uuid, number: u64, chain: u8) -> Uuid {
     let (beginning, _) = group.as_u64_pair();
-    Uuid::from_u64_pair(beginning, VARIANT | ((number << 8) & (VARIANT / 2 - 1)) | u64::from(record))
+    Uuid::from_u64_pair(beginning, VARIANT | ((number << 8) & (VARIANT / 2 - 1)) | u64::from(chain))
 }
 
-/// The id of the record that has a rule.
-pub(crate) fn page_of(rule: Uuid) -> Uuid {
+/// The id of a record in the chain that has a rule. They are counted from 0.
+pub(crate) fn page_of(rule: Uuid, number: u64) -> Uuid {
     let (_, rest) = rule.as_u64_pair();
-    rule_id(rule, 0, rest.to_be_bytes()[7])
+    rule_id(rule, number, rest.to_be_bytes()[7])
 }
 
 /// How the ids of a rule and of its group begin, and hardly any other.
@@ -338,11 +338,11 @@ mod tests {
         let rules = numbers.map(|number| rule_id(group, number, 0xa7));
         assert!(rules.is_sorted() && rules[1..].iter().all(|rule| *rule > rules[0]));
         for rule in rules {
-            assert_eq!(page_of(rule), rules[0]);
+            assert_eq!(page_of(rule, 0), rules[0]);
             assert!(home(group).starts_with(&format!("{HOMES}{}-", beginning(rule))));
             assert_eq!(rule.get_variant(), uuid::Variant::RFC4122);
         }
-        assert_ne!(page_of(rule_id(group, 1, 0xa8)), rules[0]);
+        assert_ne!(page_of(rule_id(group, 1, 0xa8), 0), rules[0]);
     }
 
     #[test]

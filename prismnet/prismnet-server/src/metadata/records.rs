@@ -206,14 +206,17 @@ impl Entity for GroupRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Some rules of a security group, which is in the key: those that are here by what they say. So whoever adds a rule finds out by one record whether
-/// there is one that says the same, and thousands of rules are some hundred records.
+/// Some rules of a security group, which is in the key. What a rule says decides in which chain of such records it is. So whoever adds a rule finds out
+/// by one chain whether there is one that says the same, and thousands of rules are some hundred records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RulesRecord {
     pub(crate) rules: BTreeMap<Uuid, RuleRecord>,
     /// By which changes they were made that are older than the record as it is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) versions: BTreeMap<Uuid, Version>,
+    /// It has been full, so the chain may go on. Such a record stays for as long as its group, also without rules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_next: bool,
 }
 
 impl RulesRecord {

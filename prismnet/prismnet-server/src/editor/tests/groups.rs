@@ -140,7 +140,7 @@ async fn thousands_of_rules_are_one_change() {
 
     // A rule that goes leaves those in its record as they were.
     let first = made[0].0;
-    let is_beside = |id: &Uuid| *id != first && keys::page_of(*id) == keys::page_of(first);
+    let is_beside = |id: &Uuid| *id != first && keys::page_of(*id, 0) == keys::page_of(first, 0);
     let beside = made.iter().map(|(id, _)| *id).find(is_beside).unwrap();
     edit(&editor, "shop", &DeleteRule { group, id: beside }).await.unwrap();
     let (_, left) = editor.rule(Some("shop"), first).await.unwrap();
@@ -149,6 +149,45 @@ async fn thousands_of_rules_are_one_change() {
     assert!(edit(&editor, "shop", &DeleteGroup { id: group, expected: Version::ABSENT }).await.unwrap());
     let left: Vec<String> = cloud.records().await.into_iter().map(|(key, _)| key).collect();
     assert_eq!(left, [keys::project("shop")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_are_added_to_a_group_that_no_commit_could_hold() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    let create = CreateGroup { spec: &named("web"), rules: &[], without_egress: true };
+    let (group, _) = edit(&editor, "shop", &create).await.unwrap();
+    let tcp = |port: u32| RuleSpec {
+        protocol: Some(6),
+        port_range_min: Some(port),
+        description: "x".repeat(250),
+        ..RuleSpec::default()
+    };
+    let specs: Vec<RuleSpec> = (1..=20_000).map(tcp).collect();
+    let mut made = Vec::new();
+    for rules in specs.chunks(10_000) {
+        made.extend(edit(&editor, "shop", &AddRules { group, rules }).await.unwrap());
+    }
+    for place in [0, 19_999] {
+        let (id, again) = (made[place].0, AddRules { group, rules: &specs[place..=place] });
+        assert_eq!(editor.rule(Some("shop"), id).await.unwrap().1.record, made[place].1);
+        let refused = edit(&editor, "shop", &again).await.unwrap_err();
+        assert!(matches!(refused, EditError::SameRule { rule } if rule == id), "{refused}");
+        edit(&editor, "shop", &DeleteRule { group, id }).await.unwrap();
+        assert!(editor.rule(Some("shop"), id).await.is_err());
+        edit(&editor, "shop", &again).await.unwrap();
+    }
+
+    // The end of a chain is found when its first record has no rule left.
+    let last = made[19_998].0;
+    let first = keys::page("shop", group, keys::page_of(last, 0));
+    let first = cloud.store.get(&first, Version::ABSENT).await.unwrap().unwrap();
+    for id in first.decode::<RulesRecord>().unwrap().rules.into_keys().filter(|id| *id != last) {
+        edit(&editor, "shop", &DeleteRule { group, id }).await.unwrap();
+    }
+    edit(&editor, "shop", &DeleteRule { group, id: last }).await.unwrap();
+    while !edit(&editor, "shop", &DeleteGroup { id: group, expected: Version::ABSENT }).await.unwrap() {}
+    assert_eq!(cloud.records().await.len(), 1, "only the project is left");
 }
 
 /// More than one commit takes, as each rule names another group.

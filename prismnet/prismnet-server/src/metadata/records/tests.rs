@@ -165,7 +165,7 @@ fn rules_are_written_as_they_were_at_first() {
         let expected = format!(
             r#"{{"rules":{{"NIL":{{"protocol":6,"first_port":80,"remote":{expected},"stamp":STAMP}}}},"versions":{{"NIL":7}}}}"#
         );
-        written(&RulesRecord { rules, versions }, &expected);
+        written(&RulesRecord { rules, versions, has_next: false }, &expected);
     }
 }
 
