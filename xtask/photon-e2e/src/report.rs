@@ -15,6 +15,8 @@ use crate::faults::Cell;
 
 /// Where a scenario leaves what its services went through, below its folder.
 const CELLS: &str = "cells.json";
+/// Of an error, in the summary of a run.
+const BRIEF_CHARS: usize = 800;
 const PAGE: &str = "report.html";
 const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;max-width:75rem;padding:0 1rem;color:#1b1f24}\
     h1{font-size:1.5rem}h2{font-size:1.15rem;margin-top:2rem}table{border-collapse:collapse;width:100%}\
@@ -35,6 +37,14 @@ pub(crate) struct Ended {
     pub(crate) error: Option<String>,
     /// Where its logs and notes are; they may be gone.
     pub(crate) folder: PathBuf,
+}
+
+impl Ended {
+    /// If it failed: how to repeat it, and the beginning of its error.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let brief: String = self.error.as_ref()?.chars().take(BRIEF_CHARS).collect();
+        Some(format!("failed: cargo xtask e2e --repro {}/{}\n        {brief}", self.seed, self.name))
+    }
 }
 
 /// Leaves what services went through where the page finds it.

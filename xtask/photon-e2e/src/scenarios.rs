@@ -402,7 +402,10 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             report::write(&root.keep(), &ended)?.display()
         );
     }
-    let failed = ended.iter().filter(|ended| ended.error.is_some()).count();
+    // Whoever has only the end of a long log still learns what failed.
+    let failures: Vec<String> = ended.iter().filter_map(Ended::failure).collect();
+    failures.iter().for_each(|failure| println!("{failure}"));
+    let failed = failures.len();
     println!("{} passed, {failed} failed, in {} s", ended.len() - failed, started.elapsed().as_secs());
     Ok(if failed == 0 && !ended.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
