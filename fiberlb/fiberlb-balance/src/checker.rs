@@ -16,10 +16,14 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Between the first checks of two new members, so that a large pool does not begin with a thousand checks at once.
 const BETWEEN_NEW: Duration = Duration::from_millis(1);
 
+/// Checks begin at so many moments of their interval. To wake up costs as much as a check does, so those of many members share it.
+const MOMENTS: u32 = 100;
+
 /// The only one who says which members of a pool are healthy. It needs a thread or a task that makes the checks, and tells it the time
 /// since some beginning.
 ///
-/// What it has found out reaches the workers with the next [`step`](Self::step), which is therefore to be called after every other call.
+/// What it has found out reaches the workers with the next [`step`](Self::step), which is therefore to be called when it
+/// [`has_news`](Self::has_news).
 #[derive(Debug)]
 pub struct Checker<T> {
     pool: Arc<Pool<T>>,
@@ -156,7 +160,12 @@ impl<T> Checker<T> {
         }
     }
 
-    /// When [`step`](Self::step) is to be called; after every other call as well.
+    /// Whether the next [`step`](Self::step) has something to tell the workers.
+    pub fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    /// When [`step`](Self::step) is to be called; as well after a check has failed, and when there is news.
     pub fn step_at(&self) -> Option<Duration> {
         self.agenda.first().map(|(at, _)| *at)
     }
@@ -202,7 +211,8 @@ impl<T> Checker<T> {
             self.pool.rules.monitor.as_ref().filter(|_| health.check_at.is_some_and(|at| at <= now));
         if let Some(monitor) = monitor {
             let interval = monitor.interval.max(INTERVAL_MIN);
-            let next_at = now + interval - self.random.part(interval / 10);
+            let grain = interval / MOMENTS;
+            let next_at = round_down(now + interval - self.random.part(interval / 10 - grain), grain);
             health.check_at = Some(next_at);
             self.agenda.insert((next_at, position));
         }
@@ -219,6 +229,11 @@ impl<T> Checker<T> {
             reason: &health.reason,
         })
     }
+}
+
+/// The last multiple of `grain` that is not after `time`.
+fn round_down(time: Duration, grain: Duration) -> Duration {
+    time - Duration::from_nanos(u64::try_from(time.as_nanos() % grain.as_nanos()).unwrap_or_default())
 }
 
 impl<T> fmt::Display for Report<'_, T> {

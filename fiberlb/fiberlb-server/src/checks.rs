@@ -172,7 +172,9 @@ impl Checks {
             if has_failed {
                 checked.checker.make_up(now, member.id, took);
             }
-            self.plan_step(pool.id, now + GATHER_TIME);
+            if has_failed || checked.checker.has_news() {
+                self.plan_step(pool.id, now + GATHER_TIME);
+            }
         }
     }
 

@@ -43,6 +43,11 @@ fn members_are_checked_at_once_and_then_in_each_interval_but_not_together() {
     let mut last: Vec<_> = times.values().filter_map(|times| times.last()).collect();
     last.sort_unstable();
     assert!(*last[49] - *last[0] > SECOND, "they do not stay together");
+    let mut later = times.values().flat_map(|times| &times[1..]);
+    assert!(
+        later.all(|at| at.as_nanos() % 50_000_000 == 0),
+        "a checker wakes 100 times in an interval at most"
+    );
 }
 
 #[test]

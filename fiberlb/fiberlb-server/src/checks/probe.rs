@@ -2,15 +2,15 @@
 
 mod datagram;
 mod grpc;
+mod knock;
 mod tls;
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr};
 
 use fiberlb_http::{Answer, Asked};
-use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpSocket, TcpStream},
+    net::TcpStream,
     time::timeout,
 };
 
@@ -30,21 +30,16 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     let address = target.checked_at;
     // What is checked elsewhere is another server.
     let tls = target.tls.as_deref().filter(|_| address == target.address);
+    // Most checks hold kilobytes. In boxes, they do not make each knock as large.
     let seen = async {
-        if let Some(tls) = tls {
-            return secured(connect(target).await?, tls, address, check).await;
-        }
-        match (check.over, &check.request) {
-            (Over::Tcp, None) => knock(address).await.map(Ok),
-            (Over::Tcp, Some(request)) => ask(connect(target).await?, address, request).await,
-            (Over::Tls, None) => tls::open(connect(target).await?, address, None).await.map(|_stream| Ok(())),
-            (Over::Tls, Some(request)) => {
-                let stream = tls::open(connect(target).await?, address, request.host.as_deref()).await?;
-                ask(stream, address, request).await
-            }
+        match (tls, check.over, &check.request) {
+            (Some(tls), ..) => Box::pin(secured(target, tls, check)).await,
+            (None, Over::Tcp, None) => knock::knock(address).await.map(Ok),
+            (None, Over::Tcp, Some(request)) => Box::pin(ask(connect(target).await?, address, request)).await,
+            (None, Over::Tls, request) => Box::pin(greet(target, request.as_ref())).await,
             // Silence is all that there is to hear, so it must not take the whole time.
-            (Over::Udp, _) => datagram::knock(address, check.timeout / 2).await.map(Ok),
-            (Over::Grpc, _) => Box::pin(grpc::ask(address)).await,
+            (None, Over::Udp, _) => Box::pin(datagram::knock(address, check.timeout / 2)).await.map(Ok),
+            (None, Over::Grpc, _) => Box::pin(grpc::ask(address)).await,
         }
     };
     match timeout(check.timeout, seen).await {
@@ -53,13 +48,19 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     }
 }
 
-/// The same for a member that speaks TLS: whatever is asked, it is asked over that.
-async fn secured(
-    stream: TcpStream,
-    tls: &MemberTls,
-    address: SocketAddr,
-    check: &Check,
-) -> io::Result<Result<(), String>> {
+/// Makes a handshake with whatever certificate the member has, and then sends the request, if there is one.
+async fn greet(target: &Target, request: Option<&CheckRequest>) -> io::Result<Result<(), String>> {
+    let host = request.and_then(|request| request.host.as_deref());
+    let stream = tls::open(connect(target).await?, target.checked_at, host).await?;
+    match request {
+        Some(request) => ask(stream, target.checked_at, request).await,
+        None => Ok(Ok(())),
+    }
+}
+
+/// Checks a member that speaks TLS: whatever is asked, it is asked over that.
+async fn secured(target: &Target, tls: &MemberTls, check: &Check) -> io::Result<Result<(), String>> {
+    let (stream, address) = (connect(target).await?, target.checked_at);
     match &check.request {
         _ if check.over == Over::Grpc => {
             Box::pin(grpc::ask_over(tls::meet(stream, tls, Some(true)).await?, address)).await
@@ -76,15 +77,6 @@ fn judge(seen: io::Result<Result<(), String>>) -> Option<Result<(), String>> {
         Err(error) if is_lack(&error) => None,
         Err(error) => Some(Err(describe(&error))),
     }
-}
-
-/// Connects, and ends the connection before the server has to know of it: its kernel has taken it, which was the question.
-async fn knock(address: SocketAddr) -> io::Result<()> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    SockRef::from(&socket).set_tcp_quickack(false)?;
-    SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
-    socket.connect(address).await?;
-    Ok(())
 }
 
 /// Connects as for a client, where members are told who that is: here it is this machine.
@@ -152,6 +144,7 @@ mod tests {
         io::{BufRead as _, BufReader, Read as _, Write as _},
         net::{Ipv4Addr, TcpListener, UdpSocket},
         thread,
+        time::Duration,
     };
 
     use super::*;
