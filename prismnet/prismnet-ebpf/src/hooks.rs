@@ -8,6 +8,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io, mem,
     path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
 };
 
 use aya::{
@@ -15,7 +17,7 @@ use aya::{
     programs::{
         ProgramError, SchedClassifier, TcAttachType,
         links::{FdLink, LinkOrder, PinnedLink},
-        tc::{self, NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle},
+        tc::{self, NlOptions, SchedClassifierLink, SchedClassifierLinkId, TcAttachOptions, TcHandle},
     },
     util::KernelVersion,
 };
@@ -26,6 +28,9 @@ use crate::Error;
 /// Those of our filters. Nobody else has them, as the kernel gives out higher ones.
 const PRIORITY: u16 = 0x504e;
 const HANDLE: TcHandle = TcHandle::new(0, 1);
+/// How long a link without a file is waited for. It goes after milliseconds, unless another process holds it.
+const FREED_WITHIN: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// What the program does at an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,14 +181,33 @@ fn attach(
     }
     // There may be one that cannot be used any more, such as that of an interface that is gone.
     clear(fs::remove_file(pin))?;
-    let options = TcAttachOptions::TcxOrder(LinkOrder::default());
-    let id = program.attach_with_options(&device, side, options).map_err(refused)?;
+    let id = link(program, &device, side).map_err(refused)?;
     let link: FdLink = program.take_link(id).map_err(refused)?.try_into()?;
     drop(link.pin(pin)?);
     Ok(())
 }
 
-/// The same by a filter.
+/// Makes a link. The kernel frees one some time after its file is removed, and until then refuses a second one for the same program.
+fn link(
+    program: &mut SchedClassifier,
+    device: &str,
+    side: TcAttachType,
+) -> Result<SchedClassifierLinkId, ProgramError> {
+    let began = Instant::now();
+    loop {
+        match program.attach_with_options(device, side, TcAttachOptions::TcxOrder(LinkOrder::default())) {
+            Err(ProgramError::SyscallError(error))
+                if error.io_error.kind() == io::ErrorKind::AlreadyExists
+                    && began.elapsed() < FREED_WITHIN =>
+            {
+                thread::sleep(LOOK_EVERY);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Has the program run at an interface by a filter, in place of the one that is there.
 fn filter(program: &mut SchedClassifier, device: &str, side: TcAttachType) -> Result<(), ProgramError> {
     let there = SchedClassifierLink::attached(device, side, PRIORITY, HANDLE, None)?;
     let id = program.attach_to_link(there).or_else(|_nothing_there| {

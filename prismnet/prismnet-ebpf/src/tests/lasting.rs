@@ -86,6 +86,12 @@ fn next_process_goes_on_with_what_there_is() {
         assert!(link.exists() && !old.exists());
         next.attach(&BTreeMap::new()).unwrap();
         assert!(!link.exists());
+        // The kernel may not have freed the link before yet.
+        for _ in 0..50 {
+            let failures = next.attach(&hooks).unwrap();
+            assert!(failures.is_empty(), "{failures:?}");
+            next.attach(&BTreeMap::new()).unwrap();
+        }
         next.remove().unwrap();
         assert!(!folder.exists());
     };
