@@ -5,7 +5,8 @@ use std::{env, fs, path::Path};
 
 use photon_runtime::openapi;
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi");
+/// Tests run in the folder of their package.
+const FOLDER: &str = "../docs/openapi";
 
 /// Each service with its descriptors.
 const SERVICES: [(&str, &[u8]); 7] = [

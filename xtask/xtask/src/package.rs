@@ -121,7 +121,8 @@ mod tests {
     #[test]
     fn same_program_makes_the_same_bytes_and_dpkg_reads_them() {
         let folder = std::env::temp_dir().join(format!("xtask-package-{}", std::process::id()));
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+        // Tests run in the folder of their package.
+        let sources = Path::new("../..");
         let program = folder.join("true");
         fs::create_dir(&folder).unwrap();
         fs::copy("/bin/true", &program).unwrap();

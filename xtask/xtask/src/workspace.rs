@@ -7,6 +7,7 @@ use std::{
     env,
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -15,8 +16,11 @@ use xtask::cache;
 
 /// The root of the workspace.
 pub(crate) fn root() -> &'static Path {
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.ancestors().nth(2).unwrap_or(manifest)
+    // Clones share the target folder, so another one may have built this program. Cargo says which one runs it.
+    static MANIFEST: LazyLock<PathBuf> = LazyLock::new(|| {
+        env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
+    });
+    MANIFEST.ancestors().nth(2).unwrap_or(&MANIFEST)
 }
 
 /// Where cargo builds: `CARGO_TARGET_DIR` where it is set, else a folder in the cache.
