@@ -115,7 +115,8 @@ impl RdbClient {
                 return answer;
             }
         }
-        strong(node.channel()).get(self.request(request.clone(), told)).await
+        // Boxed, or each read at a desk would carry room for a call of its own.
+        Box::pin(async { strong(node.channel()).get(self.request(request.clone(), told)).await }).await
     }
 
     /// The desk of a namespace, opened if need be; `None`: there is none now.

@@ -88,7 +88,8 @@ impl Dialer {
         Ok(endpoint
             .connect_timeout(self.connect_timeout)
             .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
-            .windows(STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES))
+            .windows(STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES)
+            .for_small_calls())
     }
 
     fn checked(&self, address: &str) -> Result<(), BadSetting> {

@@ -11,17 +11,24 @@ use rustls::{
     crypto::ring,
     pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{self, Channel, Error, Uri};
 use tower::{Service, ServiceExt as _, service_fn};
 
-use crate::{Certificate, CredentialsError, Tls};
+use crate::{
+    Certificate, CredentialsError, Tls,
+    gathered::{BUFFER_BYTES, Gathered},
+};
 
 const HTTP2: &[u8] = b"h2";
 
 type BoxError = Box<dyn StdError + Send + Sync>;
-type Secured = TokioIo<TlsStream<TcpStream>>;
+type Secured = TokioIo<Box<dyn Stream>>;
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// How a caller begins its connections: whom it believes, and what it shows.
 #[derive(Debug, Clone)]
@@ -51,13 +58,27 @@ impl Handshake {
         Ok(Self { config: Arc::new(config), domain: domain.map(str::to_owned) })
     }
 
-    async fn secure(self, tcp: HttpConnector, server: Uri) -> Result<Secured, BoxError> {
+    async fn connect(
+        self,
+        tcp: HttpConnector,
+        server: Uri,
+        has_small_calls: bool,
+    ) -> Result<Secured, BoxError> {
         let host = self.domain.as_deref().or_else(|| server.host()).unwrap_or_default();
         let name = ServerName::try_from(host.trim_matches(['[', ']']))?.to_owned();
         let stream = tcp.oneshot(server).await?.into_inner();
+        if !has_small_calls {
+            return Ok(TokioIo::new(Box::new(self.secure(name, stream).await?)));
+        }
+        // rustls asks the kernel for 4 KiB at a time.
+        let stream = self.secure(name, BufReader::with_capacity(BUFFER_BYTES, stream)).await?;
+        Ok(TokioIo::new(Box::new(Gathered::new(stream))))
+    }
+
+    async fn secure<S: Stream>(self, name: ServerName<'static>, stream: S) -> Result<TlsStream<S>, BoxError> {
         let stream = TlsConnector::from(self.config).connect(name, stream).await?;
         match stream.get_ref().1.alpn_protocol() {
-            Some(HTTP2) => Ok(TokioIo::new(stream)),
+            Some(HTTP2) => Ok(stream),
             _ => Err("HTTP/2 was not negotiated".into()),
         }
     }
@@ -70,6 +91,7 @@ pub struct Endpoint {
     uri: Uri,
     handshake: Option<Handshake>,
     connect_timeout: Option<Duration>,
+    has_small_calls: bool,
 }
 
 impl Endpoint {
@@ -88,7 +110,7 @@ impl Endpoint {
             }
             _ => plain,
         };
-        Ok(Self { settings, uri, handshake, connect_timeout: None })
+        Ok(Self { settings, uri, handshake, connect_timeout: None, has_small_calls: false })
     }
 
     /// Its address.
@@ -120,6 +142,12 @@ impl Endpoint {
     pub fn windows(self, stream_bytes: u32, connection_bytes: u32) -> Self {
         let settings = self.settings.initial_stream_window_size(stream_bytes);
         Self { settings: settings.initial_connection_window_size(connection_bytes), ..self }
+    }
+
+    /// With TLS, a small call is one write and its answer one read. For that, the call lets other tasks go first, which
+    /// Raft's heartbeats must not do.
+    pub(crate) fn for_small_calls(self) -> Self {
+        Self { has_small_calls: true, ..self }
     }
 
     /// A channel that connects with its first call, and again when the connection is lost.
@@ -156,7 +184,8 @@ impl Endpoint {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(self.connect_timeout);
-        let (handshake, server) = (handshake.clone(), self.uri.clone());
-        service_fn(move |_plain: Uri| handshake.clone().secure(tcp.clone(), server.clone()))
+        let (handshake, server, has_small_calls) =
+            (handshake.clone(), self.uri.clone(), self.has_small_calls);
+        service_fn(move |_plain: Uri| handshake.clone().connect(tcp.clone(), server.clone(), has_small_calls))
     }
 }

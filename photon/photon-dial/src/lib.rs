@@ -17,6 +17,7 @@ mod backoff;
 mod certificate;
 mod dialer;
 mod endpoint;
+mod gathered;
 mod pool;
 mod retries;
 mod trouble;
