@@ -172,6 +172,7 @@ fn by_name() -> impl Iterator<Item = Scenario> {
         Chainfire leases::sessions_of_a_thousand_holders_end_in_time_for_six_minutes,
         Flaredb overload::ten_times_the_clients_are_refused_or_served_for_a_minute,
         Flaredb objects::acknowledged_objects_survive_twenty_kills,
+        Flaredb objects::requests_stay_quick_when_two_of_eight_machines_die,
         Flaredb objects::bucket_of_a_million_keys_is_listed_in_milliseconds,
         Flaredb objects::uploads_and_downloads_of_256_mib_take_little_memory,
         Embedded objects::room_of_ten_times_2_gib_comes_back,

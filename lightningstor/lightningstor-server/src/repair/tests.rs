@@ -234,5 +234,7 @@ async fn damaged_blocks_are_never_served_and_made_anew() {
     })
     .await;
     site.check(&written).await;
-    assert!(disk.counts().damaged.get() >= 60 && disk.counts().repaired.get() >= 60, "{:?}", disk.counts());
+    let counts = disk.counts();
+    crate::site::wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= 1_000)
+        .await;
 }

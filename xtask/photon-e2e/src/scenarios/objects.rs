@@ -29,7 +29,7 @@ pub(super) use self::{
     lists::{
         bucket_of_a_hundred_thousand_keys_is_listed, bucket_of_a_million_keys_is_listed_in_milliseconds,
     },
-    machines::two_of_eight_machines_die_for_good,
+    machines::{requests_stay_quick_when_two_of_eight_machines_die, two_of_eight_machines_die_for_good},
     node::aws_sdk_for_javascript_does_its_daily_work,
     object_store::tests_of_object_store_pass,
     projects::projects_know_nothing_of_each_other,
@@ -62,6 +62,8 @@ const SCRIPTS: [(&str, &str); 4] = [
     ("policies.py", include_str!("objects/policies.py")),
 ];
 const TOOLS: &str = include_str!("objects/tools.sh");
+/// What a client says that runs beside the scenario.
+const CLIENT_LOG: &str = "client.log";
 /// How long the client may go on after it was told to end.
 const END_AT_MOST: Duration = Duration::from_secs(60);
 const WRITTEN_AT_MOST: Duration = Duration::from_secs(30);
@@ -124,6 +126,13 @@ impl Bench {
 
     fn client(&self, task: &str) -> Result<String> {
         done(&self.folder, Command::new("env").args(self.client_words(task)))
+    }
+
+    /// Starts a client that writes until it is told to [`end`].
+    fn start_client(&self, task: &str) -> Result<Process> {
+        let words = self.client_words(task);
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        Process::start("env", &words, &self.folder.join(CLIENT_LOG))
     }
 
     /// Calls the function that a script is named after.
@@ -209,37 +218,39 @@ pub(super) async fn tools_for_s3_get_back_what_they_store(run: Run) -> Result<()
     Ok(())
 }
 
-/// The server dies again and again while objects of all sizes are written.
+/// The server and its database die again and again while objects of all sizes are written.
 pub(super) async fn acknowledged_objects_survive_kills(run: Run) -> Result<()> {
-    survive(run, 3).await
+    survive(run, 1, 3).await
 }
 
-/// The same twenty times.
+/// The same on three machines, twenty times for each process.
 pub(super) async fn acknowledged_objects_survive_twenty_kills(run: Run) -> Result<()> {
-    survive(run, 20).await
+    survive(run, 3, 20).await
 }
 
-async fn survive(run: Run, kills: usize) -> Result<()> {
-    let mut bench = Bench::start(&run.folder, Backend::Flaredb).await?;
-    let words = bench.client_words("write");
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let mut client = Process::start("env", &words, &run.folder.join("client.log"))?;
-    let acknowledged = run.folder.join("acknowledged");
-    let count = || lines(&acknowledged);
-    // Behind the database's only node.
-    let server = 1;
-    for _ in 0..kills {
-        let before = count();
-        let written = async || (count() > before + 50).then_some(());
-        let waited = wait_for("objects to be written", WRITTEN_AT_MOST, written).await;
-        waited.with_context(|| client.last_words())?;
-        bench.cloud.kill_9(server)?;
-        bench.cloud.restart(server).await?;
+async fn survive(run: Run, machines: usize, kills: usize) -> Result<()> {
+    let layout = Layout { backend: Backend::Flaredb, dns: false, objects: machines, ..Layout::default() };
+    let mut bench = Bench::with(&run.folder, layout).await?;
+    let mut client = bench.start_client("write")?;
+    let processes = bench.cloud.processes().count();
+    for victim in (0..kills).flat_map(|_| 0..processes) {
+        written(&run.folder, 50, &client).await?;
+        bench.cloud.kill_9(victim)?;
+        bench.cloud.restart(victim).await?;
     }
+    written(&run.folder, 50, &client).await?;
     end(&run.folder, &mut client).await?;
     let verified = bench.client("verify")?;
-    say(&format!("killed {kills} times; {}", verified.trim()));
+    say(&format!("each of {processes} processes was killed {kills} times; {}", verified.trim()));
     Ok(())
+}
+
+/// Waits until so many more objects are acknowledged to a client that writes.
+async fn written(folder: &Path, more: usize, client: &Process) -> Result<()> {
+    let acknowledged = folder.join("acknowledged");
+    let before = lines(&acknowledged);
+    let are_there = async || (lines(&acknowledged) > before + more).then_some(());
+    wait_for("objects to be written", WRITTEN_AT_MOST, are_there).await.with_context(|| client.last_words())
 }
 
 /// How many objects were acknowledged.

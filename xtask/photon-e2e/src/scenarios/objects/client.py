@@ -1,6 +1,7 @@
 """Works with object storage as people do, by boto3 alone."""
 
 import concurrent.futures
+import contextlib
 import datetime
 import functools
 import hashlib
@@ -315,13 +316,8 @@ def write(s3):
             while not os.path.exists("enough"):
                 number += 1
                 data = dice.randbytes(dice.choice([10, 5_000, 20_000, 300_000]))
-                key = f"{writer}/{number % 200}"
-                digest = hashlib.sha256(data).hexdigest()
-                try:
-                    s3.put_object(Bucket="kept", Key=key, Body=data, Metadata={"sha256": digest, "number": str(number)})
-                except (ClientError, BotoCoreError):
-                    continue
-                acknowledged.write(f"{key} {number}\n")
+                with contextlib.suppress(ClientError, BotoCoreError):
+                    write_noted(s3, f"{writer}/{number % 200}", data, number, acknowledged)
 
         with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
             list(pool.map(one_after_the_other, range(WRITERS)))
@@ -339,17 +335,36 @@ def steady(s3):
             while not os.path.exists("enough"):
                 number += 1
                 data = dice.randbytes(dice.choice([20_000, 300_000]))
-                key, digest = f"{writer}/{number}", hashlib.sha256(data).hexdigest()
                 begun, killed = time.monotonic(), os.path.exists("killed")
-                s3.put_object(Bucket="kept", Key=key, Body=data, Metadata={"sha256": digest, "number": "1"})
-                acknowledged.write(f"{key} 1\n")
-                assert s3.get_object(Bucket="kept", Key=f"{writer}/{dice.randint(1, number)}")["Body"].read()
+                write_noted(s3, f"{writer}/{number}", data, 1, acknowledged)
+                read_whole(s3, f"{writer}/{dice.randint(1, number)}")
                 took[killed].append(time.monotonic() - begun)
 
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             list(pool.map(one_after_the_other, range(4)))
     before, after = (sorted(took[killed])[len(took[killed]) * 99 // 100] for killed in (False, True))
     print(f"{1000 * before:.0f} {1000 * after:.0f}")
+
+
+def write_more(s3):
+    """Writes a few objects, none of which may fail, and notes them."""
+    with open("acknowledged", "a") as acknowledged:
+        for number in range(1, 21):
+            write_noted(s3, f"more/{number}", random.randbytes(100_000 * number), 1, acknowledged)
+
+
+def write_noted(s3, key, data, number, acknowledged):
+    """Writes an object with its own hash and a number, and notes it once it is acknowledged."""
+    own = {"sha256": hashlib.sha256(data).hexdigest(), "number": str(number)}
+    s3.put_object(Bucket="kept", Key=key, Body=data, Metadata=own)
+    acknowledged.write(f"{key} {number}\n")
+
+
+def read_whole(s3, key):
+    """The number of an object, which has to be as its own metadata says."""
+    got = s3.get_object(Bucket="kept", Key=key)
+    assert hashlib.sha256(got["Body"].read()).hexdigest() == got["Metadata"]["sha256"], key
+    return int(got["Metadata"]["number"])
 
 
 def verify(s3):
@@ -359,9 +374,7 @@ def verify(s3):
         key, number = line.split()
         newest[key] = max(int(number), newest.get(key, 0))
     for key, number in newest.items():
-        got = s3.get_object(Bucket="kept", Key=key)
-        assert hashlib.sha256(got["Body"].read()).hexdigest() == got["Metadata"]["sha256"], key
-        assert int(got["Metadata"]["number"]) >= number, (key, number, got["Metadata"])
+        assert read_whole(s3, key) >= number, (key, number)
     print(f"{len(newest)} acknowledged objects are there, whole")
 
 
@@ -369,6 +382,7 @@ if __name__ == "__main__":
     os.chdir(pathlib.Path(__file__).parent)
     # While something fails, a request is tried once, for a short time.
     once = {"retries": {"max_attempts": 1}, "read_timeout": 10}
-    config = once if sys.argv[1] in ("write", "steady") else {}
+    config = once if sys.argv[1] in ("write", "steady", "write_more") else {}
     client = boto3.client("s3", config=Config(max_pool_connections=32, **config))
-    {"work": work, "hosts": hosts, "write": write, "steady": steady, "verify": verify}[sys.argv[1]](client)
+    tasks = {task.__name__: task for task in (work, hosts, write, steady, write_more, verify)}
+    tasks[sys.argv[1]](client)

@@ -1,14 +1,13 @@
 //! Object storage on several machines, some of which die.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-use super::{Bench, Run, WRITTEN_AT_MOST, end, lines, say};
+use super::{Bench, CLIENT_LOG, Run, end, say, written};
 use crate::{
     cloud::{Backend, Cloud, Layout},
-    process::Process,
     wait::wait_for,
 };
 
@@ -17,7 +16,7 @@ const MACHINES: usize = 8;
 const RESTORED_AT_MOST: Duration = Duration::from_secs(90);
 /// How much slower requests may be once machines have died.
 const SLOWER_AT_MOST: f64 = 5.0;
-/// Milliseconds that a request may take anyway: this machine is ten, and has other work.
+/// Milliseconds that a request may take anyway where this machine has other work.
 const USUAL_MS: f64 = 1_000.0;
 
 /// A disk, as `photon storage disk list` shows it.
@@ -50,6 +49,16 @@ async fn until_complete(cloud: &Cloud, used: usize) -> Result<()> {
 
 /// Two of eight machines die under load: no request fails, and the six that are left bear the loss of two more.
 pub(in crate::scenarios) async fn two_of_eight_machines_die_for_good(run: Run) -> Result<()> {
+    lose_two(run, 200, USUAL_MS).await
+}
+
+/// The same with more objects and no allowance for other work: for a release build on a quiet machine.
+pub(in crate::scenarios) async fn requests_stay_quick_when_two_of_eight_machines_die(run: Run) -> Result<()> {
+    lose_two(run, 1_000, 0.0).await
+}
+
+/// So many objects are written before the loss, and after its repair. A p99 below `usual_ms` counts as that.
+async fn lose_two(run: Run, objects: usize, usual_ms: f64) -> Result<()> {
     let layout = Layout {
         backend: Backend::Flaredb,
         dns: false,
@@ -65,12 +74,8 @@ pub(in crate::scenarios) async fn two_of_eight_machines_die_for_good(run: Run) -
     until_complete(&bench.cloud, MACHINES).await?;
     let refused = bench.cloud.photon(&["storage", "disk", "remove", &disk, "--yes"]);
     ensure!(refused.is_err(), "a disk that is used was removed");
-    let words = bench.client_words("steady");
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let log = run.folder.join("client.log");
-    let mut client = Process::start("env", &words, &log)?;
-    let acknowledged = run.folder.join("acknowledged");
-    written(&acknowledged, 200, &client).await?;
+    let mut client = bench.start_client("steady")?;
+    written(&run.folder, objects, &client).await?;
     // Behind the database's only node; the client asks the first process.
     bench.cloud.kill_9(3)?;
     bench.cloud.kill_9(6)?;
@@ -79,28 +84,23 @@ pub(in crate::scenarios) async fn two_of_eight_machines_die_for_good(run: Run) -
     for dead in disks(&bench.cloud)?.iter().filter(|disk| disk.state == "away") {
         bench.cloud.photon(&["storage", "disk", "remove", &dead.id, "--yes"])?;
     }
-    written(&acknowledged, 200, &client).await?;
+    written(&run.folder, objects, &client).await?;
     end(&run.folder, &mut client).await?;
-    let told = fs::read_to_string(&log)?;
+    let told = fs::read_to_string(run.folder.join(CLIENT_LOG))?;
     let took: Vec<f64> = told.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let [before, after] = took[..] else { anyhow::bail!("a request failed: {told}") };
     ensure!(
-        after <= SLOWER_AT_MOST * before.max(USUAL_MS),
+        after <= SLOWER_AT_MOST * before.max(usual_ms),
         "{before} ms at p99 before, {after} ms after two had died"
     );
     bench.cloud.kill_9(4)?;
     bench.cloud.kill_9(8)?;
+    // Four machines are too few for 4+2.
+    bench.client("write_more")?;
     let verified = bench.client("verify")?;
     say(&format!(
         "p99 {before} ms, and {after} ms after two had died; then, without two more, {}",
         verified.trim()
     ));
     Ok(())
-}
-
-/// Waits until so many more objects are acknowledged.
-async fn written(acknowledged: &Path, more: usize, client: &Process) -> Result<()> {
-    let before = lines(acknowledged);
-    let are_there = async || (lines(acknowledged) >= before + more).then_some(());
-    wait_for("objects to be written", WRITTEN_AT_MOST, are_there).await.with_context(|| client.last_words())
 }
