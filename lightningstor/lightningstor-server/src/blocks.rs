@@ -113,7 +113,7 @@ impl Blocks {
             .filter_map(|(place, slot)| Some((slot.as_ref()?.disk, block.code.shard_of(place)?)))
             .collect();
         let needed = needed(block.code, own.len()).ok_or(BlockError::NoDisks)?;
-        let mut spare = self.spare(&view, group);
+        let mut spare = self.spare(&view, group, &own);
         let write = async |disk, shard: u8| {
             let data = shards.get(usize::from(shard)).cloned().unwrap_or_default();
             (shard, self.disks.write(disk, block.shard(shard).on_disk(), data, false).await)
@@ -152,11 +152,13 @@ impl Blocks {
         Ok(())
     }
 
-    /// Disks that can keep something for a group in place of its own, the best last. Another one comes first for each group.
-    fn spare(&self, view: &View, group: usize) -> Vec<DiskId> {
-        let own: Vec<_> = view.map.groups()[group].iter().flatten().map(|slot| slot.disk).collect();
+    /// Disks that can keep a shard in place of a block's `own`, the best last. Another one comes first for each group.
+    ///
+    /// Those of the group count too if the block's code has nothing for them: of six machines, there are no others.
+    fn spare(&self, view: &View, group: usize, own: &[(DiskId, u8)]) -> Vec<DiskId> {
+        let is_free = |disk: DiskId| own.iter().all(|(taken, _)| *taken != disk);
         let mut spare: Vec<_> =
-            view.used().filter(|disk| !own.contains(disk) && self.disks.takes_data(*disk)).collect();
+            view.used().filter(|disk| is_free(*disk) && self.disks.takes_data(*disk)).collect();
         let turn = group % spare.len().max(1);
         spare.rotate_left(turn);
         spare

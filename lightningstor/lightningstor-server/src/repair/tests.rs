@@ -101,6 +101,21 @@ async fn disk_that_fails_is_replaced_and_holds_up_no_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn four_of_six_disks_take_new_data_in_three_copies() {
+    let site = Site::new(6, Code::FourAndTwo).await;
+    site.settled().await;
+    fail(&site, 1).await;
+    fail(&site, 4).await;
+    let written = written(&site, 40, 79).await;
+    for (block, _) in &written {
+        let copies = site.disks().iter().filter(|disk| !disk.disk().blocks_of(block.data).is_empty());
+        assert_eq!(block.code, Code::Copies);
+        assert!(copies.count() >= 3, "{block:?}");
+    }
+    site.check(&written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nobody_waits_for_disks_that_hang_if_another_has_the_data() {
     let site = Site::new(3, Code::Copies).await;
     site.settled().await;

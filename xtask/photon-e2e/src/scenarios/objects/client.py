@@ -347,10 +347,11 @@ def steady(s3):
 
 
 def write_more(s3):
-    """Writes a few objects, none of which may fail, and notes them."""
+    """Writes a few objects and reads them back. No request may fail."""
     with open("acknowledged", "a") as acknowledged:
         for number in range(1, 21):
             write_noted(s3, f"more/{number}", random.randbytes(100_000 * number), 1, acknowledged)
+            read_whole(s3, f"more/{number}")
 
 
 def write_noted(s3, key, data, number, acknowledged):
@@ -381,7 +382,7 @@ def verify(s3):
 if __name__ == "__main__":
     os.chdir(pathlib.Path(__file__).parent)
     # While something fails, a request is tried once, for a short time.
-    once = {"retries": {"max_attempts": 1}, "read_timeout": 10}
+    once = {"retries": {"total_max_attempts": 1}, "read_timeout": 10}
     config = once if sys.argv[1] in ("write", "steady", "write_more") else {}
     client = boto3.client("s3", config=Config(max_pool_connections=32, **config))
     tasks = {task.__name__: task for task in (work, hosts, write, steady, write_more, verify)}
