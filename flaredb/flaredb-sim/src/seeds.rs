@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{planted::Bug, run::scratch};
 
-/// A run that takes longer hangs. The time in which it waits for a processor does not count.
+/// A run that takes longer hangs.
 const RUN_SECS_MAX: u64 = 120;
 const POLL: Duration = Duration::from_millis(5);
 
@@ -100,8 +100,7 @@ fn wait(mut child: Child) -> Result<(String, bool)> {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        let limit = Duration::from_secs(RUN_SECS_MAX);
-        if began.elapsed() > limit && began.elapsed() > limit + waited_for_processor(child.id()) {
+        if began.elapsed() > Duration::from_secs(RUN_SECS_MAX) {
             child.kill()?;
             child.wait()?;
             return Ok((format!("it hangs for {RUN_SECS_MAX} s"), false));
@@ -116,11 +115,4 @@ fn wait(mut child: Child) -> Result<(String, bool)> {
         printed.read_to_string(&mut output)?;
     }
     Ok((output, status.success()))
-}
-
-/// How long a process could have run while others had the processors: the second number of its `schedstat`, in nanoseconds (the
-/// kernel's Documentation/scheduler/sched-stats.rst). Zero where the kernel does not count it.
-fn waited_for_processor(pid: u32) -> Duration {
-    let counted = std::fs::read_to_string(format!("/proc/{pid}/schedstat")).unwrap_or_default();
-    Duration::from_nanos(counted.split(' ').nth(1).and_then(|waited| waited.parse().ok()).unwrap_or(0))
 }

@@ -1,17 +1,15 @@
 //! `cargo xtask test`: every check that CI makes, as stages with their seconds.
 //!
 //! All stages run, also after one that failed, so that one run tells everything. They share one profile and one target
-//! folder, so that no dependency is compiled twice. The simulation goes on beside the scenarios, so its seconds are only
-//! those that it adds.
+//! folder, so that no dependency is compiled twice.
 
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    thread::JoinHandle,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 
 use crate::{heavy, progress, setup, tidy, workspace};
@@ -29,45 +27,20 @@ const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
 struct Stage {
     name: &'static str,
-    run: Run,
-}
-
-enum Run {
-    /// It ends before the next stage begins.
-    Alone(fn() -> Result<()>),
-    /// It goes on beside the later stages, and says in the end what it has found.
-    Beside(fn() -> Result<JoinHandle<Result<String>>>),
+    run: fn() -> Result<()>,
 }
 
 /// Cheap ones come first.
 const STAGES: [Stage; 8] = [
-    Stage { name: "format", run: Run::Alone(|| cargo(&["fmt", "--all", "--check"])) },
-    Stage { name: "tidy", run: Run::Alone(tidy::run) },
-    Stage { name: "clippy", run: Run::Alone(clippy) },
-    Stage { name: "tests", run: Run::Alone(tests) },
-    Stage { name: "doc tests", run: Run::Alone(doc_tests) },
-    Stage { name: "docs", run: Run::Alone(docs) },
-    Stage { name: "simulation", run: Run::Beside(heavy::start_simulation) },
-    Stage { name: "e2e", run: Run::Alone(|| heavy::e2e(&[])) },
+    Stage { name: "format", run: || cargo(&["fmt", "--all", "--check"]) },
+    Stage { name: "tidy", run: tidy::run },
+    Stage { name: "clippy", run: clippy },
+    Stage { name: "tests", run: tests },
+    Stage { name: "doc tests", run: || cargo(&["test", "--locked", "--workspace", "--doc", "--quiet"]) },
+    Stage { name: "docs", run: docs },
+    Stage { name: "simulation", run: heavy::simulation },
+    Stage { name: "e2e", run: || heavy::e2e(&[]) },
 ];
-
-/// The stages that have ended.
-#[derive(Default)]
-struct Report {
-    lines: Vec<String>,
-    failed: Vec<&'static str>,
-}
-
-impl Report {
-    fn add(&mut self, name: &'static str, took: Duration, outcome: Result<()>) {
-        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
-        self.lines.push(format!("{name:10} {:5} s  {verdict}", took.as_secs()));
-        if let Err(error) = outcome {
-            progress::say(&format!("{name}: {error:#}"));
-            self.failed.push(name);
-        }
-    }
-}
 
 /// Runs the stages and prints what each took.
 ///
@@ -75,31 +48,26 @@ impl Report {
 /// When there is no such stage, something is missing on this machine, or a stage failed; it names them all.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(crate) fn run(options: &Options) -> Result<()> {
+    let (mut report, mut failed) = (Vec::new(), Vec::new());
     let chosen: Vec<_> = STAGES.iter().filter(|stage| stage.name.contains(&options.stage)).collect();
     let names = || STAGES.map(|stage| stage.name).join(", ");
     ensure!(!chosen.is_empty(), "no stage has {:?} in its name; they are: {}", options.stage, names());
     setup::run(setup::Scope::Test)?;
-    let (mut report, mut going_on) = (Report::default(), Vec::new());
-    for &Stage { name, ref run } in chosen {
-        progress::say(&format!("── {name}"));
+    for stage in chosen {
+        progress::say(&format!("── {}", stage.name));
         let started = Instant::now();
-        match run {
-            Run::Alone(run) => {
-                let outcome = run();
-                report.add(name, started.elapsed(), outcome);
-            }
-            Run::Beside(start) => going_on.push((name, start(), started.elapsed())),
+        let outcome = (stage.run)();
+        let seconds = started.elapsed().as_secs();
+        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
+        report.push(format!("{:10} {seconds:5} s  {verdict}", stage.name));
+        if let Err(error) = outcome {
+            progress::say(&format!("{}: {error:#}", stage.name));
+            failed.push(stage.name);
         }
     }
-    for (name, thread, took) in going_on {
-        progress::say(&format!("── the rest of {name}"));
-        let started = Instant::now();
-        let found = thread.and_then(|thread| thread.join().map_err(|_panic| anyhow!("it panicked"))?);
-        report.add(name, took + started.elapsed(), found.map(|found| print!("{found}")));
-    }
-    println!("\n{}", report.lines.join("\n"));
-    if !report.failed.is_empty() {
-        bail!("failed: {}", report.failed.join(", "));
+    println!("\n{}", report.join("\n"));
+    if !failed.is_empty() {
+        bail!("failed: {}", failed.join(", "));
     }
     Ok(())
 }
@@ -110,10 +78,6 @@ fn cargo(arguments: &[&str]) -> Result<()> {
 
 fn clippy() -> Result<()> {
     cargo(&["clippy", "--locked", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
-}
-
-fn doc_tests() -> Result<()> {
-    cargo(&["test", "--locked", "--workspace", "--doc", "--quiet"])
 }
 
 /// What `cargo clippy` starts in place of rustc, if it is installed.

@@ -1,17 +1,9 @@
 //! Hands over to programs that link servers or clients and take long to compile, so that xtask itself does not:
 //! `photon-e2e` and `flaredb-sim`.
 
-use std::{
-    env,
-    ffi::OsString,
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-    thread::{self, JoinHandle},
-};
+use std::{env, ffi::OsString, fs, process::Command};
 
-use anyhow::{Context as _, Result, ensure};
-use xtask::process::where_it_is_from;
+use anyhow::{Context as _, Result};
 
 use crate::{binaries, workspace};
 
@@ -59,55 +51,30 @@ const OPTIMIZED: [&str; 3] = ["openraft", "flaredb-raft", "flaredb-sim"];
 
 /// Plays FlareDB's replicas under faults from seeds.
 ///
+/// They are built with the planted bugs, which `--plant` switches on, so that one build is enough for both.
+///
 /// # Errors
 /// When a seed failed, a planted bug was not found, or nothing could be built.
 pub(crate) fn sim(arguments: &[OsString]) -> Result<()> {
-    workspace::run(Command::new(build_sim()?).args(arguments).current_dir(workspace::root()))
-}
-
-/// Builds the simulator with the planted bugs, which `--plant` switches on, so that one build is enough for both.
-fn build_sim() -> Result<PathBuf> {
     let mut cargo = workspace::cargo()?;
     cargo.args(["build", "--locked", "--package", "flaredb-sim", "--features", "planted"]);
     for package in OPTIMIZED {
         cargo.args(["--config", &format!("profile.dev.package.{package}.opt-level=2")]);
     }
     workspace::run(&mut cargo)?;
-    Ok(workspace::target()?.join("debug/flaredb-sim"))
+    let program = workspace::target()?.join("debug/flaredb-sim");
+    workspace::run(Command::new(program).args(arguments).current_dir(workspace::root()))
 }
 
-/// Starts what CI has of the simulation: as many seeds as a change must pass, the power cut at thousands of points, and
-/// every planted bug. The thread returns what they printed.
-///
-/// Its clock is simulated, so it can do with the processor time that everything else leaves: scenarios wait much.
+/// What CI has of the simulation: as many seeds as a change must pass, the power cut at thousands of points, and every
+/// planted bug.
 ///
 /// # Errors
-/// When nothing could be built.
-pub(crate) fn start_simulation() -> Result<JoinHandle<Result<String>>> {
-    let built = build_sim()?;
-    // The build for the scenarios puts another simulator in its place.
-    let program = built.with_file_name("flaredb-sim-planted");
-    fs::copy(&built, &program).with_context(|| format!("{} cannot be written", program.display()))?;
+/// As [`sim`].
+pub(crate) fn simulation() -> Result<()> {
     let rounds: [&[&str]; 3] =
         [&["--seeds", "300"], &["power-cut", "--points", "10000"], &["--plant", "all", "--seeds", "200"]];
-    Ok(thread::spawn(move || {
-        rounds.into_iter().map(|arguments| play_when_idle(&program, arguments)).collect()
-    }))
-}
-
-/// What the simulator prints. It gets a processor only while nobody else wants it (`SCHED_IDLE`, sched(7)).
-fn play_when_idle(program: &Path, arguments: &[&str]) -> Result<String> {
-    let mut command = Command::new("chrt");
-    command.args(["--idle", "0"]).arg(program).args(arguments).current_dir(workspace::root());
-    let ran = command.output().with_context(|| format!("chrt cannot be run{}", where_it_is_from("chrt")))?;
-    let printed = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
-    ensure!(
-        ran.status.success(),
-        "`cargo xtask sim {}` failed ({}):\n{printed}",
-        arguments.join(" "),
-        ran.status
-    );
-    Ok(printed)
+    rounds.iter().try_for_each(|arguments| sim(&arguments.iter().map(OsString::from).collect::<Vec<_>>()))
 }
 
 fn start(verb: &str, arguments: &[OsString], release: bool) -> Result<()> {

@@ -57,7 +57,7 @@ pub fn where_it_is_from(program: &str) -> String {
         "slowhttptest" => "slowhttptest",
         "strip" => "binutils",
         "syslinux" => "syslinux",
-        "chrt" | "nsenter" | "setpriv" => "util-linux",
+        "nsenter" | "setpriv" => "util-linux",
         "psql" => "postgresql",
         "strace" => "strace",
         "taskset" => "util-linux",
