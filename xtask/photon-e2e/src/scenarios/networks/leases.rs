@@ -101,8 +101,9 @@ async fn ask(folder: PathBuf) -> Result<()> {
     let options = "-o domain_name -o domain_name_servers -o interface_mtu";
     let dhcpcd = format!("dhcpcd -4 -B -f /dev/null -c {script} {options} eth0");
     let process = client.is_told("dhcpcd", &dhcpcd, &DHCLIENT).await?;
-    process.signal(Signal::SIGUSR1)?;
-    client.has_said("dhcpcd", &["reason=RENEW"]).await?;
+    // It can miss a signal right after it has run its script, so it is told until it renews.
+    let has_renewed = |said: &str| process.signal(Signal::SIGUSR1).is_ok() && said.contains("reason=RENEW");
+    client.until("dhcpcd", has_renewed).await.context("dhcpcd has not renewed its lease")?;
     drop(process);
     let networkd = folder.join("networkd");
     fs::write(&networkd, NETWORKD)?;
