@@ -3,7 +3,11 @@
 //! Opening is strictly ordered: the data folder must be this node's before anything in it is read, and the engine
 //! and the log must be open before a peer can reach them.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use flaredb_engine::{Durability, Engine, Options, Region, RegionId};
 use flaredb_raft::{CheckpointConfig, Connector, FatalHook, Group, LogConfig, NodeConfig, Timing};
@@ -24,6 +28,9 @@ use crate::{
 /// The log's files take an eighth of a disk, if that is less than they would take otherwise: they are used again and not given
 /// back, so what they have taken is not there for the data any more, however much of it is deleted.
 const LOG_SHARE: u64 = 8;
+/// The pauses between attempts to open a database that is in use. They are few, because RocksDB begins a new file of messages
+/// with each attempt.
+const IN_USE_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_500];
 
 /// What a node must be told before its folder is opened.
 #[derive(Debug)]
@@ -135,7 +142,8 @@ impl Host {
             files_max: files.database,
             small_disk: disk.is_small(),
         };
-        let engine = Engine::open(&settings.data_dir.join("state"), options).map_err(OpenError::engine)?;
+        let engine =
+            open_engine(&settings.data_dir.join("state"), options).await.map_err(OpenError::engine)?;
         let identity = settings.identity.clone();
         let disk_bytes = disk.look().map_or(u64::MAX, |found| found.total_bytes);
         let log = log_config(settings.log_cache_bytes, settings.log_bytes_kept, files, disk_bytes);
@@ -193,6 +201,17 @@ impl Host {
     }
 }
 
+/// A node that has just ended, or was killed, keeps its database until its last call to the disk returns.
+async fn open_engine(folder: &Path, options: Options) -> Result<Engine, flaredb_engine::OpenError> {
+    for pause in IN_USE_PAUSES_MS.map(Duration::from_millis) {
+        match Engine::open(folder, options) {
+            Err(flaredb_engine::OpenError::InUse { .. }) => tokio::time::sleep(pause).await,
+            opened => return opened,
+        }
+    }
+    Engine::open(folder, options)
+}
+
 fn raft_config(settings: Settings, log: LogConfig) -> NodeConfig {
     let Identity { node_id, cluster, .. } = settings.identity;
     NodeConfig {
@@ -231,6 +250,19 @@ fn stop_at_once() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn database_is_opened_when_a_node_that_ends_lets_go_of_it_and_refused_while_one_runs() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || open_engine(folder.path(), Options::default());
+        let before = open().await.unwrap();
+        assert!(matches!(open().await, Err(flaredb_engine::OpenError::InUse { .. })));
+        let ends = async {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            drop(before);
+        };
+        tokio::join!(open(), ends).0.unwrap();
+    }
 
     #[test]
     fn log_of_a_small_disk_leaves_room_for_the_data() {
