@@ -47,15 +47,23 @@ pub(super) async fn clusters_in_containers_survive_kills_and_an_upgrade(run: Run
 /// When something was lost, or does not work.
 pub(crate) async fn run(options: Options) -> Result<()> {
     let mut clusters = Clusters::prepare(&options.folder, SERVICE.name)?;
+    let outcome = kill_and_upgrade(&mut clusters, options.seed).await;
+    if outcome.is_err() {
+        clusters.keep_logs().await;
+    }
+    outcome
+}
+
+async fn kill_and_upgrade(clusters: &mut Clusters, seed: u64) -> Result<()> {
     let (old, new) = (clusters.load("1").await?, clusters.load("2").await?);
     ensure!(old.iter().zip(&new).all(|(old, new)| old.id != new.id), "the upgrade is none: {old:?}, {new:?}");
     clusters.start(&MACHINES, &old).await?;
     let mut writers = Writers::default();
     for backend in [Backend::Flaredb, Backend::Chainfire] {
-        writers.start(clusters.store(backend, SERVICE).await?, SERVICE);
+        writers.start(backend, clusters.store(backend, SERVICE).await?, SERVICE);
     }
     writers.run_on().await?;
-    let machine = MACHINES.choose(&mut StdRng::seed_from_u64(options.seed)).copied().unwrap_or_default();
+    let machine = MACHINES.choose(&mut StdRng::seed_from_u64(seed)).copied().unwrap_or_default();
     clusters.kill(&[machine]).await?;
     writers.run_on().await?;
     clusters.start(&[machine], &old).await?;

@@ -189,6 +189,16 @@ impl Clusters {
         }
     }
 
+    /// Copies what the containers have said into the folder of logs; it would go away with them.
+    pub(super) async fn keep_logs(&self) {
+        for (name, container) in &self.running {
+            let words = container.stderr_to_vec().await.unwrap_or_default();
+            if let Err(error) = fs::write(self.layout.logs().join(format!("{name}.log")), words) {
+                tracing::warn!(name, %error, "the log of a container was not kept");
+            }
+        }
+    }
+
     /// Waits until Docker itself says that all are healthy, by asking the binaries in the images.
     ///
     /// # Errors

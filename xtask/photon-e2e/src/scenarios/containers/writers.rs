@@ -4,14 +4,15 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use metadata_store::{MetadataStore, Namespace, Version};
+use metadata_store::{Backend, MetadataStore, Namespace, Version};
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
@@ -28,8 +29,16 @@ const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Writers {
     stop: Arc<AtomicBool>,
-    counts: Vec<Arc<AtomicU64>>,
+    progress: Vec<(Backend, watch::Receiver<Progress>)>,
     tasks: JoinSet<Result<Written>>,
+}
+
+/// How far a writer is.
+#[derive(Debug, Default)]
+struct Progress {
+    acknowledged: u64,
+    failed: u64,
+    last_failure: Option<String>,
 }
 
 /// What a store has acknowledged.
@@ -41,12 +50,12 @@ pub(super) struct Written {
 
 impl Writers {
     /// Begins to write into a store.
-    pub(super) fn start(&mut self, store: Arc<dyn MetadataStore>, service: Namespace) {
-        let (stop, count) = (Arc::clone(&self.stop), Arc::default());
-        self.counts.push(Arc::clone(&count));
+    pub(super) fn start(&mut self, backend: Backend, store: Arc<dyn MetadataStore>, service: Namespace) {
+        let (stop, progress) = (Arc::clone(&self.stop), watch::Sender::default());
+        self.progress.push((backend, progress.subscribe()));
         let mut written = Written { store, service, versions: BTreeMap::new() };
         self.tasks.spawn(async move {
-            written.go_on(&stop, &count).await?;
+            written.go_on(&stop, &progress).await?;
             Ok(written)
         });
     }
@@ -56,14 +65,20 @@ impl Writers {
     /// # Errors
     /// When one was refused, or they were not in time.
     pub(super) async fn run_on(&mut self) -> Result<()> {
-        let counts = || self.counts.iter().map(|count| count.load(Ordering::SeqCst));
+        let counts = || self.progress.iter().map(|(_, progress)| progress.borrow().acknowledged);
         let wanted: Vec<_> = counts().map(|count| count + WRITES).collect();
         let patience = Patience::new("more acknowledged writes", PROGRESS_AT_MOST);
         while counts().zip(&wanted).any(|(count, wanted)| count < *wanted) {
             if let Some(ended) = self.tasks.try_join_next() {
                 bail!("a writer ended: {:?}", ended?.err());
             }
-            patience.look_again().await?;
+            patience.look_again().await.with_context(|| {
+                let told = self.progress.iter().zip(&wanted).map(|((backend, progress), wanted)| {
+                    let Progress { acknowledged, failed, last_failure } = &*progress.borrow();
+                    format!("{backend:?} acknowledged {acknowledged} of {wanted}; {failed} failed, last {last_failure:?}")
+                });
+                told.collect::<Vec<_>>().join("; ")
+            })?;
         }
         Ok(())
     }
@@ -83,7 +98,7 @@ impl Writers {
 }
 
 impl Written {
-    async fn go_on(&mut self, stop: &AtomicBool, count: &AtomicU64) -> Result<()> {
+    async fn go_on(&mut self, stop: &AtomicBool, progress: &watch::Sender<Progress>) -> Result<()> {
         let mut pace = interval(PACE);
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut number = 0;
@@ -94,10 +109,13 @@ impl Written {
             match self.store.create(&key, format!("{{\"number\":{number}}}").into()).await {
                 Ok(version) => {
                     self.versions.insert(key, version);
-                    count.fetch_add(1, Ordering::SeqCst);
+                    progress.send_modify(|progress| progress.acknowledged += 1);
                 }
                 // Nobody leads at the moment; what may have happened is not promised.
-                Err(error) if error.is_passing() => {}
+                Err(error) if error.is_passing() => progress.send_modify(|progress| {
+                    progress.failed += 1;
+                    progress.last_failure = Some(error.to_string());
+                }),
                 Err(error) => return Err(error).with_context(|| format!("{key} was refused")),
             }
         }
