@@ -234,25 +234,34 @@ async fn begin(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
 }
 
 async fn lead(api: &Api, term: u64, pulse: &mut Pulse) {
-    let mut more_are_over = false;
+    let mut more_is_due = false;
     while leads_in(api, term) {
         tokio::select! {
             biased;
-            () = std::future::ready(()), if more_are_over => {}
+            () = std::future::ready(()), if more_is_due => {}
             () = pulse.beat() => {}
             () = api.keeper.asked.notified() => {}
         }
-        more_are_over = look_after_all(api, term, pulse).await.unwrap_or_else(|error| {
+        more_is_due = round(api, term, pulse).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "leases cannot be looked after; the next round goes on");
             false
         });
     }
 }
 
-/// Whether more leases may be over than could be ended at once.
-async fn look_after_all(api: &Api, term: u64, pulse: &mut Pulse) -> Result<bool, StoreError> {
+/// Learns of grants, says what is left of leases, and ends some. Returns whether more may be due than one round can do.
+///
+/// Each step proposes one command at most. Among many leases, more fall due while a command is committed, so a step that
+/// went on until nothing is due would keep the others waiting for ever.
+async fn round(api: &Api, term: u64, pulse: &mut Pulse) -> Result<bool, StoreError> {
     api.keeper.learn(&api.store, term)?;
-    Ok(say_what_is_left(api, term, pulse).await && end_those_that_are_over(api, term, pulse).await)
+    match say_what_is_left(api, term, pulse).await {
+        Ok(more_to_say) => Ok(end_those_that_are_over(api, term, pulse).await || more_to_say),
+        Err(status) => {
+            tracing::debug!(%status, "what is left of leases was not said; it is tried again");
+            Ok(false)
+        }
+    }
 }
 
 /// What a node that was stopped did not hear of ends no lease. Returns until when nothing was missed: what is over by then
@@ -266,31 +275,24 @@ fn forgive(keeper: &Keeper, term: u64, pulse: &mut Pulse) -> Duration {
     seen.saturating_duration_since(keeper.start)
 }
 
-/// Says in the log what the next leader must know; whether it is there.
-async fn say_what_is_left(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
+/// Says in the log what the next leader must know. Returns whether there may be more than one command can say.
+async fn say_what_is_left(api: &Api, term: u64, pulse: &mut Pulse) -> Result<bool, Status> {
     let keeper = &api.keeper;
-    loop {
-        let seen = forgive(keeper, term, pulse);
-        let unsaid = keeper.in_term(term, |deadlines, _| deadlines.unsaid(seen, LEASES_MAX));
-        let mut leases = unsaid.unwrap_or_default();
-        if leases.is_empty() {
-            return true;
-        }
-        // Of those that their holders have ended, nobody has to know.
-        leases
-            .retain(|said| said.lease.as_ref().is_some_and(|lease| keeper.is_there(&api.store, term, lease)));
-        if leases.is_empty() {
-            continue;
-        }
-        let number = keeper.checkpoint.fetch_add(1, Ordering::Relaxed) + 1;
-        let checkpoint = Request::LeaseCheckpoint(LeaseCheckpoint { term, number, leases: leases.clone() });
-        if let Err(status) = pulse.during(api.propose(Caller::default(), checkpoint)).await {
-            tracing::debug!(%status, "what is left of leases was not said; it is tried again");
-            return false;
-        }
-        keeper.in_term(term, |deadlines, now| deadlines.said(&leases, now));
-        keeper.news.send_replace(());
+    let seen = forgive(keeper, term, pulse);
+    let unsaid = keeper.in_term(term, |deadlines, _| deadlines.unsaid(seen, LEASES_MAX));
+    let mut leases = unsaid.unwrap_or_default();
+    let may_be_more = leases.len() == LEASES_MAX;
+    // Of those that their holders have ended, nobody has to know.
+    leases.retain(|said| said.lease.as_ref().is_some_and(|lease| keeper.is_there(&api.store, term, lease)));
+    if leases.is_empty() {
+        return Ok(may_be_more);
     }
+    let number = keeper.checkpoint.fetch_add(1, Ordering::Relaxed) + 1;
+    let checkpoint = Request::LeaseCheckpoint(LeaseCheckpoint { term, number, leases: leases.clone() });
+    pulse.during(api.propose(Caller::default(), checkpoint)).await?;
+    keeper.in_term(term, |deadlines, now| deadlines.said(&leases, now));
+    keeper.news.send_replace(());
+    Ok(may_be_more)
 }
 
 /// Whether some have ended, and more may be over than can end at once.

@@ -21,6 +21,7 @@ mod process;
 mod report;
 mod s3;
 mod scenarios;
+mod trace;
 mod wait;
 mod wrk;
 

@@ -170,6 +170,7 @@ fn by_name() -> impl Iterator<Item = Scenario> {
         Flaredb joining::certificates_of_a_minute_are_renewed_for_ten_minutes_and_after_a_rest,
         Chainfire patroni::patroni_fails_over_on_chainfire,
         Chainfire leases::sessions_of_a_thousand_holders_end_in_time_for_six_minutes,
+        Chainfire leases::leases_end_in_time_on_slow_disks,
         Flaredb overload::ten_times_the_clients_are_refused_or_served_for_a_minute,
         Flaredb objects::acknowledged_objects_survive_twenty_kills,
         Flaredb objects::requests_stay_quick_when_two_of_eight_machines_die,

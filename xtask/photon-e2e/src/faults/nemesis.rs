@@ -10,7 +10,6 @@ mod membership;
 mod pause;
 mod sync;
 mod tail;
-mod trace;
 
 use std::time::Duration;
 
@@ -18,7 +17,6 @@ use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use rand::{RngExt as _, rngs::StdRng};
 
-pub(super) use self::trace::{HELD, SYNCS, Tracer};
 pub(super) use self::{lag::CAUGHT_UP_AT_MOST, links::both_ways, membership::CHANGED_AT_MOST};
 use super::{
     cluster::Cluster,

@@ -27,7 +27,10 @@ use tokio::{
 };
 
 use super::{Run, say};
-use crate::etcd::{Etcd, free_ports};
+use crate::{
+    etcd::{Etcd, free_ports},
+    trace::{DELAYED, Tracer, delay},
+};
 
 const NODES: usize = 3;
 const LEASES: usize = 1_000;
@@ -75,6 +78,9 @@ const LONG: Course = Course {
     leaders: 13,
     all_ended: Duration::from_secs(480),
 };
+const STEADY: Course = Course { leaders: 0, ..SHORT };
+/// A sync of a disk that spins. More leases fall due meanwhile, whenever it begins.
+const SLOW_SYNC: Duration = Duration::from_millis(30);
 
 /// A lease with one key, as its holder knows it.
 #[derive(Debug)]
@@ -98,16 +104,33 @@ struct Loss {
 /// A thousand leases of random times, every third kept alive for a while, others beginning all the while, and leaders
 /// killed.
 pub(super) async fn thousand_leases_end_in_time_and_none_that_is_kept_alive(run: Run) -> Result<()> {
-    leases_end_in_time(run, SHORT).await
+    leases_end_in_time(&mut start(&run).await?, run.seed, SHORT).await
 }
 
 /// The same for six minutes, with longer times.
 pub(super) async fn sessions_of_a_thousand_holders_end_in_time_for_six_minutes(run: Run) -> Result<()> {
-    leases_end_in_time(run, LONG).await
+    leases_end_in_time(&mut start(&run).await?, run.seed, LONG).await
 }
 
-async fn leases_end_in_time(run: Run, course: Course) -> Result<()> {
-    let mut cluster = Etcd::start_chainfire(&run.folder, &free_ports(NODES)?).await?;
+/// The leader always has more to say about the leases that run out, and ends those that are over all the same.
+pub(super) async fn leases_end_in_time_on_slow_disks(run: Run) -> Result<()> {
+    let mut cluster = start(&run).await?;
+    let mut tracers = Vec::new();
+    for process in cluster.processes() {
+        tracers.push(Tracer::attach(process.pid(), &run.folder, &delay(SLOW_SYNC), "").await?);
+    }
+    leases_end_in_time(&mut cluster, run.seed, STEADY).await?;
+    for tracer in tracers {
+        ensure!(tracer.detach()?.contains(DELAYED), "no sync of a node was slow");
+    }
+    Ok(())
+}
+
+async fn start(run: &Run) -> Result<Etcd> {
+    Etcd::start_chainfire(&run.folder, &free_ports(NODES)?).await
+}
+
+async fn leases_end_in_time(cluster: &mut Etcd, seed: u64, course: Course) -> Result<()> {
     let client = cluster.client().await?;
     let range = KeyRange::prefix(FOLDER);
     let watch = client.watch(WatchRequest { range, from: 0, prev_kv: false }).await?;
@@ -115,7 +138,7 @@ async fn leases_end_in_time(run: Run, course: Course) -> Result<()> {
     for _ in 0..CLIENTS {
         clients.push(cluster.client().await?);
     }
-    let mut random = StdRng::seed_from_u64(run.seed);
+    let mut random = StdRng::seed_from_u64(seed);
     let mut holders = JoinSet::new();
     for (number, client) in (0..LEASES).zip(clients.iter().cycle()) {
         let random = StdRng::seed_from_u64(random.random());
@@ -124,7 +147,7 @@ async fn leases_end_in_time(run: Run, course: Course) -> Result<()> {
     let mut ends = JoinSet::new();
     let beginnings = Duration::from_millis(course.beginnings_ms) + LATE_AT_MOST;
     ends.spawn(timeout(course.all_ended, ends_of(watch, beginnings)));
-    let losses = lose_leaders(&mut cluster, &client, &course).await?;
+    let losses = lose_leaders(cluster, &client, &course).await?;
     let mut leases = Vec::new();
     while let Some(held) = holders.join_next().await {
         leases.extend(held?);
@@ -230,7 +253,7 @@ fn latest_end(by: Instant, ttl: Duration, losses: &[Loss]) -> Instant {
 /// A session as etcd's own clients have it, with one stream to one node, goes on when the leader behind that node is stopped
 /// and never answers.
 pub(super) async fn leases_are_kept_through_a_follower_whose_leader_is_stopped(run: Run) -> Result<()> {
-    let cluster = Etcd::start_chainfire(&run.folder, &free_ports(NODES)?).await?;
+    let cluster = start(&run).await?;
     let leader = cluster.leading().await?;
     let urls = cluster.urls();
     let url = urls.get((leader + 1) % NODES).context("there is no follower")?;

@@ -11,10 +11,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use crate::{
-    faults::{
-        nemesis::{HELD, SYNCS, Tracer},
-        services::Program,
-    },
+    faults::services::Program,
+    trace::{HELD, SYNCS, Tracer},
     wait::wait_for,
 };
 

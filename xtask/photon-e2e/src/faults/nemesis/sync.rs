@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Arena, Proof, trace::Tracer};
+use super::{Arena, Proof};
 use crate::{
     faults::subject::{Load as _, Subject},
+    trace::{DELAYED, Tracer, delay},
     wait::wait_for,
 };
 
 const ENDS_AT_MOST: Duration = Duration::from_secs(20);
 /// How long each sync takes on a slow disk.
 const SLOW_MS: std::ops::RangeInclusive<u64> = 60..=200;
-/// What strace appends to a call that it made fail, or made wait.
+/// What strace appends to a call that it made fail.
 const INJECTED: &str = "(INJECTED)";
-const DELAYED: &str = "(DELAYED)";
 
 impl<S: Subject> Arena<S> {
     pub(super) async fn sync_error(&mut self) -> Result<Proof> {
@@ -48,17 +48,20 @@ impl<S: Subject> Arena<S> {
         let victim = self.any_member()?;
         let (leader, _) = self.cluster.leader().await?;
         let (before, length) = (self.load.recorder().totals(), self.length(2_500, 5_000));
-        let slow_ms = self.length(*SLOW_MS.start(), *SLOW_MS.end()).as_millis();
-        let delay = format!("delay_enter={}", slow_ms * 1000);
+        let slow = self.length(*SLOW_MS.start(), *SLOW_MS.end());
         let (pid, logs) = (self.cluster.pid(victim)?, self.cluster.folders().logs());
-        let tracer = Tracer::attach(pid, &logs, &delay, "").await?;
+        let tracer = Tracer::attach(pid, &logs, &delay(slow), "").await?;
         self.last(length).await;
         let delayed = tracer.detach()?.matches(DELAYED).count();
         ensure!(delayed > 0, "no sync was slow");
         let after = self.load.recorder().totals();
         let role = if victim == leader { "the leader" } else { "a follower" };
         Ok(Proof {
-            what: format!("{delayed} syncs of {role}, {}, took {slow_ms} ms longer", self.name(victim)),
+            what: format!(
+                "{delayed} syncs of {role}, {}, took {} ms longer",
+                self.name(victim),
+                slow.as_millis()
+            ),
             effect: format!(
                 "{} writes acknowledged meanwhile, {} requests refused or unanswered",
                 after.0 - before.0,

@@ -9,12 +9,10 @@ use std::{collections::BTreeMap, fs::File, os::unix::fs::FileExt as _, path::Pat
 use anyhow::{Context as _, Result, ensure};
 use rand::RngExt as _;
 
-use super::{
-    Arena, Proof,
-    trace::{HELD, SYNCS, Tracer},
-};
+use super::{Arena, Proof};
 use crate::{
     faults::subject::{Load as _, Subject},
+    trace::{HELD, SYNCS, Tracer},
     wait::wait_for,
 };
 

@@ -13,13 +13,20 @@ use crate::{process::Process, wait::wait_for};
 const ATTACHED_AT_MOST: Duration = Duration::from_secs(15);
 
 /// The calls by which data goes to the disk.
-pub(in crate::faults) const SYNCS: &str = "fdatasync,fsync";
+pub(crate) const SYNCS: &str = "fdatasync,fsync";
 /// A sync that waits for longer than a process lives that is about to be killed.
-pub(in crate::faults) const HELD: &str = "delay_enter=60000000";
+pub(crate) const HELD: &str = "delay_enter=60000000";
+/// What strace appends to a call that it made wait.
+pub(crate) const DELAYED: &str = "(DELAYED)";
+
+/// What makes each sync take so much longer.
+pub(crate) fn delay(longer: Duration) -> String {
+    format!("delay_enter={}", longer.as_micros())
+}
 
 /// A tracer; the node goes on undisturbed when it is gone.
 #[derive(Debug)]
-pub(in crate::faults) struct Tracer {
+pub(crate) struct Tracer {
     strace: Process,
     calls: PathBuf,
 }
@@ -30,7 +37,7 @@ impl Tracer {
     ///
     /// # Errors
     /// When strace is missing, or cannot attach.
-    pub(in crate::faults) async fn attach(pid: u32, logs: &Path, inject: &str, calls: &str) -> Result<Self> {
+    pub(crate) async fn attach(pid: u32, logs: &Path, inject: &str, calls: &str) -> Result<Self> {
         let pid = pid.to_string();
         let (told, words) = (logs.join(format!("calls-{pid}")), logs.join(format!("strace-{pid}.log")));
         forget(&told)?;
@@ -51,7 +58,7 @@ impl Tracer {
     ///
     /// # Errors
     /// When it cannot be read.
-    pub(in crate::faults) fn calls(&self) -> Result<String> {
+    pub(crate) fn calls(&self) -> Result<String> {
         fs::read_to_string(&self.calls).context("what strace told cannot be read")
     }
 
@@ -59,7 +66,7 @@ impl Tracer {
     ///
     /// # Errors
     /// When strace does not end.
-    pub(super) fn detach(mut self) -> Result<String> {
+    pub(crate) fn detach(mut self) -> Result<String> {
         self.strace.terminate()?;
         self.calls()
     }
@@ -68,7 +75,7 @@ impl Tracer {
     ///
     /// # Errors
     /// When it cannot be waited for.
-    pub(in crate::faults) fn kill(mut self) -> Result<String> {
+    pub(crate) fn kill(mut self) -> Result<String> {
         self.strace.kill_9()?;
         self.calls()
     }
