@@ -20,9 +20,10 @@ use chainfire_store::{
     },
     refusal,
 };
+use futures::future::join;
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, Interval, MissedTickBehavior, interval, timeout},
+    time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout},
 };
 use tonic::Status;
 
@@ -32,8 +33,8 @@ use crate::{
     status,
 };
 
-/// How often it is looked which leases are over.
-const BEAT: Duration = Duration::from_millis(200);
+/// How often it is looked which leases are new, and which are over.
+const BEAT: Duration = Duration::from_millis(100);
 /// Whoever misses beats for so long was stopped.
 const STALL: Duration = Duration::from_secs(1);
 /// How long a keep-alive waits for a leader that begins, or for an end that is under way.
@@ -234,6 +235,26 @@ async fn begin(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
 }
 
 async fn lead(api: &Api, term: u64, pulse: &mut Pulse) {
+    tokio::select! {
+        biased;
+        () = learn_of_grants(api, term) => {}
+        () = look_after_leases(api, term, pulse) => {}
+    }
+}
+
+/// A lease's time runs from when it is learned of, so this waits for no commit.
+async fn learn_of_grants(api: &Api, term: u64) {
+    loop {
+        if let Err(error) = api.keeper.learn(&api.store, term) {
+            tracing::warn!(%error, "new leases cannot be read; it is tried again");
+        }
+        sleep(BEAT).await;
+    }
+}
+
+/// Each round ends leases and says what is left of others, side by side and by one command each. Among many leases, more
+/// fall due during every commit, so to go on with one of the two until nothing is due would starve the other.
+async fn look_after_leases(api: &Api, term: u64, pulse: &mut Pulse) {
     let mut more_is_due = false;
     while leads_in(api, term) {
         tokio::select! {
@@ -242,25 +263,10 @@ async fn lead(api: &Api, term: u64, pulse: &mut Pulse) {
             () = pulse.beat() => {}
             () = api.keeper.asked.notified() => {}
         }
-        more_is_due = round(api, term, pulse).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "leases cannot be looked after; the next round goes on");
-            false
-        });
-    }
-}
-
-/// Learns of grants, says what is left of leases, and ends some. Returns whether more may be due than one round can do.
-///
-/// Each step proposes one command at most. Among many leases, more fall due while a command is committed, so a step that
-/// went on until nothing is due would keep the others waiting for ever.
-async fn round(api: &Api, term: u64, pulse: &mut Pulse) -> Result<bool, StoreError> {
-    api.keeper.learn(&api.store, term)?;
-    match say_what_is_left(api, term, pulse).await {
-        Ok(more_to_say) => Ok(end_those_that_are_over(api, term, pulse).await || more_to_say),
-        Err(status) => {
-            tracing::debug!(%status, "what is left of leases was not said; it is tried again");
-            Ok(false)
-        }
+        let seen = forgive(&api.keeper, term, pulse);
+        let round = join(end_those_that_are_over(api, term, seen), say_what_is_left(api, term, seen));
+        let (more_are_over, more_to_say) = pulse.during(round).await;
+        more_is_due = more_are_over || more_to_say;
     }
 }
 
@@ -276,29 +282,30 @@ fn forgive(keeper: &Keeper, term: u64, pulse: &mut Pulse) -> Duration {
 }
 
 /// Says in the log what the next leader must know. Returns whether there may be more than one command can say.
-async fn say_what_is_left(api: &Api, term: u64, pulse: &mut Pulse) -> Result<bool, Status> {
+async fn say_what_is_left(api: &Api, term: u64, seen: Duration) -> bool {
     let keeper = &api.keeper;
-    let seen = forgive(keeper, term, pulse);
     let unsaid = keeper.in_term(term, |deadlines, _| deadlines.unsaid(seen, LEASES_MAX));
     let mut leases = unsaid.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
     // Of those that their holders have ended, nobody has to know.
     leases.retain(|said| said.lease.as_ref().is_some_and(|lease| keeper.is_there(&api.store, term, lease)));
     if leases.is_empty() {
-        return Ok(may_be_more);
+        return may_be_more;
     }
     let number = keeper.checkpoint.fetch_add(1, Ordering::Relaxed) + 1;
     let checkpoint = Request::LeaseCheckpoint(LeaseCheckpoint { term, number, leases: leases.clone() });
-    pulse.during(api.propose(Caller::default(), checkpoint)).await?;
+    if let Err(status) = api.propose(Caller::default(), checkpoint).await {
+        tracing::debug!(%status, "what is left of leases was not said; it is tried again");
+        return false;
+    }
     keeper.in_term(term, |deadlines, now| deadlines.said(&leases, now));
     keeper.news.send_replace(());
-    Ok(may_be_more)
+    may_be_more
 }
 
 /// Whether some have ended, and more may be over than can end at once.
-async fn end_those_that_are_over(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
+async fn end_those_that_are_over(api: &Api, term: u64, seen: Duration) -> bool {
     let (keeper, store) = (&api.keeper, &api.store);
-    let seen = forgive(keeper, term, pulse);
     let due = keeper.in_term(term, |deadlines, _| deadlines.due(seen, LEASES_MAX));
     let mut leases = due.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
@@ -307,7 +314,7 @@ async fn end_those_that_are_over(api: &Api, term: u64, pulse: &mut Pulse) -> boo
         return may_be_more;
     }
     let expire = Request::LeaseExpire(LeaseExpire { term, leases: leases.clone() });
-    let ended = match pulse.during(api.propose(Caller::default(), expire)).await {
+    let ended = match api.propose(Caller::default(), expire).await {
         Ok(Outcome::Expired(expired)) => {
             tracing::debug!(ids = ?expired.ids, "leases have ended");
             expired.ids
@@ -404,6 +411,6 @@ mod tests {
             pulse.beat().await;
             beats += 1;
         }
-        assert!((50..60).contains(&beats), "{beats}");
+        assert!((100..110).contains(&beats), "{beats}");
     }
 }
