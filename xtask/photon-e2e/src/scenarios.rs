@@ -229,7 +229,6 @@ fn of_records() -> impl Iterator<Item = Scenario> {
         Flaredb migration::migrator_is_killed_at_every_step_and_another_one_goes_on,
         Flaredb migration::flashdns_answers_and_is_edited_while_its_zones_move,
         Flaredb migration::objects_move_from_chainfire_to_flaredb_while_they_are_written,
-        Flaredb containers::clusters_in_containers_survive_kills_and_an_upgrade,
         Chainfire migration::networks_move_from_chainfire_to_flaredb_under_load,
         Chainfire migration::instances_move_from_chainfire_to_flaredb_under_load,
     ]
@@ -319,6 +318,8 @@ fn all() -> impl Iterator<Item = Scenario> {
         Flaredb networks::packets_go_on_whatever_happens_to_the_process,
         Flaredb instances::guests_go_on_while_their_process_is_killed,
         Flaredb instances::lost_machines_guests_run_elsewhere_and_never_twice,
+        // Beside a busy scenario they starve: the control group of all containers weighs as much as one thread of it.
+        Flaredb containers::clusters_in_containers_survive_kills_and_an_upgrade,
         Flaredb joining::machines_join_by_one_command,
         Flaredb joining::first_of_five_machines_is_lost_and_replaced_by_two_commands,
     ]
