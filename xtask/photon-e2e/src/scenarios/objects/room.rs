@@ -33,12 +33,12 @@ pub(in crate::scenarios) async fn room_of_what_was_replaced_comes_back(run: Run)
     site.cloud.stop_node(0)?;
     site.cloud.restart(0).await?;
     site.made.upload(&site.key, "/room/last", TIMES, PART_BYTES).await?;
-    site.room_comes_back(PART_BYTES).await
+    site.room_comes_back(PART_BYTES, SET_ASIDE_BYTES).await
 }
 
-/// With 2 GiB, and a thousand uploads.
+/// With 2 GiB, and a thousand uploads. What is set aside counts too.
 pub(in crate::scenarios) async fn room_of_ten_times_2_gib_comes_back(run: Run) -> Result<()> {
-    Site::fill(&run, 2 << 30, 1_000).await?.room_comes_back(0).await
+    Site::fill(&run, 2 << 30, 1_000).await?.room_comes_back(0, 0).await
 }
 
 /// A cloud with an object that was replaced again and again.
@@ -68,10 +68,10 @@ impl<'a> Site<'a> {
     }
 
     /// Waits until the disk has little more than the object and so many bytes beside it, and nothing is missing.
-    async fn room_comes_back(&self, beside: usize) -> Result<()> {
+    async fn room_comes_back(&self, beside: usize, allowance: u64) -> Result<()> {
         let live = u64::try_from(self.bytes + beside)?;
         let disk = self.folder.join("lightningstor/extents");
-        let is_back = async || held(&disk).ok().filter(|held| *held <= live * 6 / 5 + SET_ASIDE_BYTES);
+        let is_back = async || held(&disk).ok().filter(|held| *held <= live * 6 / 5 + allowance);
         let waited = wait_for("the room to come back", BACK_AT_MOST, is_back).await;
         let holds = waited.with_context(|| format!("{live} bytes are alive, held are {:?}", held(&disk)))?;
         let examined = self.cloud.photon(&["storage", "doctor"])?;
