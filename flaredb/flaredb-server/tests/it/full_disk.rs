@@ -18,6 +18,7 @@ use tonic::Code;
 use crate::{
     cloud::{Cloud, Running, create, free_address, wait_for},
     disk::Disk,
+    filling::fill,
 };
 
 /// Writes must resume within this, once there is room.
@@ -65,7 +66,7 @@ async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
-    disk.fill();
+    fill(&disk).await;
     let reason = short(&node).await;
     assert!(reason.starts_with("writes are refused, reads go on: "), "{reason}");
     let refused = put(&client, "meanwhile").await.unwrap_err();
@@ -166,7 +167,7 @@ async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
     ready(&node).await;
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
-    disk.fill();
+    fill(&disk).await;
     let stop = CancellationToken::new();
     let (writers, refused) = writers(&client, 4, &stop);
     let reason = short(&node).await;
@@ -197,7 +198,7 @@ async fn node_that_somebody_else_fills_under_load_goes_on_to_serve_reads() {
     let stop = CancellationToken::new();
     let (writers, _refused) = writers(&client, 4, &stop);
     wait_for("something was written", async || client.get("notes", "0/50").await.ok()?.record).await;
-    disk.fill();
+    fill(&disk).await;
     short(&node).await;
     for _again in 0..50 {
         assert!(client.get("notes", "0/50").await.unwrap().record.is_some());
@@ -218,7 +219,7 @@ async fn node_on_a_full_disk_stops_when_it_is_told_to() {
     ready(&node).await;
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
-    disk.fill();
+    fill(&disk).await;
     let stop = CancellationToken::new();
     let (writers, _refused) = writers(&client, 1, &stop);
     short(&node).await;
@@ -251,14 +252,14 @@ async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() 
     create(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
     let full = leader(&client).await;
-    disks[full].fill();
+    fill(&disks[full]).await;
     short(&nodes[full]).await;
     wait_for("another node leads", async || (leader(&client).await != full).then_some(())).await;
     for number in 0..50 {
         put(&client, &format!("with one full/{number}")).await.unwrap();
     }
     for (index, disk) in disks.iter().enumerate().filter(|(index, _)| *index != full) {
-        disk.fill();
+        fill(disk).await;
         short(&nodes[index]).await;
     }
     wait_for("writes are refused", async || {
@@ -300,7 +301,7 @@ async fn follower_that_has_no_room_for_the_log_tells_how_old_its_records_are() {
     client.raw_put("sessions", "k", "v").await.unwrap();
     let fresh = async || follower.raw_get_within("sessions", "k", AGE_MAX).await;
     wait_for("the follower has it", async || fresh().await.ok()?.record).await;
-    disk.fill();
+    fill(&disk).await;
     let refused = wait_for("the follower is behind and refuses", async || {
         client.raw_put("sessions", "other", vec![7; 256 << 10]).await.unwrap();
         let lag_ms = follower.raw_get("sessions", "k").await.unwrap().staleness.lag_ms;
