@@ -1,6 +1,6 @@
 //! Disks that are lost, damaged, new or emptied, or hang, all in one process.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, iter::repeat_with, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
@@ -17,7 +17,7 @@ use crate::{
         records::{DiskRecord, DiskState},
     },
     pace::Pace,
-    placement::Code,
+    placement::{Code, GROUPS},
     shards::ShardId,
     site::Site,
 };
@@ -174,28 +174,31 @@ async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
     let site = Site::with_full(5, Code::Copies, 4).await;
     site.settled().await;
     let view = site.blocks.disks().cluster().view();
-    let (mut movable, mut refused) = (Vec::new(), Vec::new());
-    for _ in 0..300 {
-        let data = DataId(Uuid::now_v7().into_bytes());
-        let shard = ShardId { data, number: 0, code: Code::Copies, shard: 0 };
-        let slots = view.map.groups()[shard.group()].iter().flatten();
-        let holders: Vec<_> = slots.map(|slot| slot.disk).collect();
-        if !holders.contains(&site.id(0)) {
-            site.disks()[0].disk().write(shard.on_disk(), Bytes::from_static(b"data")).await.unwrap();
-            let blocks = if holders.contains(&site.id(4)) { &mut refused } else { &mut movable };
-            blocks.push(shard.on_disk());
+    let has =
+        |group: usize, disk| view.map.groups()[group].iter().flatten().any(|slot| slot.disk == site.id(disk));
+    let is_of_kind = |group, source, is_refused| !has(group, source) && has(group, 4) == is_refused;
+    // Which disks share groups depends on their ids, and on the order in which they have joined.
+    let has_kind = |source, is_refused| (0..GROUPS).any(|group| is_of_kind(group, source, is_refused));
+    let source = (0..4).find(|source| has_kind(*source, false) && has_kind(*source, true)).unwrap();
+    let any =
+        || ShardId { data: DataId(Uuid::now_v7().into_bytes()), number: 0, code: Code::Copies, shard: 0 };
+    let mut written = Vec::new();
+    for is_refused in [false, true] {
+        for shard in repeat_with(any).filter(|shard| is_of_kind(shard.group(), source, is_refused)).take(60) {
+            site.disks()[source].disk().write(shard.on_disk(), Bytes::from_static(b"data")).await.unwrap();
+            written.push((shard.on_disk(), is_refused));
         }
     }
-    let (disk, blocks) = (site.disks()[0].clone(), site.blocks.clone());
+    let (disk, blocks) = (site.disks()[source].clone(), site.blocks.clone());
     let repair = Repair { disk, blocks, pace: Arc::new(Pace::new(u64::MAX)) };
     repair.trim(&view).await.unwrap();
-    assert!(!movable.is_empty() && !refused.is_empty());
-    for (blocks, is_left) in [(movable, false), (refused, true)] {
-        for block in blocks {
-            let there: Vec<_> = site.disks().iter().map(|disk| disk.has(block)).collect();
-            assert_eq!(there[0], is_left, "{block} is on {there:?}");
-            assert!(there[1..4].iter().filter(|has| **has).count() >= 2, "{block} is on {there:?}");
-        }
+    for (block, is_left) in written {
+        let there: Vec<_> = site.disks().iter().map(|disk| disk.has(block)).collect();
+        assert_eq!(there[source], is_left, "{block} is on {there:?}");
+        assert!(
+            (0..4).filter(|disk| *disk != source && there[*disk]).count() >= 2,
+            "{block} is on {there:?}"
+        );
     }
 }
 
