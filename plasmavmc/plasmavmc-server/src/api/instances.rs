@@ -45,7 +45,7 @@ impl Api {
             let id = Uuid::now_v7();
             let nics = self.ports(&project, (id, &name), &request).await?;
             let change = CreateInstance { id, request: &request, host_name: &name, nics: nics.clone() };
-            let made = self.editor.edit(&project, &author, &change).await;
+            let made = self.editor.launch(&project, &author, &change).await;
             let needs_ports = match &made {
                 Ok((made, _)) => made.is_new,
                 // It may be there.

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use metadata_store::Version;
 use photon_records::read;
 use plasmavmc_proto::v1::CreateInstanceRequest;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::{Created, EditError, draft::Draft};
+use super::{Author, CreateInstance, Created, EditError, Editor, draft::Draft};
 use crate::{
     metadata::{
         FlareDbMetadataStore,
@@ -34,6 +35,28 @@ pub(super) async fn made_before(
         return Err(EditError::OtherRequest { token: request.client_token.clone() });
     }
     Ok(Some(Created { instance, record, is_new: false }))
+}
+
+impl Editor {
+    /// Creates an instance, unless a request with the same token has. The version is that of a new instance.
+    ///
+    /// Another process may carry out the same request just after this one has looked for the token. Its instance then has the name, the volume or
+    /// the room for which this one is refused.
+    pub(crate) async fn launch(
+        &self,
+        project: &str,
+        author: &Author,
+        change: &CreateInstance<'_>,
+    ) -> Result<(Created, Version), EditError> {
+        match self.edit(project, author, change).await {
+            // After a failure of the store, the token may be this request's own.
+            Err(refusal) if !matches!(refusal, EditError::Store(_)) => {
+                let made = made_before(self.store(), project, change.request).await?;
+                made.map(|made| (made, Version::ABSENT)).ok_or(refusal)
+            }
+            outcome => outcome,
+        }
+    }
 }
 
 impl Draft<'_, '_> {

@@ -129,7 +129,7 @@ async fn launch(
         Prospect::New(host_name) => host_name,
     };
     let change = CreateInstance { id: Uuid::now_v7(), request, host_name: &host_name, nics: Vec::new() };
-    edit(editor, project, &change).await
+    Ok(editor.launch(project, &author(), &change).await?.0)
 }
 
 async fn launched(editor: &Editor, project: &str, request: &CreateInstanceRequest) -> (Uuid, InstanceRecord) {

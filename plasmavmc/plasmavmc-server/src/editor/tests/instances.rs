@@ -94,6 +94,29 @@ async fn request_that_comes_again_makes_nothing_new() {
     launched(&one, "shop", &request).await;
 }
 
+/// Often enough that one process commits while another one decides.
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn request_that_comes_to_many_processes_at_once_is_refused_by_none() {
+    let cloud = Cloud::new(&["host-1"]).await;
+    let editors = [(); 8].map(|()| cloud.editor());
+    debian(&editors[0], "shop").await;
+    for round in 0..40 {
+        let mut clients = JoinSet::new();
+        for editor in editors.clone() {
+            let request = CreateInstanceRequest {
+                name: "web".to_owned(),
+                client_token: round.to_string(),
+                ..of("debian")
+            };
+            clients.spawn(async move { launch(&editor, "shop", &request).await.unwrap() });
+        }
+        let answers = clients.join_all().await;
+        assert!(answers.iter().all(|made| made.instance == answers[0].instance));
+        assert_eq!(answers.iter().filter(|made| made.is_new).count(), 1);
+        destroy(&editors[0], "shop", answers[0].instance).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_without_names_are_numbered() {
     let cloud = Cloud::new(&["host-1", "host-2"]).await;
