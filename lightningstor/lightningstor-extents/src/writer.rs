@@ -141,33 +141,44 @@ impl Writer {
     fn write(&mut self, group: Vec<Pending>) {
         self.deleted.clear();
         self.written.clear();
-        let mut written = Vec::with_capacity(group.len());
+        let mut changes = Vec::with_capacity(group.len());
+        let mut waiting = Vec::with_capacity(group.len());
         for Pending { job, answer, _room } in group {
             let outcome = match self.failed.get() {
                 Some(error) => Err(WriteError::Failed(Arc::clone(error))),
                 None => self.carry_out(job),
             };
             match outcome {
-                Ok(change) => written.push((change, answer, _room)),
+                Ok(change) => {
+                    changes.extend(change);
+                    waiting.push((answer, _room));
+                }
                 Err(error) => drop(answer.send(Err(error))),
             }
         }
         let synced = self.sync();
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        for (change, answer, _room) in written {
-            if synced.is_ok() {
-                match change {
-                    Some(Change::Put(id, place)) => index.put(id, place),
-                    Some(Change::Delete { ids, noted_in }) => {
-                        index.note(noted_in, ids.len());
-                        ids.into_iter().for_each(|id| index.delete(id));
-                    }
-                    Some(Change::StayDeleted { ids, noted_in }) => index.note(noted_in, ids),
-                    None => {}
-                }
-            }
+        if synced.is_ok() {
+            self.apply(changes);
+        }
+        // Only now that the index is free: a reader that cannot wait passes over an index that is held.
+        for (answer, _room) in waiting {
             // Who does not wait any more does not know whether it happened.
             drop(answer.send(synced.clone()));
+        }
+    }
+
+    /// Tells the index what is on the disk now.
+    fn apply(&self, changes: Vec<Change>) {
+        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        for change in changes {
+            match change {
+                Change::Put(id, place) => index.put(id, place),
+                Change::Delete { ids, noted_in } => {
+                    index.note(noted_in, ids.len());
+                    ids.into_iter().for_each(|id| index.delete(id));
+                }
+                Change::StayDeleted { ids, noted_in } => index.note(noted_in, ids),
+            }
         }
     }
 

@@ -96,6 +96,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn index_is_free_when_a_write_is_answered() {
+        let folder = TempDir::new().unwrap();
+        let disk = disk_with_block(folder.path(), 10).await.0;
+        for index in 1..=200 {
+            disk.write(BlockId { index, ..ID }, Bytes::from_static(b"small")).await.unwrap();
+            assert!(disk.0.index.try_read().is_ok(), "it is held after write {index}");
+        }
+    }
+
+    #[tokio::test]
     async fn block_is_read_from_the_disk_once_the_page_cache_has_lost_it() {
         let folder = TempDir::new().unwrap();
         let (disk, data) = disk_with_block(folder.path(), 300_000).await;
