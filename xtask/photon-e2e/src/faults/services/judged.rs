@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     Service, access::Access, bonds, dns, forms::Writer, objects, program::Program, records::Records,
+    things::Stop,
 };
 use crate::faults::{
     check::{Revision, watch::Watched},
@@ -30,7 +31,9 @@ impl Service {
         let last = strong::last_write(&self.shared, &mut self.access).await;
         let operations = self.shared.recorder.operations();
         history::save(&notes("operations"), &operations)?;
-        let watched = self.watched(last?).await?;
+        let last = last?;
+        let stop = Stop::new(last, &operations);
+        let watched = self.watched(last).await?;
         history::save(&notes("watches"), &watched)?;
         let mut verdict = Verdict::default();
         let answers = self.answers(&operations, &mut verdict).await?;
@@ -49,9 +52,9 @@ impl Service {
         }
         verdict.durable(&found, &log);
         match &self.access {
-            Access::Balancers(things) => things.judge(&log, &mut verdict),
-            Access::Nets(things) => things.judge(&log, &mut verdict),
-            Access::Hosts(things) => things.judge(&log, &mut verdict),
+            Access::Balancers(things) => things.judge(&log, &stop, &mut verdict),
+            Access::Nets(things) => things.judge(&log, &stop, &mut verdict),
+            Access::Hosts(things) => things.judge(&log, &stop, &mut verdict),
             Access::Objects(_) => {
                 let what = format!("{} asked for", answers.len());
                 verdict.add("objects", &what, objects::check(&answers, &found));

@@ -3,6 +3,7 @@
 //!
 //! What a client knows by a key is one of these things. Beside the clients of the registers, tenants take and give back what only one can have.
 
+mod ending;
 mod ledger;
 mod tenants;
 mod thing;
@@ -18,7 +19,9 @@ use rand::{RngExt as _, rngs::StdRng};
 use serde_json::Value;
 use tonic::{Code, Status};
 
+use self::ending::Ending;
 pub(super) use self::{
+    ending::Stop,
     tenants::{TENANTS, run},
     thing::{Said, Thing, field, named, number_of, of_clients, text},
 };
@@ -175,12 +178,12 @@ impl<A: Api> Things<A> {
     }
 
     /// Holds what clients were told, and what is there, against everything that the records ever were.
-    pub(super) fn judge(&self, log: &[Revision], verdict: &mut Verdict) {
+    pub(super) fn judge(&self, log: &[Revision], stop: &Stop, verdict: &mut Verdict) {
         let (told, (ever, left)) = (self.told(), thing::recorded(log, A::read));
         let untrue = told.difference(&ever).map(|thing| format!("it never was what was told: {thing:?}"));
         verdict.add("answers", &format!("{} of things", told.len()), untrue.collect());
-        let differs = self.listed.iter().flat_map(|listed| listed.symmetric_difference(&left));
-        let differs = differs.map(|thing| format!("it is only listed, or only recorded: {thing:?}"));
+        let ending = Ending::new(log, stop, A::read);
+        let differs = self.listed.iter().flat_map(|listed| ending.check(listed));
         let words = format!("{} things, listed by each of {} processes", left.len(), self.listed.len());
         verdict.add("lists", &words, differs.collect::<Violations>());
         let (given, broken) = ledger::check(log, A::read);
