@@ -65,7 +65,7 @@ impl NodeConfig {
 pub struct Timing {
     /// Time between two heartbeats.
     pub heartbeat: Duration,
-    /// Shortest random wait before an election.
+    /// Shortest random wait before an election, and the longest wait for a peer to take a connection.
     pub election_min: Duration,
     /// Longest random wait, and the length of a leader's lease.
     pub election_max: Duration,

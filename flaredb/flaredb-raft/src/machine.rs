@@ -137,6 +137,12 @@ impl Shared {
         self.state().last_applied
     }
 
+    /// The last entry that the state holds, if by then the region has this node and no other, not even a learner.
+    pub(crate) fn last_applied_alone(&self, node: u64) -> Option<LogId> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.last_applied.filter(|_| state.membership.nodes().map(|(id, _)| *id).eq([node]))
+    }
+
     fn state(&self) -> HostState {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -166,7 +166,7 @@ impl Node {
             thread: Mutex::new(thread),
             engine: Mutex::new(Some(Arc::clone(&engine))),
             regions: Arc::default(),
-            channels: Arc::new(Channels::new(config.connector.clone())),
+            channels: Arc::new(Channels::new(config.connector.clone(), &config.timing)),
             opening: tokio::sync::Mutex::new(()),
             tasks,
             stop: CancellationToken::new(),

@@ -14,6 +14,7 @@ pub(crate) mod lent;
 pub(crate) mod outgoing;
 pub(crate) mod route;
 pub(crate) mod service;
+mod spares;
 
 use std::io;
 

@@ -4,6 +4,8 @@
 //! follower asks the leader to. The index of that round is then waited for locally. A read that arrives while a
 //! round is under way waits for the next one, because the present one may have been answered before it.
 //!
+//! A node that is the whole region needs no round while it has applied its whole log.
+//!
 //! Leases are not used: they would trust clocks. openraft says when it believes that a quorum has confirmed, and each
 //! answer of the peers is counted once more, because its own count can take an old answer for a new one (see
 //! [`followers`](crate::transport::followers)).
@@ -20,7 +22,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::Replica;
+use super::{Replica, Role};
 use crate::{
     error::ReadError,
     planted::{self, Bug},
@@ -72,6 +74,9 @@ impl Replica {
         if planted::has(Bug::ReadWithoutIndex) {
             return Ok(*self.machine.watch_applied().borrow());
         }
+        if let Some(index) = self.index_alone() {
+            return Ok(index);
+        }
         let deadline = Instant::now() + self.timing().read_timeout;
         let read = async {
             let index = self.confirmed_index().await?;
@@ -83,6 +88,16 @@ impl Replica {
             read = tokio::time::timeout_at(deadline, read) => read.map_err(|_late| ReadError::Unavailable)?,
             () = self.stop.cancelled() => Err(ReadError::Stopped),
         }
+    }
+
+    /// The applied index, if nobody can know a later one: this node leads, is the only one, and has applied its whole log. Another
+    /// node comes in only by an entry of that log, which is why its end is looked at last.
+    fn index_alone(&self) -> Option<u64> {
+        let applied = self.machine.last_applied_alone(self.node_id)?;
+        // A node with a new disk that reads the others' log passes the time when it was alone.
+        let leads = !self.stop.is_cancelled() && self.leadership.borrow().role == Role::Leader;
+        let (_purged, last) = self.region_log.bounds();
+        (leads && last == Some(applied)).then(|| position(Some(&applied)))
     }
 
     /// Joins rounds until one succeeds.

@@ -157,7 +157,7 @@ impl RegionLog {
         self.write().engine = None;
     }
 
-    pub(super) fn bounds(&self) -> (Option<LogId>, Option<LogId>) {
+    pub(crate) fn bounds(&self) -> (Option<LogId>, Option<LogId>) {
         let state = self.read();
         (state.purged, state.last)
     }

@@ -17,15 +17,16 @@ use photon_dial::Endpoint;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-use super::{MESSAGE_BYTES_MAX, followers::Followers, route::Route};
+use super::{MESSAGE_BYTES_MAX, followers::Followers, route::Route, spares::Spares};
 use crate::{
-    config::{Connector, Way},
+    config::{Connector, Timing, Way},
     proto::v1::raft_transport_client::RaftTransportClient,
     types::StoredMembership,
 };
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// TCP doubles its pause with each packet that is lost, so a connection stays silent after a cut for as long again as the cut
+/// has lasted. An early ping ends such a connection before the pauses become long.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -53,6 +54,7 @@ pub(crate) struct Addresses {
     /// Those that did not answer the last time.
     silent: watch::Sender<BTreeSet<u64>>,
     pub(crate) followers: Followers,
+    pub(super) spares: Spares,
     /// Those that said that their disk is full or about to be.
     short: Mutex<BTreeSet<u64>>,
     /// Whether one of them said that this node is none of them any more. Ids are never used again, so that is for good.
@@ -63,6 +65,7 @@ impl Addresses {
     pub(crate) fn learn(&self, membership: &StoredMembership) {
         let addresses = membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
         *self.known.write().unwrap_or_else(PoisonError::into_inner) = addresses;
+        self.spares.learn(membership.get_joint_config());
     }
 
     /// Notes whether a member is silent; true if it was otherwise before.
@@ -115,12 +118,15 @@ impl Addresses {
 #[derive(Debug)]
 pub(crate) struct Channels {
     connector: Connector,
+    connect_timeout: Duration,
     open: Mutex<BTreeMap<(String, Lane), Route>>,
 }
 
 impl Channels {
-    pub(crate) fn new(connector: Connector) -> Self {
-        Self { connector, open: Mutex::default() }
+    pub(crate) fn new(connector: Connector, timing: &Timing) -> Self {
+        // A vote goes there and back within this time. A connection that takes longer has lost a packet, which TCP would repeat
+        // only after a second.
+        Self { connector, connect_timeout: timing.election_min, open: Mutex::default() }
     }
 
     /// A client for a peer; does not wait for the connection.
@@ -137,7 +143,7 @@ impl Channels {
             return Ok(channel.clone());
         }
         let channel = match self.connector.way(endpoint)? {
-            Way::Endpoint(endpoint) => Route::Channel(connect(*endpoint)),
+            Way::Endpoint(endpoint) => Route::Channel(connect(*endpoint, self.connect_timeout)),
             Way::Link(link) => Route::Link(link),
         };
         open.insert((endpoint.to_owned(), lane), channel.clone());
@@ -145,9 +151,9 @@ impl Channels {
     }
 }
 
-fn connect(endpoint: Endpoint) -> Channel {
+fn connect(endpoint: Endpoint, timeout: Duration) -> Channel {
     endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(timeout)
         .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
         .windows(STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES)
         .connect_lazy()

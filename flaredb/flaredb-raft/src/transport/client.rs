@@ -33,6 +33,7 @@ use super::{
     followers::Unanswered,
     lent::{Lender, lend},
     outgoing,
+    spares::Heartbeat,
 };
 use crate::{
     config::Timing,
@@ -190,6 +191,19 @@ impl Peer {
         let answer = answer?;
         self.network.addresses.note_space(self.target, answer.short_of_space);
         self.answered(answer, Some(sent))
+    }
+
+    /// A heartbeat whose answer is held back if reads can do without this peer.
+    async fn beat(&self, rpc: AppendEntries, timeout: Duration) -> Result<AppendResult, RpcError> {
+        let heartbeat =
+            Heartbeat { from: self.network.node_id, to: self.target, sent: Instant::now(), timeout };
+        let result = self.heartbeat(rpc, timeout).await?;
+        if result.is_ok()
+            && let Some(until) = self.network.addresses.spares.answered(heartbeat, Instant::now())
+        {
+            tokio::time::sleep_until(until).await;
+        }
+        Ok(result)
     }
 
     /// Reads an answer to an append, and notes that the peer followed this node when it got it.
@@ -377,7 +391,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let answers = async move {
                 let Some(request) = input.next().await else { return stream::empty().boxed() };
                 // All of the time until the next one: an answer that is a little late still renews the lease.
-                let answer = peer.heartbeat(request, option.hard_ttl()).await;
+                let answer = peer.beat(request, option.hard_ttl()).await;
                 stream::iter([answer]).boxed()
             };
             return answers.map(Ok).boxed();

@@ -38,12 +38,15 @@ impl Followers {
     ) -> bool {
         let mut followed = self.0.subscribe();
         let majority = followed.wait_for(|followed| {
-            let follows =
-                |peer: &&u64| **peer == own || followed.get(*peer).is_some_and(|sent| *sent >= since);
-            configs.iter().all(|voters| 2 * voters.iter().filter(follows).count() > voters.len())
+            is_majority(configs, |peer| peer == own || followed.get(&peer).is_some_and(|sent| *sent >= since))
         });
         tokio::time::timeout(timeout, majority).await.is_ok_and(|followed| followed.is_ok())
     }
+}
+
+/// Whether more than half of each set of voters count.
+pub(super) fn is_majority(configs: &[BTreeSet<u64>], counts: impl Fn(u64) -> bool) -> bool {
+    configs.iter().all(|voters| 2 * voters.iter().filter(|voter| counts(**voter)).count() > voters.len())
 }
 
 /// When the requests of one stream were sent that have no answer yet. Answers come in the order of the requests.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flaredb_raft::{Group, Role};
 use futures::future::try_join_all;
 use prometheus_client::registry::Registry;
-use tokio::task::JoinSet;
+use tokio::{sync::oneshot, task::JoinSet};
 
 use crate::{
     cluster::{Cluster, wait_for},
@@ -59,6 +59,55 @@ async fn waiting_reads_share_a_round() {
         assert!(rounds <= 50, "{rounds} rounds for 200 reads at node {id}");
     }
     cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn only_node_reads_without_a_round_until_another_one_joins() {
+    let mut cluster = Cluster::of(1..=1).await;
+    cluster.propose("first").await.unwrap();
+    let (group, rounds) = (cluster.group(1).clone(), cluster.running[&1].metrics.read_index_rounds.clone());
+    let needs_a_round = async || {
+        let before = rounds.get();
+        group.read_index().await.unwrap();
+        rounds.get() > before
+    };
+    wait_for("a read needs no round", async || (!needs_a_round().await).then_some(())).await;
+    let before = group.read_index().await.unwrap();
+    cluster.propose("second").await.unwrap();
+    assert!(group.read_index().await.unwrap() > before);
+    cluster.add(2).await;
+    group.add_learner(2, cluster.machines[&2].address.to_string()).await.unwrap();
+    assert!(needs_a_round().await, "a learner may have applied more than its leader");
+    cluster.shutdown().await;
+}
+
+/// One of the two is the follower that reads could not do without, while the other one rested.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn reads_go_on_whichever_follower_dies_between_them() {
+    for nth in 0..2 {
+        let mut cluster = Cluster::of(1..=3).await;
+        cluster.propose("first").await.unwrap();
+        let leader = cluster.leader().await;
+        let follower = (1..=3).filter(|id| *id != leader).nth(nth).unwrap();
+        let group = cluster.group(leader).clone();
+        let (killed, mut is_killed) = oneshot::channel();
+        let reads = async {
+            while is_killed.try_recv().is_err() {
+                group.read_index().await.unwrap();
+            }
+            for _read in 0..20 {
+                group.read_index().await.unwrap();
+            }
+        };
+        let kill = async {
+            let rounds = cluster.running[&leader].metrics.read_index_rounds.clone();
+            wait_for("reads are under way", async || (rounds.get() > 20).then_some(())).await;
+            cluster.kill(follower).await;
+            killed.send(()).unwrap();
+        };
+        tokio::join!(reads, kill);
+        cluster.shutdown().await;
+    }
 }
 
 async fn second_region(cluster: &Cluster) -> Vec<(Group, Journal)> {
