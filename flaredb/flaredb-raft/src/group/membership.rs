@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{
-    BasicNode, ChangeMembers,
+    BasicNode, ChangeMembers, RaftMetrics,
     async_runtime::watch::WatchReceiver as _,
     errors::{ClientWriteError, RaftError},
     raft::{ClientWriteResponse, Precondition},
@@ -58,6 +58,9 @@ impl Group {
     /// # Errors
     /// [`ChangeError::Lagging`] while it has not caught up; see [`ChangeError`].
     pub async fn promote(&self, id: u64) -> Result<(), ChangeError> {
+        // A learner that was just added gets a moment for its first answer.
+        let wait = self.0.raft.wait(Some(self.0.timing().election_max * 3));
+        drop(wait.metrics(|metrics| !is_blank_learner(metrics, id), "a learner's first answer").await);
         self.check_caught_up(id)?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
     }
@@ -137,8 +140,9 @@ impl Group {
         let matched = replication.get(&id).and_then(Option::as_ref);
         let last = metrics.last_log_index.map_or(0, |index| index + 1);
         let behind = last.saturating_sub(position(matched));
-        match behind > PROMOTE_BEHIND_MAX {
-            true => Err(ChangeError::Lagging { id, behind, behind_max: PROMOTE_BEHIND_MAX }),
+        let behind_max = if is_blank_learner(&metrics, id) { 0 } else { PROMOTE_BEHIND_MAX };
+        match behind > behind_max {
+            true => Err(ChangeError::Lagging { id, behind, behind_max }),
             false => Ok(()),
         }
     }
@@ -182,6 +186,14 @@ impl Group {
             metrics.changed().await.map_err(|_closed| ChangeError::Stopped)?;
         }
     }
+}
+
+/// Whether a learner has acknowledged nothing to this leader. It may still be waiting for a commit that does not need it
+/// ([`super::newcomer`]). If a promotion made it necessary for a quorum, nothing would ever be committed again.
+fn is_blank_learner(metrics: &RaftMetrics<TypeConfig>, id: u64) -> bool {
+    let is_learner = metrics.membership_config.membership().learner_ids().any(|learner| learner == id);
+    is_learner
+        && metrics.replication.as_ref().is_some_and(|matched| matched.get(&id).is_none_or(Option::is_none))
 }
 
 /// Whether a node votes on in what a membership is to become.

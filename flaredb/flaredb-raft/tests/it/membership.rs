@@ -89,6 +89,24 @@ async fn purged_log_does_not_lose_what_was_not_flushed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn learner_that_has_never_answered_is_not_promoted_however_short_the_log_is() {
+    let mut cluster = Cluster::of(1..=1).await;
+    cluster.propose("before").await.unwrap();
+    cluster.add(2).await;
+    cluster.kill(2).await;
+    let group = cluster.group(1).clone();
+    group.add_learner(2, cluster.machines[&2].address.to_string()).await.unwrap();
+    wait_for("the learner is a member", async || (group.status().members.len() == 2).then_some(())).await;
+    let refused = group.promote(2).await;
+    assert!(matches!(refused, Err(ChangeError::Lagging { id: 2, .. })), "{refused:?}");
+    cluster.propose("the quorum is intact").await.unwrap();
+    cluster.restart(2).await;
+    caught_up(&cluster, 2).await;
+    group.promote(2).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn dead_node_is_replaced_by_a_new_one() {
     let mut cluster = Cluster::of(1..=3).await;
     cluster.propose("before").await.unwrap();
