@@ -172,8 +172,8 @@ impl Keeper {
     }
 
     /// Takes in what came of the ends that were proposed.
-    fn settle(&self, store: &Store, term: u64, asked: &[LeaseEpoch]) {
-        for lease in asked.iter().filter(|lease| self.is_there(store, term, lease)) {
+    fn settle(&self, leader: &impl Leader, term: u64, asked: &[LeaseEpoch]) {
+        for lease in asked.iter().filter(|lease| self.is_there(leader, term, lease)) {
             self.in_term(term, |deadlines, _| deadlines.still_there(lease));
         }
         self.news.send_replace(());
@@ -181,9 +181,9 @@ impl Keeper {
 
     /// Whether a lease is still in the store; its deadline is forgotten if not. What cannot be read is taken to be there,
     /// so that it is looked at again.
-    fn is_there(&self, store: &Store, term: u64, lease: &LeaseEpoch) -> bool {
-        let is_there = match store.lease(lease.id) {
-            Ok(found) => found.is_some_and(|found| found.epoch == lease.epoch),
+    fn is_there(&self, leader: &impl Leader, term: u64, lease: &LeaseEpoch) -> bool {
+        let is_there = match leader.has_lease(lease) {
+            Ok(found) => found,
             Err(error) => {
                 tracing::warn!(%error, id = lease.id, "a lease cannot be read");
                 true
@@ -215,13 +215,35 @@ pub(crate) async fn keep(api: Api) {
     }
 }
 
-fn leads_in(api: &Api, term: u64) -> bool {
-    api.leads() && api.leadership.borrow().term == term
+/// What lease expiry needs of its node. Tests supply one that runs on a paused clock.
+trait Leader {
+    fn keeper(&self) -> &Keeper;
+    fn leads_in(&self, term: u64) -> bool;
+    fn has_lease(&self, lease: &LeaseEpoch) -> Result<bool, StoreError>;
+    async fn commit(&self, request: Request) -> Result<Outcome, Status>;
+}
+
+impl Leader for Api {
+    fn keeper(&self) -> &Keeper {
+        &self.keeper
+    }
+
+    fn leads_in(&self, term: u64) -> bool {
+        self.leads() && self.leadership.borrow().term == term
+    }
+
+    fn has_lease(&self, lease: &LeaseEpoch) -> Result<bool, StoreError> {
+        Ok(self.store.lease(lease.id)?.is_some_and(|found| found.epoch == lease.epoch))
+    }
+
+    async fn commit(&self, request: Request) -> Result<Outcome, Status> {
+        self.propose(Caller::default(), request).await
+    }
 }
 
 /// Says in the log that a term has begun; whether this node still leads in it.
 async fn begin(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
-    while leads_in(api, term) {
+    while api.leads_in(term) {
         match api.propose(Caller::default(), Request::BeginTerm(BeginTerm { term })).await {
             Ok(_) => {
                 api.keeper.begin(term);
@@ -254,17 +276,17 @@ async fn learn_of_grants(api: &Api, term: u64) {
 
 /// Each round ends leases and says what is left of others, side by side and by one command each. Among many leases, more
 /// fall due during every commit, so to go on with one of the two until nothing is due would starve the other.
-async fn look_after_leases(api: &Api, term: u64, pulse: &mut Pulse) {
+async fn look_after_leases(leader: &impl Leader, term: u64, pulse: &mut Pulse) {
     let mut more_is_due = false;
-    while leads_in(api, term) {
+    while leader.leads_in(term) {
         tokio::select! {
             biased;
             () = std::future::ready(()), if more_is_due => {}
             () = pulse.beat() => {}
-            () = api.keeper.asked.notified() => {}
+            () = leader.keeper().asked.notified() => {}
         }
-        let seen = forgive(&api.keeper, term, pulse);
-        let round = join(end_those_that_are_over(api, term, seen), say_what_is_left(api, term, seen));
+        let seen = forgive(leader.keeper(), term, pulse);
+        let round = join(end_those_that_are_over(leader, term, seen), say_what_is_left(leader, term, seen));
         let (more_are_over, more_to_say) = pulse.during(round).await;
         more_is_due = more_are_over || more_to_say;
     }
@@ -282,19 +304,19 @@ fn forgive(keeper: &Keeper, term: u64, pulse: &mut Pulse) -> Duration {
 }
 
 /// Says in the log what the next leader must know. Returns whether there may be more than one command can say.
-async fn say_what_is_left(api: &Api, term: u64, seen: Duration) -> bool {
-    let keeper = &api.keeper;
+async fn say_what_is_left(leader: &impl Leader, term: u64, seen: Duration) -> bool {
+    let keeper = leader.keeper();
     let unsaid = keeper.in_term(term, |deadlines, _| deadlines.unsaid(seen, LEASES_MAX));
     let mut leases = unsaid.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
     // Of those that their holders have ended, nobody has to know.
-    leases.retain(|said| said.lease.as_ref().is_some_and(|lease| keeper.is_there(&api.store, term, lease)));
+    leases.retain(|said| said.lease.as_ref().is_some_and(|lease| keeper.is_there(leader, term, lease)));
     if leases.is_empty() {
         return may_be_more;
     }
     let number = keeper.checkpoint.fetch_add(1, Ordering::Relaxed) + 1;
     let checkpoint = Request::LeaseCheckpoint(LeaseCheckpoint { term, number, leases: leases.clone() });
-    if let Err(status) = api.propose(Caller::default(), checkpoint).await {
+    if let Err(status) = leader.commit(checkpoint).await {
         tracing::debug!(%status, "what is left of leases was not said; it is tried again");
         return false;
     }
@@ -304,17 +326,17 @@ async fn say_what_is_left(api: &Api, term: u64, seen: Duration) -> bool {
 }
 
 /// Whether some have ended, and more may be over than can end at once.
-async fn end_those_that_are_over(api: &Api, term: u64, seen: Duration) -> bool {
-    let (keeper, store) = (&api.keeper, &api.store);
+async fn end_those_that_are_over(leader: &impl Leader, term: u64, seen: Duration) -> bool {
+    let keeper = leader.keeper();
     let due = keeper.in_term(term, |deadlines, _| deadlines.due(seen, LEASES_MAX));
     let mut leases = due.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
-    leases.retain(|lease| keeper.is_there(store, term, lease));
+    leases.retain(|lease| keeper.is_there(leader, term, lease));
     if leases.is_empty() {
         return may_be_more;
     }
     let expire = Request::LeaseExpire(LeaseExpire { term, leases: leases.clone() });
-    let ended = match api.propose(Caller::default(), expire).await {
+    let ended = match leader.commit(expire).await {
         Ok(Outcome::Expired(expired)) => {
             tracing::debug!(ids = ?expired.ids, "leases have ended");
             expired.ids
@@ -328,7 +350,7 @@ async fn end_those_that_are_over(api: &Api, term: u64, seen: Duration) -> bool {
             Vec::new()
         }
     };
-    keeper.settle(store, term, &leases);
+    keeper.settle(leader, term, &leases);
     may_be_more && !ended.is_empty()
 }
 
@@ -373,44 +395,4 @@ impl Pulse {
 }
 
 #[cfg(test)]
-mod tests {
-    use chainfire_store::Lease;
-    use tokio::time::advance;
-
-    use super::*;
-
-    const TERM: u64 = 3;
-
-    fn with_a_lease() -> (Keeper, Pulse) {
-        let (keeper, pulse) = (Keeper::new(), Pulse::new());
-        keeper.begin(TERM);
-        let lease = Lease { id: 1, ttl_s: 10, epoch: 5, keys: 0, left_ms: 0 };
-        keeper.in_term(TERM, |deadlines, now| deadlines.learn(&lease, now));
-        (keeper, pulse)
-    }
-
-    fn due(keeper: &Keeper, seen: Duration) -> usize {
-        keeper.in_term(TERM, |deadlines, _| deadlines.due(seen, LEASES_MAX).len()).unwrap()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn stop_of_the_process_ends_no_lease_before_the_look_nor_behind_it() {
-        let (keeper, mut pulse) = with_a_lease();
-        let seen = forgive(&keeper, TERM, &mut pulse);
-        advance(Duration::from_secs(60)).await;
-        assert_eq!(due(&keeper, seen), 0);
-        let seen = forgive(&keeper, TERM, &mut pulse);
-        assert_eq!(due(&keeper, seen), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn lease_whose_time_passes_beat_by_beat_is_due() {
-        let (keeper, mut pulse) = with_a_lease();
-        let mut beats = 0;
-        while due(&keeper, forgive(&keeper, TERM, &mut pulse)) == 0 {
-            pulse.beat().await;
-            beats += 1;
-        }
-        assert!((100..110).contains(&beats), "{beats}");
-    }
-}
+mod tests;
