@@ -1,6 +1,6 @@
 #!/bin/sh
 # Documents a crate into a folder of its own, which nobody reads: only what is wrong with it is of interest.
-folder= page=
+folder='' page=''
 for word do
     shift
     if [ "$folder" = next ]; then

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Makes everything in a small computer that is not on its disk: busybox, the MODULES of KERNEL that it needs, and whatever else is named: programs
 # with their libraries, and folders, which are at the same place. All of it is in its memory, and gone with its power.
 set -eu
@@ -19,7 +20,7 @@ done
 folder=$(find "$kernel" -path '*/lib/modules/*' -prune)
 version=${folder##*/}
 mkdir -p "root/lib/modules/$version"
-# They are patterns.
+# shellcheck disable=SC2086 # They are patterns.
 (cd "$folder" && tar -c modules.builtin $modules) | tar -x -C "root/lib/modules/$version"
 busybox depmod -b root "$version"
 (cd root && find . | busybox cpio -o -H newc) > initramfs

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Unpacks Debian's kernel for virtual machines into this folder. It is not installed: a kernel that is becomes the one that the
 # machine itself starts with next.
 set -eu

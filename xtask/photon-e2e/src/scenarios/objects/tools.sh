@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Backs up, copies, compares and mounts a folder with the tools that people have for S3. Each gets a bucket of its own.
 set -euo pipefail
 cd "$(dirname "$0")"

@@ -1,4 +1,5 @@
 #!/bin/busybox sh
+# shellcheck shell=dash
 # The first process of a small computer: runs PROGRAM with the disk mounted at FOLDER. Its arguments come from the kernel's.
 folder=$1
 shift

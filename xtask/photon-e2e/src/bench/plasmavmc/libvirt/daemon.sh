@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Starts libvirt in this FOLDER, in namespaces that are the caller's own: it has its files at places that cannot be chosen.
 set -eu
 folder=$1

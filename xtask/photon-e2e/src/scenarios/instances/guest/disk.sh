@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Makes a disk that a computer starts from, out of its KERNEL and the INITRAMFS that is here: one file system without partitions, which the guest
 # mounts as well.
 set -eu

@@ -1,4 +1,5 @@
 #!/bin/busybox sh
+# shellcheck shell=dash
 # The first process of a virtual machine of PlasmaVMC's. It says on its console what it is told and which boot this is, and then counts aloud, so that
 # nothing can be missing there unnoticed. By HTTP it does whatever it is asked to: such a guest belongs into a test's own network.
 /bin/busybox --install -s /bin
@@ -6,6 +7,7 @@ mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t devtmpfs devtmpfs /dev
 modprobe -a virtio_pci button evdev vfat nls_cp437 nls_ascii
+# shellcheck disable=SC2046 # One argument for each module.
 modprobe -a $(cat /sys/bus/virtio/devices/*/modalias 2> /dev/null)
 ip link set lo up
 

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Has two guests talk until there is a file /stop: by up to a thousand pings a second, and by connections on which each line comes back.
 cat > /talk <<'END'
 for number in $(seq 20); do

@@ -1,4 +1,5 @@
 #!/bin/busybox sh
+# shellcheck shell=dash
 # The first process of a small computer that is a machine of PrismNET: does whatever it is told at port 7700.
 /bin/busybox --install -s /bin
 mount -t proc proc /proc

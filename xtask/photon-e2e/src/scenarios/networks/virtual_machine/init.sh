@@ -1,4 +1,5 @@
 #!/bin/busybox sh
+# shellcheck shell=dash
 # The first process of a virtual machine in one of PrismNET's networks: asks the network who it is, as any system does when it starts, says that on
 # its console, and then says back whatever it is told at port 7000.
 /bin/busybox --install -s /bin

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # A bridge at each machine, as Neutron's agent for Linux bridges makes it: one VXLAN for the network, and groups by netfilter, which sees what
 # the bridge forwards. Whoever sends is known by the connection's zone.
 number=0

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Two machines that are joined by a cable, and a guest at each. The namespaces are there, and come as arguments: machines, then guests.
 set -eu
 

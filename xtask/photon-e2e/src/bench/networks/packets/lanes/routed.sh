@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Each machine routes between its guests and a VXLAN, as Calico does, with groups by nftables. ARP is answered by the machine.
 number=0
 for machine in "$1" "$2"; do
