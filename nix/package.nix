@@ -30,7 +30,7 @@ rustPlatform.buildRustPackage {
   ];
   # RocksDB's bindings are made by libclang.
   nativeBuildInputs = [ rustPlatform.bindgenHook ];
-  # `cargo xtask test` runs the tests. They need root, and networks of their own.
+  # `cargo xtask test` runs the tests. Many need root, and networks of their own.
   doCheck = false;
 
   postInstall = ''

@@ -27,6 +27,9 @@
 mod acme;
 mod addresses;
 mod api;
+#[cfg(test)]
+#[path = "../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod certificates;
 mod checks;
 mod cidr;

@@ -15,6 +15,9 @@
 //! - No file of a guest's is read before its header was looked at, and no guest's process may do more than run the guest.
 
 mod api;
+#[cfg(test)]
+#[path = "../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod config;
 mod copies;
 mod deletions;

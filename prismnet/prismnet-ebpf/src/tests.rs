@@ -89,11 +89,11 @@ fn here() -> Here {
     Here { devices: BTreeMap::from(devices), outsides: BTreeMap::from([(4, OUTSIDE)]) }
 }
 
-/// The machine of the town, if this process may load programs.
-fn settled() -> Option<Machine> {
-    let mut machine = load()?;
+/// The machine of the town.
+fn settled() -> Machine {
+    let mut machine = load();
     machine.apply(&town(), here(), &[]);
-    Some(machine)
+    machine
 }
 
 fn packet(from: &str, to: &str, payload: Payload) -> Packet {
@@ -126,7 +126,7 @@ fn program_and_crate_have_the_same_reasons_in_the_same_order() {
 
 #[test]
 fn withdrawn_rule_ends_what_it_has_allowed_at_the_next_packet() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let there = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
     let back = frame(&packet("10.0.1.11", "10.0.1.10", tcp(80, 5_000)));
     assert_eq!(machine.send(ANNS, &there).0, Fate::Delivered(BENS, 1));
@@ -141,7 +141,7 @@ fn withdrawn_rule_ends_what_it_has_allowed_at_the_next_packet() {
 
 #[test]
 fn port_with_too_many_flows_gets_no_more_and_others_do() {
-    let Some(machine) = settled() else { return };
+    let machine = settled();
     let send = |interface, from: &str, to: &str, source: u16, target| {
         machine.send(interface, &frame(&packet(from, to, tcp(source, target)))).0
     };
@@ -154,7 +154,7 @@ fn port_with_too_many_flows_gets_no_more_and_others_do() {
 
 #[test]
 fn each_port_has_room_for_some_flows_however_many_others_have() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     machine.count_flows(1 << 21);
     for (interface, own) in [(ANNS, "10.0.1.10"), (BENS, "10.0.1.11")] {
         let send = |source: u16| machine.send(interface, &frame(&packet(own, STRANGER, tcp(source, 80)))).0;
@@ -165,7 +165,7 @@ fn each_port_has_room_for_some_flows_however_many_others_have() {
 
 #[test]
 fn nobody_has_the_first_fragments_of_others_forgotten() {
-    let Some(machine) = settled() else { return };
+    let machine = settled();
     let send = |interface, from, id, offset| {
         let mut packet = packet(from, STRANGER, Payload::Udp { from: 5_000, to: 53 });
         if let Content::Ip(ip) = &mut packet.content {
@@ -181,7 +181,7 @@ fn nobody_has_the_first_fragments_of_others_forgotten() {
 
 #[test]
 fn machines_that_are_not_of_the_cloud_are_not_heard() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let packet = frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80)));
     let other = ip("192.0.2.2");
     assert_eq!(machine.receive(other, 1, &packet).0, Fate::Dropped(Reason::Stranger));
@@ -192,7 +192,7 @@ fn machines_that_are_not_of_the_cloud_are_not_heard() {
 
 #[test]
 fn answers_from_outside_reach_whoever_has_asked() {
-    let Some(machine) = settled() else { return };
+    let machine = settled();
     for (interface, own, outside) in [(ANNS, "10.0.1.10", FLOATING), (BENS, "10.0.1.11", SHARED)] {
         let (fate, sent) = machine.send(interface, &frame(&packet(own, STRANGER, tcp(5_000, 443))));
         assert_eq!((fate, frames::read(&sent)), (Fate::Released(4), (ip(outside), ip(STRANGER))));
@@ -210,7 +210,7 @@ fn answers_from_outside_reach_whoever_has_asked() {
 
 #[test]
 fn only_shared_addresses_outside_have_ports_of_other_machines() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let (mut town, other) = (town(), BTreeSet::from([ip("192.0.2.2")]));
     let inside = Arc::make_mut(town.networks.get_mut(&1).unwrap());
     inside.gateways.insert(ip("10.0.1.1"));
@@ -229,7 +229,7 @@ fn only_shared_addresses_outside_have_ports_of_other_machines() {
 
 #[test]
 fn nobody_sends_outside_what_could_be_from_a_machine() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     machine.apply(&town(), here(), &[ip("192.0.2.2")]);
     let send = |to, port| {
         let payload = Payload::Udp { from: 5_000, to: port };

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::task::JoinHandle;
 
-use crate::process::where_it_is_from;
+use crate::{budget, process::where_it_is_from};
 
 /// A question.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Asking {
         let stop = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&stop);
         let task = tokio::task::spawn_blocking(move || {
-            let mut asker = Asker::new(port, Duration::from_secs(1))?;
+            let mut asker = Asker::new(port, budget::deadline(Duration::from_secs(1)))?;
             let mut answers = 0;
             while !seen.load(Ordering::Relaxed) {
                 let answer = asker.ask(&question)?;

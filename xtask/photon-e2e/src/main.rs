@@ -6,6 +6,7 @@
 
 mod apart;
 mod bench;
+mod budget;
 mod cloud;
 mod dns;
 mod docker;
@@ -19,13 +20,14 @@ mod plants;
 mod ports;
 mod process;
 mod report;
+mod run;
 mod s3;
 mod scenarios;
 mod trace;
 mod wait;
 mod wrk;
 
-use std::process::ExitCode;
+use std::{io::IsTerminal as _, process::ExitCode};
 
 use anyhow::{Result, bail};
 use clap::{Parser, Subcommand};
@@ -42,7 +44,10 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Run the scenarios.
-    Run(scenarios::Options),
+    Run(run::Options),
+    /// Run one scenario; `run` starts this for each.
+    #[command(hide = true)]
+    Scenario(scenarios::Options),
     /// Measure beside a peer.
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -68,18 +73,20 @@ enum Verb {
     Migrator(Box<scenarios::migration::victim::Options>),
 }
 
+#[expect(clippy::print_stderr, reason = "the summary of a run looks for this line")]
 fn main() -> ExitCode {
     tracing_subscriber::fmt()
         .with_env_filter(
             tracing_subscriber::EnvFilter::try_from_default_env()
                 .unwrap_or_else(|_| "photon_e2e=info".into()),
         )
+        .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
     match run(Cli::parse().verb) {
         Ok(code) => code,
         Err(error) => {
-            tracing::error!("{error:#}");
+            eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -101,25 +108,26 @@ fn run(verb: Verb) -> Result<ExitCode> {
             bench::enter_namespace(&bench)?;
             until_interrupted(async { bench::run(bench).await.map(|()| ExitCode::SUCCESS) })
         }
-        Verb::Run(scenarios::Options { what: Some(scenarios::What::Flaredb(options)), .. }) => {
+        Verb::Run(run::Options { what: Some(run::What::Flaredb(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Flaredb, options))
         }
-        Verb::Run(scenarios::Options { what: Some(scenarios::What::Chainfire(options)), .. }) => {
+        Verb::Run(run::Options { what: Some(run::What::Chainfire(options)), .. }) => {
             faults::enter()?;
             let (store, options) = options.chosen();
             until_interrupted(faults::run(store, options))
         }
-        Verb::Run(scenarios::Options { what: Some(scenarios::What::Embedded(options)), .. }) => {
+        Verb::Run(run::Options { what: Some(run::What::Embedded(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Embedded, options))
         }
         Verb::Planted(options) => plants::run(&options),
-        Verb::Run(scenarios::Options { what: Some(scenarios::What::Gossip(options)), .. }) => {
+        Verb::Run(run::Options { what: Some(run::What::Gossip(options)), .. }) => {
             faults::enter()?;
             until_interrupted(gossip::run(options))
         }
-        Verb::Run(options) => until_interrupted(scenarios::run(options)),
+        Verb::Run(options) => run::run(&options),
+        Verb::Scenario(options) => until_interrupted(scenarios::run(options)),
     }
 }
 

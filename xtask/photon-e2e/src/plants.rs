@@ -15,7 +15,7 @@ use clap::Args;
 const VARIABLE: &str = "PHOTON_PLANTED_BUG";
 const ALL: &str = "all";
 /// What a run prints before what does not hold.
-const MARKS: [&str; 2] = ["BROKEN ", "FAIL "];
+const MARKS: [&str; 2] = ["BROKEN ", "error: "];
 
 /// In what is told of a fault that was not got over; what the history says is more.
 const STUCK: &str = " after the start: ";

@@ -10,13 +10,12 @@ use std::{
 };
 
 use anyhow::Result;
+use xtask::summary::{Outcome, Status};
 
 use crate::faults::Cell;
 
 /// Where a scenario leaves what its services went through, below its folder.
 const CELLS: &str = "cells.json";
-/// Of an error, in the summary of a run.
-const BRIEF_CHARS: usize = 800;
 const PAGE: &str = "report.html";
 const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;max-width:75rem;padding:0 1rem;color:#1b1f24}\
     h1{font-size:1.5rem}h2{font-size:1.15rem;margin-top:2rem}table{border-collapse:collapse;width:100%}\
@@ -28,7 +27,7 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;m
 #[derive(Debug)]
 pub(crate) struct Ended {
     /// Its name.
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     /// The seed of its choices.
     pub(crate) seed: u64,
     /// How long it took.
@@ -40,10 +39,14 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    /// If it failed: how to repeat it, and the beginning of its error.
-    pub(crate) fn failure(&self) -> Option<String> {
-        let brief: String = self.error.as_ref()?.chars().take(BRIEF_CHARS).collect();
-        Some(format!("failed: cargo xtask e2e --repro {}/{}\n        {brief}", self.seed, self.name))
+    /// `None`: it was skipped.
+    pub(crate) fn new(outcome: &Outcome, seed: u64, folder: PathBuf) -> Option<Self> {
+        let error = match &outcome.status {
+            Status::Skipped(_) => return None,
+            Status::Passed => None,
+            Status::Failed(output) => Some(output.clone()),
+        };
+        Some(Self { name: outcome.name.clone(), seed, took: outcome.wall, error, folder })
     }
 }
 
@@ -213,7 +216,7 @@ mod tests {
         };
         note(&folder, &[cell("fiberlb", &[]), cell("prismnet", &["a write is lost"])]).unwrap();
         let ended = |error: Option<&str>, folder| Ended {
-            name: "a_b",
+            name: "a_b".to_owned(),
             seed: 9,
             took: Duration::from_secs(2),
             error: error.map(str::to_owned),

@@ -1,13 +1,23 @@
 //! Level-triggered waits: a condition is asked until it holds or its time is over.
+//!
+//! Callers state what a quiet machine needs at most. Outside the perf tier, the wait lasts until [`budget::deadline`] of that.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, anyhow};
 
-/// How long between two looks at a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+use crate::budget;
 
-/// Asks `condition` until it answers `Some`, for at most `at_most`; a look that takes longer is given up.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// Backs off, so that polling does not compete with what it waits for. The perf tier measures by polling, and does not.
+async fn pause(backoff: Duration) {
+    tokio::time::sleep(if budget::is_enforced() { PAUSE_MIN } else { backoff.clamp(PAUSE_MIN, PAUSE_MAX) })
+        .await;
+}
+
+/// Asks `condition` until it answers `Some`; a look that outlasts the deadline is given up.
 ///
 /// # Errors
 /// When it never did; `what` is named in the message.
@@ -16,12 +26,14 @@ pub(crate) async fn wait_for<T>(
     at_most: Duration,
     mut condition: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T> {
+    let at_most = budget::deadline(at_most);
     let holds = async {
         loop {
+            let asked = Instant::now();
             if let Some(found) = condition().await {
                 return found;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            pause(3 * asked.elapsed()).await;
         }
     };
     tokio::time::timeout(at_most, holds).await.map_err(|_elapsed| in_vain(what, at_most))
@@ -42,7 +54,7 @@ pub(crate) struct Patience<'a> {
 impl<'a> Patience<'a> {
     /// Starts now.
     pub(crate) fn new(what: &'a str, at_most: Duration) -> Self {
-        Self { what, at_most, started: Instant::now() }
+        Self { what, at_most: budget::deadline(at_most), started: Instant::now() }
     }
 
     /// Returns when it is time for the next look.
@@ -53,7 +65,7 @@ impl<'a> Patience<'a> {
         if self.started.elapsed() > self.at_most {
             return Err(in_vain(self.what, self.at_most));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        pause(self.started.elapsed() / 50).await;
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Builds the processes of the cloud, and of them images and what people install.
 
-use std::path::PathBuf;
+use std::{fs, path::PathBuf};
 
 use anyhow::Result;
 use xtask::{image, package};
@@ -27,14 +27,14 @@ const APART: &str = "--no-default-features";
 ///
 /// # Errors
 /// When cargo does not end with 0.
-pub(crate) fn build(release: bool) -> Result<PathBuf> {
+fn build(release: bool) -> Result<PathBuf> {
     build_with(&[], release)
 }
 
 /// The same with more packages.
 pub(crate) fn build_with(more: &[&str], release: bool) -> Result<PathBuf> {
     cargo_build(more, &[&[APART], profile(release)].concat())?;
-    folder(release)
+    Ok(folder(release))
 }
 
 fn profile(release: bool) -> &'static [&'static str] {
@@ -42,8 +42,25 @@ fn profile(release: bool) -> &'static [&'static str] {
 }
 
 /// Where cargo puts the binaries.
-fn folder(release: bool) -> Result<PathBuf> {
-    Ok(workspace::target()?.join(if release { "release" } else { "debug" }))
+fn folder(release: bool) -> PathBuf {
+    workspace::target().join(if release { "release" } else { "debug" })
+}
+
+/// Where images, packages and the program of `up` go.
+pub(crate) fn output_folder(release: bool) -> Result<PathBuf> {
+    let folder = workspace::artifacts().join(if release { "release" } else { "debug" });
+    fs::create_dir_all(&folder)?;
+    Ok(folder)
+}
+
+/// Builds `photon` with all servers in it, and returns its path. Without `release`, it is the one that the tests use.
+///
+/// # Errors
+/// When cargo does not end with 0.
+pub(crate) fn build_photon(release: bool) -> Result<PathBuf> {
+    let choice = if release { ["--release", "--package=photon"] } else { ["--workspace", "--bin=photon"] };
+    workspace::run(workspace::cargo()?.args(["build", "--locked"]).args(choice))?;
+    Ok(folder(release).join("photon"))
 }
 
 /// Everything that tests start. All packages are chosen, as for the tests beside the code: with fewer, some libraries would have fewer features, and
@@ -53,14 +70,14 @@ fn folder(release: bool) -> Result<PathBuf> {
 /// When cargo does not end with 0.
 pub(crate) fn build_for_tests() -> Result<PathBuf> {
     workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace", "--bins"]))?;
-    folder(false)
+    Ok(folder(false))
 }
 
 /// Servers and scenarios with bugs that can be switched on. The simulation has the feature that brings the replicas'.
 pub(crate) fn build_planted() -> Result<PathBuf> {
     let features = "flaredb-sim/planted,photon-e2e/planted,chainfire-server/planted";
     cargo_build(&["photon-e2e", "flaredb-sim"], &[APART, "--features", features])?;
-    folder(false)
+    Ok(folder(false))
 }
 
 fn cargo_build(more: &[&str], options: &[&str]) -> Result<()> {
@@ -79,7 +96,7 @@ fn cargo_build(more: &[&str], options: &[&str]) -> Result<()> {
 #[expect(clippy::print_stdout, reason = "the images are this command's result")]
 pub(crate) fn images(release: bool) -> Result<()> {
     let folder = build(release)?;
-    let archive = folder.join("images.tar");
+    let archive = output_folder(release)?.join("images.tar");
     let programs = [
         image::CHAINFIRE,
         image::FIBERLB,
@@ -103,13 +120,8 @@ pub(crate) fn images(release: bool) -> Result<()> {
 /// When anything of that fails.
 #[expect(clippy::print_stdout, reason = "the files are this command's result")]
 pub(crate) fn packages(release: bool) -> Result<()> {
-    if release {
-        workspace::run(workspace::cargo()?.args(["build", "--locked", "--release", "--package", "photon"]))?;
-    } else {
-        build_for_tests()?;
-    }
-    let folder = folder(release)?;
-    let (photon, version) = (folder.join("photon"), env!("CARGO_PKG_VERSION"));
+    let folder = output_folder(release)?;
+    let (photon, version) = (build_photon(release)?, env!("CARGO_PKG_VERSION"));
     let made = package::write(&photon, workspace::root(), version, &folder.join("package"))?;
     println!("apt install {}", made.package.display());
     println!("tar -xzf {} -C /usr/local --strip-components=1", made.tarball.display());

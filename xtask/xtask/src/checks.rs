@@ -1,109 +1,224 @@
-//! `cargo xtask test`: every check that CI makes, as stages with their seconds.
+//! `cargo xtask test`: the stages of each tier, and the summary of a run.
 //!
-//! All stages run, also after one that failed, so that one run tells everything. They share one profile and one target
-//! folder, so that no dependency is compiled twice.
+//! A run stops when format, clippy or the build fails. After any other failure the remaining stages still run.
+
+mod cargo;
+mod crates;
 
 use std::{
-    path::{Path, PathBuf},
-    process::Command,
+    ffi::OsString,
+    fs,
+    hash::{BuildHasher as _, RandomState},
+    sync::LazyLock,
     time::Instant,
 };
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use xtask::{
+    needs,
+    runner::children_cpu,
+    selection::{GATE_SEED, Service, Tier},
+    summary::{self, Outcome, Status},
+};
 
 use crate::{heavy, progress, setup, tidy, workspace};
 
 /// Which checks to run.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only stages whose name contains this: format, tidy, clippy, tests, doc tests, docs, simulation, e2e.
-    #[arg(long, default_value = "")]
+    /// How much to test.
+    #[arg(long, value_enum, default_value = "gate")]
+    tier: Tier,
+    /// Only the tests and scenarios of this service.
+    #[arg(long, value_enum)]
+    service: Option<Service>,
+    /// Only this stage, or those whose name contains this: format, scripts, clippy, build, tidy, ebpf, tests, doc tests, docs,
+    /// simulation, e2e; planted in the full tier; gossip in the perf tier.
+    #[arg(long, default_value = "", hide_default_value = true)]
     stage: String,
+    /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    filter: String,
+    /// The seed of property tests, simulation and scenarios. By default it is fixed in the gate, and fresh otherwise.
+    #[arg(long)]
+    seed: Option<u32>,
+    /// Fail if a check is skipped, as CI does.
+    #[arg(long)]
+    strict: bool,
 }
 
-/// The arguments of [`clippy`] behind `--`, as `cargo clippy` hands them over.
-const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
+impl Options {
+    fn seed(&self) -> u64 {
+        static FRESH: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(()) >> 32);
+        self.seed.map_or(if self.tier == Tier::Gate { GATE_SEED } else { *FRESH }, u64::from)
+    }
+
+    fn covers(&self, service: Service) -> bool {
+        self.service.is_none_or(|chosen| chosen == service)
+    }
+
+    /// The command that runs one stage again.
+    fn command(&self, stage: &str) -> String {
+        format!("cargo xtask test --tier {} --seed {} --stage '{stage}'", self.tier, self.seed())
+    }
+}
+
+enum Action {
+    /// One check; if it fails, the run stops.
+    Required(fn(&Options) -> Result<()>),
+    /// One check.
+    Check(fn(&Options) -> Result<()>),
+    /// Many checks, and what the summary calls them.
+    Suite(&'static str, fn(&Options) -> Result<Vec<Outcome>>),
+}
 
 struct Stage {
     name: &'static str,
-    run: fn() -> Result<()>,
+    is_chosen: bool,
+    needs: &'static [&'static str],
+    action: Action,
 }
 
-/// Cheap ones come first.
-const STAGES: [Stage; 8] = [
-    Stage { name: "format", run: || cargo(&["fmt", "--all", "--check"]) },
-    Stage { name: "tidy", run: tidy::run },
-    Stage { name: "clippy", run: clippy },
-    Stage { name: "tests", run: tests },
-    Stage { name: "doc tests", run: || cargo(&["test", "--locked", "--workspace", "--doc", "--quiet"]) },
-    Stage { name: "docs", run: docs },
-    Stage { name: "simulation", run: heavy::simulation },
-    Stage { name: "e2e", run: || heavy::e2e(&[]) },
-];
+/// The stages of a tier, cheap ones first.
+fn stages(options: &Options) -> Vec<Stage> {
+    use Action::{Check, Required, Suite};
+    let stage = |name, is_chosen, needs, action| Stage { name, is_chosen, needs, action };
+    let (is_perf, is_unfiltered) = (options.tier == Tier::Perf, options.filter.is_empty());
+    let is_whole = !is_perf && is_unfiltered && options.service.is_none();
+    let simulates = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
+    let gossips = is_perf && is_unfiltered && options.covers(Service::Chainfire);
+    let plants = is_whole && options.tier != Tier::Gate;
+    let mut stages = vec![
+        stage("format", is_whole, &["cargo-fmt"], Required(|_| cargo::format())),
+        stage("scripts", is_whole, &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
+        stage("clippy", is_whole, &["cargo-clippy"], Required(|_| cargo::clippy())),
+        stage("build", true, &[], Required(|options| crates::build(options).map(drop))),
+        stage("tidy", is_whole, &[], Check(|_| tidy::workspace_rules())),
+        stage("ebpf", is_whole, tidy::EBPF_NEEDS, Check(|_| tidy::ebpf())),
+        stage("tests", true, &[], Suite("crate tests", crates::run)),
+        stage("doc tests", is_whole, &[], Check(|_| cargo::doc_tests())),
+        stage("docs", is_whole, &[], Check(|_| cargo::docs())),
+        stage("simulation", simulates, &[], Check(simulation)),
+        stage("e2e", true, &[], Suite("scenarios", scenarios)),
+        stage(
+            "planted",
+            plants,
+            &["root", "curl", "ip", "nft", "strace", "qemu-system-x86_64", "qemu-img"],
+            Check(planted),
+        ),
+        stage(
+            "gossip",
+            gossips,
+            &["root", "ip", "nft", "serf"],
+            Check(|_| heavy::e2e(&words("gossip --release"))),
+        ),
+    ];
+    stages.retain(|stage| stage.is_chosen);
+    stages
+}
 
-/// Runs the stages and prints what each took.
+/// Runs the stages and prints the summary.
 ///
 /// # Errors
-/// When there is no such stage, something is missing on this machine, or a stage failed; it names them all.
+/// When nothing matches the options, a check failed, or one was skipped in a strict run.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let (mut report, mut failed) = (Vec::new(), Vec::new());
-    let chosen: Vec<_> = STAGES.iter().filter(|stage| stage.name.contains(&options.stage)).collect();
-    let names = || STAGES.map(|stage| stage.name).join(", ");
-    ensure!(!chosen.is_empty(), "no stage has {:?} in its name; they are: {}", options.stage, names());
-    setup::run(setup::Scope::Test)?;
-    for stage in chosen {
-        progress::say(&format!("── {}", stage.name));
-        let started = Instant::now();
-        let outcome = (stage.run)();
-        let seconds = started.elapsed().as_secs();
-        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
-        report.push(format!("{:10} {seconds:5} s  {verdict}", stage.name));
-        if let Err(error) = outcome {
-            progress::say(&format!("{}: {error:#}", stage.name));
-            failed.push(stage.name);
+    let mut stages = stages(options);
+    let names: Vec<_> = stages.iter().map(|stage| stage.name).collect();
+    let is_exact = names.contains(&options.stage.as_str());
+    stages.retain(
+        |stage| if is_exact { stage.name == options.stage } else { stage.name.contains(&options.stage) },
+    );
+    ensure!(
+        !stages.is_empty(),
+        "no stage has {:?} in its name; they are: {}",
+        options.stage,
+        names.join(", ")
+    );
+    if options.stage != "format" {
+        setup::run(setup::Scope::Build)?;
+    }
+    workspace::enter_mirror()?;
+    let (mut outcomes, mut timings, mut slowest) = (Vec::new(), Vec::new(), String::new());
+    let mut matched = 0;
+    for stage in stages {
+        let (whole, parts) = stage.run(options)?;
+        let has_failed = matches!(whole.status, Status::Failed(_));
+        timings.push(whole.clone());
+        matched += parts.len();
+        match stage.action {
+            Action::Suite(title, _) if !has_failed => {
+                slowest += &summary::slowest(title, &parts);
+                outcomes.extend(parts);
+            }
+            _ => outcomes.push(whole),
+        }
+        if has_failed && matches!(stage.action, Action::Required(_)) {
+            progress::say("the remaining stages were not run");
+            break;
         }
     }
-    println!("\n{}", report.join("\n"));
-    if !failed.is_empty() {
-        bail!("failed: {}", failed.join(", "));
+    workspace::keep_updated_expectations()?;
+    println!("{slowest}{}{}", summary::slowest("stages", &timings), summary::render(&outcomes));
+    ensure!(summary::is_success(&outcomes, false), "checks failed");
+    ensure!(summary::is_success(&outcomes, options.strict), "checks were skipped, which --strict forbids");
+    ensure!(
+        matched > 0 || options.filter.is_empty(),
+        "no test in this tier has {:?} in its name",
+        options.filter
+    );
+    Ok(())
+}
+
+impl Stage {
+    /// Returns the stage's own outcome, and those of a suite's checks.
+    fn run(&self, options: &Options) -> Result<(Outcome, Vec<Outcome>)> {
+        progress::say(&format!("── {}", self.name));
+        let (started, cpu_before) = (Instant::now(), children_cpu());
+        let missing = needs::missing(self.needs)?;
+        let result = match self.action {
+            _ if !missing.is_empty() => Ok((Status::Skipped(missing), Vec::new())),
+            Action::Required(run) | Action::Check(run) => run(options).map(|()| (Status::Passed, Vec::new())),
+            Action::Suite(_, run) => run(options).map(|parts| (Status::Passed, parts)),
+        };
+        let (status, parts) =
+            result.unwrap_or_else(|error| (Status::Failed(format!("error: {error:#}")), Vec::new()));
+        let (wall, cpu) = (started.elapsed(), children_cpu().saturating_sub(cpu_before));
+        Ok((
+            Outcome { name: self.name.to_owned(), status, wall, cpu, repeat: options.command(self.name) },
+            parts,
+        ))
+    }
+}
+
+fn words(line: &str) -> Vec<OsString> {
+    line.split_whitespace().map(OsString::from).collect()
+}
+
+fn simulation(options: &Options) -> Result<()> {
+    let (seeds, points) = if options.tier == Tier::Gate { (50, 1_000) } else { (300, 10_000) };
+    heavy::sim(&words(&format!("--seeds {seeds} --from {}", options.seed())))?;
+    heavy::sim(&words(&format!("power-cut --points {points} --seed {}", options.seed())))?;
+    if options.tier != Tier::Gate {
+        heavy::sim(&words("--plant all --seeds 200"))?;
     }
     Ok(())
 }
 
-fn cargo(arguments: &[&str]) -> Result<()> {
-    workspace::run(workspace::cargo()?.args(arguments))
+fn planted(options: &Options) -> Result<()> {
+    heavy::e2e(&words(&format!("--plant all --seed {}", options.seed())))
 }
 
-fn clippy() -> Result<()> {
-    cargo(&["clippy", "--locked", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
-}
-
-/// What `cargo clippy` starts in place of rustc, if it is installed.
-fn clippy_driver() -> Option<PathBuf> {
-    let output = Command::new("rustc").args(["--print", "sysroot"]).output().ok()?;
-    let driver = Path::new(String::from_utf8(output.stdout).ok()?.trim()).join("bin/clippy-driver");
-    driver.exists().then_some(driver)
-}
-
-/// With nextest where it is installed, since it runs each test in a process of its own and says which are slow.
-fn tests() -> Result<()> {
-    let nextest = Command::new("cargo").args(["nextest", "--version"]).output();
-    if nextest.is_ok_and(|output| output.status.success()) {
-        return cargo(&["nextest", "run", "--locked", "--workspace", "--profile", "ci"]);
-    }
-    cargo(&["test", "--locked", "--workspace", "--lib", "--bins", "--tests", "--no-fail-fast"])
-}
-
-/// It goes on from what clippy has checked: with another compiler, or other arguments, cargo would check everything again. Each crate gets a
-/// folder of its own: in one that they share, each writes the index of all others anew, which takes ten times as long as the crate itself.
-fn docs() -> Result<()> {
-    let mut cargo = workspace::cargo()?;
-    cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/rustdoc.sh"));
-    if let Some(driver) = clippy_driver() {
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
-    }
-    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items", "--quiet"]);
-    workspace::run(cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+fn scenarios(options: &Options) -> Result<Vec<Outcome>> {
+    let results = tempfile::NamedTempFile::new()?;
+    let mut arguments = words(&format!("--tier {} --seed {}", options.tier, options.seed()));
+    arguments.extend(options.service.map(|service| format!("--service={service}").into()));
+    arguments.extend([
+        format!("--filter={}", options.filter).into(),
+        "--results".into(),
+        results.path().into(),
+    ]);
+    heavy::e2e(&arguments)?;
+    serde_json::from_slice(&fs::read(results.path())?).context("the scenarios left no results")
 }

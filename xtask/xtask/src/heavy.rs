@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{binaries, workspace};
 
-/// Runs the scenarios: the processes are those of the development profile, or with `--release` those of a release.
+/// Runs the scenarios: the processes are those of the development profile, or with `--release` or `--tier perf` those of a release.
 ///
 /// # Errors
 /// When a scenario failed, or nothing could be built.
@@ -17,7 +17,11 @@ pub(crate) fn e2e(arguments: &[OsString]) -> Result<()> {
     }
     let (release, others): (Vec<_>, Vec<_>) =
         arguments.iter().cloned().partition(|argument| argument == "--release");
-    start("run", &others, !release.is_empty())
+    let is_perf = others.iter().any(|argument| argument == "--tier=perf")
+        || others.windows(2).any(|pair| pair == ["--tier", "perf"]);
+    let is_list = others.iter().any(|argument| argument == "--list");
+    let mut harness = harness(!is_list && (is_perf || !release.is_empty()))?;
+    workspace::run(harness.arg("run").args(others).current_dir(workspace::root()))
 }
 
 /// Builds servers with bugs in them, and sees whether the scenarios find each.
@@ -26,7 +30,7 @@ pub(crate) fn e2e(arguments: &[OsString]) -> Result<()> {
 /// starts one of them by mistake.
 fn plant(arguments: &[OsString]) -> Result<()> {
     let built = binaries::build_planted()?;
-    let folder = workspace::target()?.join("planted");
+    let folder = workspace::target().join("planted");
     fs::create_dir_all(&folder)?;
     let services = ["chainfire", "fiberlb", "flaredb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
     for name in services.into_iter().chain(["photon", "photon-e2e", "plasmavmc-guard"]) {
@@ -43,45 +47,33 @@ fn plant(arguments: &[OsString]) -> Result<()> {
 /// # Errors
 /// When a server did not start or an operation failed.
 pub(crate) fn bench(arguments: &[OsString]) -> Result<()> {
-    start("bench", arguments, true)
+    workspace::run(harness(true)?.arg("bench").args(arguments).current_dir(workspace::checkout()))
 }
-
-/// What a seed waits for. Its dependencies are those that are built anyway.
-const OPTIMIZED: [&str; 3] = ["openraft", "flaredb-raft", "flaredb-sim"];
 
 /// Plays FlareDB's replicas under faults from seeds.
 ///
-/// They are built with the planted bugs, which `--plant` switches on, so that one build is enough for both.
+/// It is the binary of the tests' own build. Only `--plant` needs another one, with the planted bugs compiled in.
 ///
 /// # Errors
 /// When a seed failed, a planted bug was not found, or nothing could be built.
 pub(crate) fn sim(arguments: &[OsString]) -> Result<()> {
     let mut cargo = workspace::cargo()?;
-    cargo.args(["build", "--locked", "--package", "flaredb-sim", "--features", "planted"]);
-    for package in OPTIMIZED {
-        cargo.args(["--config", &format!("profile.dev.package.{package}.opt-level=2")]);
+    cargo.args(["build", "--locked", "--workspace", "--bin=flaredb-sim"]);
+    if arguments.iter().any(|argument| argument.to_string_lossy().starts_with("--plant")) {
+        cargo.arg("--features=flaredb-sim/planted");
     }
     workspace::run(&mut cargo)?;
-    let program = workspace::target()?.join("debug/flaredb-sim");
+    let program = workspace::target().join("debug/flaredb-sim");
     workspace::run(Command::new(program).args(arguments).current_dir(workspace::root()))
 }
 
-/// What CI has of the simulation: as many seeds as a change must pass, the power cut at thousands of points, and every
-/// planted bug.
-///
-/// # Errors
-/// As [`sim`].
-pub(crate) fn simulation() -> Result<()> {
-    let rounds: [&[&str]; 3] =
-        [&["--seeds", "300"], &["power-cut", "--points", "10000"], &["--plant", "all", "--seeds", "200"]];
-    rounds.iter().try_for_each(|arguments| sim(&arguments.iter().map(OsString::from).collect::<Vec<_>>()))
-}
-
-fn start(verb: &str, arguments: &[OsString], release: bool) -> Result<()> {
+/// Builds the servers and `photon-e2e`, and returns the command that starts it.
+fn harness(release: bool) -> Result<Command> {
     let folder =
         if release { binaries::build_with(&["photon-e2e"], true)? } else { binaries::build_for_tests()? };
     let mut command = Command::new(folder.join("photon-e2e"));
-    // A scenario installs what this program makes.
-    command.env("XTASK", env::current_exe()?);
-    workspace::run(command.arg(verb).args(arguments).current_dir(workspace::root()))
+    // Scenarios call this program again. It must use the same build, and not wait for the lock that this process holds.
+    command.env("XTASK", env::current_exe()?).env("CARGO_TARGET_DIR", workspace::target());
+    command.env("CARGO_MANIFEST_DIR", workspace::root().join("xtask/xtask"));
+    Ok(command)
 }

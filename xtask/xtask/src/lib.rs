@@ -1,8 +1,12 @@
-//! What `cargo xtask` shares with `photon-e2e`: container images, what people install, programs of others, and the cache.
+//! What `cargo xtask` shares with `photon-e2e`: the test runner, container images, packages, external programs and the cache.
 //!
 //! The commands themselves are the binary's modules.
 
 pub mod cache;
 pub mod image;
+pub mod needs;
 pub mod package;
 pub mod process;
+pub mod runner;
+pub mod selection;
+pub mod summary;

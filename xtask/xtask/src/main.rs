@@ -1,11 +1,12 @@
 //! `cargo xtask`: the developer's commands, and the first thing that a user runs.
 //!
 //! It compiles in seconds because it links none of the servers: what is heavy is a program of its own (`photon-e2e`),
-//! built and started from here. Whatever must be installed, [`setup`] installs, and `up` and `test` call it first.
+//! built and started from here. Every command sets up the build dependencies; only `setup` and `bench` install the tests' programs.
 
 mod binaries;
 mod checks;
 mod heavy;
+mod mirror;
 mod progress;
 mod rocksdb;
 mod setup;
@@ -22,7 +23,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(
     bin_name = "cargo xtask",
-    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask test\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask bench flaredb --json bench.json"
+    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask test\n  cargo xtask test --tier full --service flashdns\n  cargo xtask e2e --list\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask bench flaredb --json bench.json"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -47,12 +48,13 @@ enum Verb {
         #[arg(long)]
         debug: bool,
     },
-    /// Run everything that CI checks.
+    /// Run the gate, which CI runs, or another tier. Checks that lack root or a program are skipped and listed.
     Test(checks::Options),
     /// Run clusters of real processes, break them, and look whether anything was lost.
     ///
     /// Options are those of the scenarios: --seed S, --filter F, --backend embedded|flaredb|chainfire, --keep;
-    /// --tier pr|full|soak says how much, --minutes N for how long to soak, and --repro SEED/SCENARIO repeats a failure.
+    /// --list shows them, --tier gate|full|perf|soak and --service NAME say which to run,
+    /// --minutes N for how long to soak, and --repro SEED/SCENARIO repeats a failure.
     /// --plant BUG|all builds servers with bugs in them, which must be found.
     /// Or, for faults of your choice and checks of what clients saw: flaredb --faults all|none|NAME,... --secs N
     /// [--seed S], or chainfire, or chainfire --peer etcd, or embedded, with the same. Or, for deaths
@@ -107,22 +109,27 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Setup => setup::run(setup::Scope::Test),
         Verb::Up(options) => up::run(&options),
         Verb::Image { debug } => {
-            setup::run(setup::Scope::Build)?;
+            prepare(setup::Scope::Build)?;
             setup::add_virtual_machines();
             binaries::images(!debug)
         }
         Verb::Package { debug } => {
-            setup::run(setup::Scope::Build)?;
+            prepare(setup::Scope::Build)?;
             binaries::packages(!debug)
         }
         Verb::Test(options) => checks::run(&options),
-        Verb::E2e { arguments } => setup::run(setup::Scope::Test).and_then(|()| heavy::e2e(&arguments)),
-        Verb::Sim { arguments } => setup::run(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
-        Verb::Tidy { record: true } => tidy::record(workspace::root()),
-        Verb::Tidy { record: false } => tidy::run(),
-        Verb::Bench { arguments } => setup::run(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
+        Verb::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
+        Verb::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
+        Verb::Tidy { record: true } => tidy::record(workspace::checkout()),
+        Verb::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
+        Verb::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
         Verb::Env => print_environment(),
     }
+}
+
+fn prepare(scope: setup::Scope) -> Result<()> {
+    setup::run(scope)?;
+    workspace::enter_mirror()
 }
 
 #[expect(clippy::print_stdout, reason = "the lines are this command's result")]

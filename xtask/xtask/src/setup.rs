@@ -5,6 +5,7 @@
 //! services of this machine.
 
 use std::{
+    collections::BTreeSet,
     env, fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -12,66 +13,16 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use nix::unistd::geteuid;
+use xtask::needs::{self, on_path};
 
 use crate::{progress, rocksdb, workspace};
 
 /// What a build needs: a C++ compiler and `ar` for RocksDB, libclang for its bindings.
 const BUILD: [&str; 2] = ["g++", "libclang-dev"];
 
-/// What the tests and benchmarks need besides: clients, peers and probes, and what suites of others are built with.
-const TEST: [&str; 51] = [
-    "bind9",
-    "bind9-dnsutils",
-    "bird2",
-    "bpftool",
-    "busybox-static",
-    "caddy",
-    "clang-14",
-    "curl",
-    "dbus",
-    "dhcpcd-base",
-    "dnsperf",
-    "docker.io",
-    "e2fsprogs",
-    "etcd-client",
-    "etcd-server",
-    "haproxy",
-    "iproute2",
-    "iputils-ping",
-    "isc-dhcp-client",
-    "knot",
-    "libbpf-dev",
-    "libnginx-mod-stream",
-    "libprotobuf-dev",
-    "libvirt-daemon",
-    "llvm-14",
-    "ndisc6",
-    "nftables",
-    "nginx",
-    "nix-bin",
-    "nsd",
-    "openvswitch-switch",
-    "ovn-central",
-    "ovn-host",
-    "postgresql",
-    "protobuf-compiler",
-    "python3-libvirt",
-    "python3-venv",
-    "qemu-system-x86",
-    "qemu-utils",
-    "rclone",
-    "restic",
-    "s3cmd",
-    "s3fs",
-    "serf",
-    "slowhttptest",
-    "strace",
-    "syslinux",
-    "systemd",
-    "wrk",
-    "xz-utils",
-    "zstd",
-];
+/// What benchmarks need besides the packages of [`needs::PROGRAMS`].
+const BENCHMARKS: [&str; 4] = ["libnginx-mod-stream", "ovn-central", "ovn-host", "python3-libvirt"];
 
 /// What virtual machines run in, and what their images are read with.
 const VIRTUAL_MACHINES: [&str; 4] = ["qemu-system-x86", "qemu-utils", "xz-utils", "zstd"];
@@ -116,8 +67,10 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
         Scope::Build => BUILD.to_vec(),
         Scope::Test => {
             // Node.js from elsewhere brings npm along, and does not go together with Debian's.
-            let node: &[_] = if on_path("npm") { &[] } else { &NODE };
-            BUILD.iter().chain(&TEST).chain(node).copied().collect()
+            let has_node = on_path("npm");
+            let programs = needs::PROGRAMS.iter().flat_map(|(_, packages)| packages.split(' '));
+            let programs = programs.filter(|package| !(has_node && NODE.contains(package)));
+            programs.chain(BUILD).chain(BENCHMARKS).collect::<BTreeSet<_>>().into_iter().collect()
         }
     };
     if on_path("dpkg-query") {
@@ -140,7 +93,7 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
 /// Installs what virtual machines need, if this user can. The cloud starts without it as well, and says so.
 pub(crate) fn add_virtual_machines() {
     let add = || {
-        if on_path("dpkg-query") && is_root()? { provide(&VIRTUAL_MACHINES) } else { Ok(()) }
+        if on_path("dpkg-query") && geteuid().is_root() { provide(&VIRTUAL_MACHINES) } else { Ok(()) }
     };
     if let Err(error) = add() {
         progress::say(&format!("going on without QEMU: {error:#}"));
@@ -185,7 +138,7 @@ fn install(packages: &[&str]) -> Result<()> {
     if !daemons.is_empty() {
         line = format!("{line}\n    sudo systemctl disable --now {}", daemons.join(" "));
     }
-    ensure!(is_root()?, "packages are missing; type:\n\n    {line}\n");
+    ensure!(geteuid().is_root(), "packages are missing; type:\n\n    {line}\n");
     progress::say(&format!("installing {}", packages.join(" ")));
     let quiet = QuietServices::begin()?;
     apt(&["update", "-qq"])?;
@@ -247,21 +200,10 @@ impl Drop for QuietServices {
 
 /// Format and lint come with the toolchain, but not with its minimal profile.
 fn add_toolchain_components() -> Result<()> {
-    for (command, component) in [("cargo-fmt", "rustfmt"), ("cargo-clippy", "clippy")] {
-        if !on_path(command) {
+    for (command, component) in needs::COMPONENTS {
+        if !needs::missing(&[command])?.is_empty() {
             workspace::run(Command::new("rustup").args(["component", "add", component]))?;
         }
     }
     Ok(())
-}
-
-fn is_root() -> Result<bool> {
-    let output = Command::new("id").arg("-u").output().context("id cannot be started")?;
-    Ok(output.stdout.trim_ascii() == b"0")
-}
-
-/// Whether a command of this name can be started.
-pub(crate) fn on_path(command: &str) -> bool {
-    env::var_os("PATH")
-        .is_some_and(|path| env::split_paths(&path).any(|folder| folder.join(command).is_file()))
 }

@@ -9,29 +9,64 @@ mod packets;
 mod released;
 mod settings;
 mod supply;
+mod targets;
 
-use anyhow::{Result, bail};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use xtask::needs;
 
 pub(crate) use self::released::record;
 use crate::{progress, workspace};
+
+/// Another compiler would make other eBPF objects.
+pub(crate) const EBPF_NEEDS: &[&str] = &["clang-14", "llvm-strip-14", "/usr/include/bpf/bpf_helpers.h"];
 
 /// Checks all rules and prints every finding.
 ///
 /// # Errors
 /// When there is a finding, or the workspace cannot be read.
 pub(crate) fn run() -> Result<()> {
+    workspace_rules()?;
+    let missing = needs::missing(EBPF_NEEDS)?;
+    if missing.is_empty() {
+        return ebpf();
+    }
+    progress::say(&format!("skipped the check of eBPF objects; enable with: {}", needs::remedy(&missing)));
+    Ok(())
+}
+
+/// The rules that need only the toolchain.
+pub(crate) fn workspace_rules() -> Result<()> {
     let metadata = workspace::metadata()?;
     let mut findings = arrows::check(&metadata)?;
     findings.extend(supply::check(&metadata)?);
     findings.extend(files::check(workspace::root())?);
     findings.extend(released::check(workspace::root())?);
     findings.extend(settings::check(workspace::root())?);
-    findings.extend(packets::check(workspace::root())?);
-    for finding in &findings {
-        progress::say(finding);
-    }
-    if !findings.is_empty() {
-        bail!("{} findings", findings.len());
-    }
+    findings.extend(targets::check(&metadata)?);
+    report(&findings)
+}
+
+/// The committed eBPF objects match their sources.
+pub(crate) fn ebpf() -> Result<()> {
+    report(&packets::check(workspace::root())?)
+}
+
+/// Lints the shell and Python scripts.
+pub(crate) fn scripts() -> Result<()> {
+    let root = workspace::root();
+    let lint = |program, extension, more: &[&str]| {
+        let files = files::sources(root, extension)?;
+        let files = files.iter().map(|file| file.strip_prefix(root).unwrap_or(file));
+        workspace::run(Command::new(program).args(files).args(more).current_dir(root))
+    };
+    lint("shellcheck", "sh", &[".ci/run"])?;
+    lint("pyflakes3", "py", &[])
+}
+
+fn report(findings: &[String]) -> Result<()> {
+    findings.iter().for_each(|finding| progress::say(finding));
+    ensure!(findings.is_empty(), "{} findings; the first: {}", findings.len(), findings[0]);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask up`: builds the cloud, and has `photon up` start it.
 
-use std::{os::unix::process::CommandExt as _, path::PathBuf, process::Command};
+use std::{fs, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -28,9 +28,15 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     setup::run(setup::Scope::Build)?;
     setup::add_virtual_machines();
-    let programs = binaries::build(options.release)?;
-    let mut photon = Command::new(programs.join("photon"));
-    photon.arg("up").arg("--data").arg(workspace::root().join(&options.data));
+    workspace::enter_mirror()?;
+    // The cloud runs its own copy: a server that restarts must not become what another clone has built since.
+    let folder = binaries::output_folder(options.release)?.join("up");
+    fs::create_dir_all(&folder)?;
+    let (unfinished, program) = (folder.join("photon.new"), folder.join("photon"));
+    fs::copy(binaries::build_photon(options.release)?, &unfinished)?;
+    fs::rename(unfinished, &program)?;
+    let mut photon = Command::new(program);
+    photon.arg("up").arg("--data").arg(workspace::checkout().join(&options.data));
     if let Some(nodes) = options.nodes {
         photon.arg("--nodes").arg(nodes.to_string());
     }

@@ -1,40 +1,70 @@
 //! Where things are: the workspace, what is built of it, and cargo with the environment that our builds need.
 //!
-//! Everything that is built lands in one target folder outside the clone, so that a fresh clone does not compile
-//! every dependency again.
+//! Commands build in the [mirror](crate::mirror), unless `CARGO_TARGET_DIR` is set: then they build the checkout into that folder.
 
 use std::{
     env,
     path::{Path, PathBuf},
     process::Command,
-    sync::LazyLock,
+    sync::{LazyLock, OnceLock},
 };
 
 use anyhow::{Context as _, Result, bail};
 use cargo_metadata::{Metadata, MetadataCommand, Package};
 use xtask::cache;
 
-/// The root of the workspace.
+use crate::mirror::Mirror;
+
+/// Locked until this process ends.
+static MIRROR: OnceLock<Mirror> = OnceLock::new();
+
+/// Updates the mirror, and makes it the [`root`] of all that follows.
+pub(crate) fn enter_mirror() -> Result<()> {
+    if chosen_target().is_none() && MIRROR.get().is_none() {
+        let mirror = Mirror::open(&cache::folder()?.join("build"), checkout())?;
+        MIRROR.get_or_init(|| mirror);
+    }
+    Ok(())
+}
+
+/// With `UPDATE_EXPECT` set, tests rewrite their expected results. Brings these from the mirror to the checkout.
+pub(crate) fn keep_updated_expectations() -> Result<()> {
+    let mirror = MIRROR.get().filter(|_| env::var_os("UPDATE_EXPECT").is_some());
+    mirror.map_or(Ok(()), |mirror| mirror.copy_back(checkout()))
+}
+
+/// The root of the sources that are built and tested.
 pub(crate) fn root() -> &'static Path {
-    // Clones share the target folder, so another one may have built this program. Cargo says which one runs it.
+    MIRROR.get().map_or_else(checkout, |mirror| &mirror.source)
+}
+
+/// The clone in which the command was typed.
+pub(crate) fn checkout() -> &'static Path {
+    // The clone may have been moved since this program was compiled.
     static MANIFEST: LazyLock<PathBuf> = LazyLock::new(|| {
         env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
     });
     MANIFEST.ancestors().nth(2).unwrap_or(&MANIFEST)
 }
 
-/// Where cargo builds: `CARGO_TARGET_DIR` where it is set, else a folder in the cache.
-pub(crate) fn target() -> Result<PathBuf> {
-    match env::var_os("CARGO_TARGET_DIR").filter(|folder| !folder.is_empty()) {
-        Some(folder) => Ok(root().join(folder)),
-        None => Ok(cache::folder()?.join("target")),
-    }
+fn chosen_target() -> Option<PathBuf> {
+    env::var_os("CARGO_TARGET_DIR").filter(|folder| !folder.is_empty()).map(|folder| checkout().join(folder))
+}
+
+/// Where cargo builds.
+pub(crate) fn target() -> PathBuf {
+    MIRROR.get().map_or_else(artifacts, |mirror| mirror.target.clone())
+}
+
+/// Where results go that outlive the command, out of other clones' reach: the checkout's own target folder.
+pub(crate) fn artifacts() -> PathBuf {
+    chosen_target().unwrap_or_else(|| checkout().join("target"))
 }
 
 /// The variables that every cargo call of ours has.
 pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
     // The time of a build is in no binary, so that the same sources are the same images.
-    let mut variables = vec![("CARGO_TARGET_DIR", target()?), ("SOURCE_DATE_EPOCH", PathBuf::from("0"))];
+    let mut variables = vec![("SOURCE_DATE_EPOCH", PathBuf::from("0"))];
     if env::var_os("ROCKSDB_LIB_DIR").is_none() {
         let library = crate::rocksdb::folder(&metadata()?)?;
         if library.join(crate::rocksdb::LIBRARY).exists() {
@@ -56,7 +86,7 @@ pub(crate) fn cargo() -> Result<Command> {
             cargo.env_remove(name);
         }
     }
-    cargo.envs(build_environment()?);
+    cargo.envs(build_environment()?).env("CARGO_TARGET_DIR", target());
     Ok(cargo)
 }
 

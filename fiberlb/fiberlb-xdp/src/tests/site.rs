@@ -7,7 +7,7 @@ use std::{
 };
 
 use aya::{
-    Ebpf, EbpfError, EbpfLoader, TestRun as _, TestRunOptions, include_bytes_aligned,
+    Ebpf, EbpfLoader, TestRun as _, TestRunOptions, include_bytes_aligned,
     programs::{ProgramError, SchedClassifier, Xdp},
 };
 
@@ -43,10 +43,8 @@ struct Programs {
     services: u16,
 }
 
-static PROGRAMS: LazyLock<Option<Mutex<Programs>>> = LazyLock::new(|| {
-    let (xdp, tc) = (load(Form::Xdp)?, load(Form::Tc)?);
-    Some(Mutex::new(Programs { forms: [xdp, tc], services: 0 }))
-});
+static PROGRAMS: LazyLock<Mutex<Programs>> =
+    LazyLock::new(|| Mutex::new(Programs { forms: [load(Form::Xdp), load(Form::Tc)], services: 0 }));
 
 /// What becomes of a frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,8 +57,7 @@ pub(super) enum Fate {
 
 /// Runs a test with each form of the program, for IPv4 and IPv6, TCP and UDP. There is one member, at another port than the service.
 pub(super) fn each(test: impl Fn(&mut Site<'_>)) {
-    let Some(programs) = &*PROGRAMS else { return };
-    let Programs { forms, services } = &mut *programs.lock().unwrap_or_else(PoisonError::into_inner);
+    let Programs { forms, services } = &mut *PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     for (form, program, tables) in forms {
         for is_ipv6 in [false, true] {
             for transport in [Transport::Tcp, Transport::Udp] {
@@ -90,17 +87,12 @@ pub(super) fn each(test: impl Fn(&mut Site<'_>)) {
     }
 }
 
-/// Loads one form of the program, if this process may do that.
-fn load(form: Form) -> Option<(Form, Ebpf, Tables)> {
+/// Loads one form of the program.
+fn load(form: Form) -> (Form, Ebpf, Tables) {
     let mut loader = EbpfLoader::new();
     loader.map_max_entries("flows", 1 << 14);
-    let mut program = match loader.load(include_bytes_aligned!("../../bpf/fiberlb.o")) {
-        Err(EbpfError::MapError(error)) => {
-            println!("left out, as only root can load programs: {error}");
-            return None;
-        }
-        loaded => loaded.unwrap(),
-    };
+    let mut program =
+        loader.load(include_bytes_aligned!("../../bpf/fiberlb.o")).expect("loading eBPF needs root");
     let loaded = match form {
         Form::Xdp => <&mut Xdp>::try_from(program.program_mut("fiberlb_xdp").unwrap()).unwrap().load(),
         Form::Tc => {
@@ -117,7 +109,7 @@ fn load(form: Form) -> Option<(Form, Ebpf, Tables)> {
         addresses: Vec::new(),
     };
     tables.put_interface(&own).unwrap();
-    Some((form, program, tables))
+    (form, program, tables)
 }
 
 impl Site<'_> {

@@ -71,7 +71,7 @@ fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is
         assert!(error.is_full() && freed.elapsed() < PATIENCE, "{error}");
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(freed.elapsed() < Duration::from_secs(8), "it took {:?}", freed.elapsed());
+    crate::budget::time("resuming writes", freed.elapsed(), Duration::from_secs(8));
     assert_ne!(region.state_hash().unwrap(), hash);
     assert_eq!(region.flush().unwrap(), VALUES);
     let hash = region.state_hash().unwrap();

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
+#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod disk;
 mod forgetting;
 mod formats;

@@ -55,7 +55,7 @@ async fn resumed(client: &RdbClient, since: Instant) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let took = since.elapsed();
-    assert!(took < RESUMED_MAX, "writes resumed after {took:?} only");
+    crate::budget::time("resuming writes", took, RESUMED_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

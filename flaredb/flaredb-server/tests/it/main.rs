@@ -7,6 +7,8 @@ mod altered;
 mod audits;
 #[path = "../../../flaredb-node/tests/support/authority.rs"]
 mod authority;
+#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod checks;
 mod cloud;
 mod cluster;

@@ -8,6 +8,8 @@
 )]
 
 mod access;
+#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod changes;
 mod dns;
 mod files;

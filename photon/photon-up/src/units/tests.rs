@@ -41,9 +41,12 @@ fn of_whole_cloud(folder: &Path) -> Vec<(String, String)> {
     processes.iter().map(|process| (process.name.clone(), of_cloud(process, &layout, &binaries))).collect()
 }
 
-/// Runs `systemd-analyze`, if it is there.
-fn analyze(words: &[&str], folder: &Path) -> Option<Output> {
-    Command::new("systemd-analyze").args(words).current_dir(folder).output().ok()
+fn analyze(words: &[&str], folder: &Path) -> Output {
+    Command::new("systemd-analyze")
+        .args(words)
+        .current_dir(folder)
+        .output()
+        .expect("systemd-analyze is needed")
 }
 
 #[test]
@@ -71,10 +74,9 @@ fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
     units.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     let files = units.map(|(name, _)| format!("./{name}"));
     let words: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();
-    if let Some(verified) = analyze(&words, folder.path()) {
-        let said = String::from_utf8_lossy(&verified.stderr).into_owned();
-        assert!(verified.status.success() && !said.contains("photon-"), "{said}");
-    }
+    let verified = analyze(&words, folder.path());
+    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
+    assert!(verified.status.success() && !said.contains("photon-"), "{said}");
 }
 
 #[test]
@@ -90,15 +92,13 @@ fn systemd_has_nothing_to_say_against_the_units() {
     fs::write(folder.path().join(TARGET), target()).unwrap();
     words.push(format!("./{TARGET}"));
     let words: Vec<_> = words.iter().map(String::as_str).collect();
-    if let Some(verified) = analyze(&words, folder.path()) {
-        let said = String::from_utf8_lossy(&verified.stderr).into_owned();
-        // Those of the machine are no business of ours.
-        let ours = said
-            .lines()
-            .filter(|line| units.iter().any(|(name, _)| line.contains(&format!("{name}.service"))));
-        assert_eq!(ours.collect::<Vec<_>>(), Vec::<&str>::new());
-        assert!(verified.status.success(), "{said}");
-    }
+    let verified = analyze(&words, folder.path());
+    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
+    // Those of the machine are no business of ours.
+    let ours =
+        said.lines().filter(|line| units.iter().any(|(name, _)| line.contains(&format!("{name}.service"))));
+    assert_eq!(ours.collect::<Vec<_>>(), Vec::<&str>::new());
+    assert!(verified.status.success(), "{said}");
 }
 
 #[test]
@@ -115,8 +115,7 @@ fn services_that_need_no_rights_are_hardly_exposed() {
             _ => "20",
         };
         let words = ["security", "--offline=true", "--no-pager", "--threshold", most, &file];
-        if let Some(judged) = analyze(&words, folder.path()) {
-            assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
-        }
+        let judged = analyze(&words, folder.path());
+        assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
     }
 }

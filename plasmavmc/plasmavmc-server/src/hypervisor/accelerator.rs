@@ -128,7 +128,7 @@ mod tests {
             Ok(own) => assert_eq!(own.name, "kvm"),
             Err(why) => assert!(why.contains(DEVICE), "{why}"),
         }
-        assert!(begin.elapsed() < PATIENCE * 10, "{:?}", begin.elapsed());
+        crate::budget::time("probing KVM", begin.elapsed(), PATIENCE * 10);
     }
 
     #[test]

@@ -98,10 +98,7 @@ mod tests {
     #[test]
     fn lease_is_in_memory_and_that_of_one_data_folder() {
         let [one, other] = [(); 2].map(|()| TempDir::new().unwrap());
-        if !geteuid().is_root() || !Path::new("/dev/shm").is_dir() {
-            println!("skipped: that takes root and /dev/shm");
-            return;
-        }
+        assert!(geteuid().is_root(), "leases in shared memory need root");
         let found = place(one.path());
         assert!(found.starts_with(MEMORY), "{}", found.display());
         assert_eq!(found, place(&one.path().join(".")));

@@ -30,16 +30,10 @@ fn guard() {
 }
 
 impl Site {
-    /// `None`: it cannot be tried out here.
-    async fn new() -> Option<Self> {
+    async fn new() -> Self {
+        assert!(geteuid().is_root(), "starting guests needs root");
         let qemu = PathBuf::from("qemu-system-x86_64");
-        let boards = match Boards::find(&qemu).await {
-            Ok(boards) if geteuid().is_root() => boards,
-            _ => {
-                println!("skipped: that takes root and QEMU");
-                return None;
-            }
-        };
+        let boards = Boards::find(&qemu).await.unwrap();
         let place = TempDir::new().unwrap();
         let folder = place.path().join("guests");
         folder::private(&folder).unwrap();
@@ -58,7 +52,7 @@ impl Site {
             lease: place.path().join("lease"),
             exports: place.path().join("exports"),
         }));
-        Some(Self { hypervisor, place })
+        Self { hypervisor, place }
     }
 
     /// A disk of 1 MiB that goes on from another one.
@@ -95,7 +89,7 @@ impl Drop for Site {
 
 #[tokio::test]
 async fn guest_goes_on_without_the_process_that_has_started_it() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let (first, second) = (site.disk(), site.disk());
     let order = Order { disks: vec![first.clone()], seed: Some(vec![0; 1 << 16]), ..examples::order() };
     let guest = site.hypervisor.start(&order).await.unwrap();
@@ -126,7 +120,7 @@ async fn guest_goes_on_without_the_process_that_has_started_it() {
 
 #[tokio::test]
 async fn disks_keep_what_they_were_and_grow_while_the_guest_runs() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let disks = vec![site.disk(), site.disk()];
     let order = Order { disks: disks.clone(), ..examples::order() };
     let guest = site.hypervisor.start(&order).await.unwrap();
@@ -153,7 +147,7 @@ async fn disks_keep_what_they_were_and_grow_while_the_guest_runs() {
 
 #[tokio::test]
 async fn guest_ends_with_its_guard_and_runs_as_a_user_of_its_own() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let order = examples::order();
     let guest = site.hypervisor.start(&order).await.unwrap();
     let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| {
@@ -173,7 +167,7 @@ async fn guest_ends_with_its_guard_and_runs_as_a_user_of_its_own() {
 
 #[tokio::test]
 async fn guest_that_cannot_be_started_says_why() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let kernel = site.place.path().join("kernel");
     fs::write(&kernel, "no kernel").unwrap();
     let boot = Boot::Kernel { kernel, initrd: None, arguments: String::new() };

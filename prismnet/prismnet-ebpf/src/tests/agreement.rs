@@ -97,9 +97,7 @@ fn is_excused(fabric: &Fabric, packet: &Packet, verdict: Verdict, journey: &Jour
 
 #[test]
 fn program_and_model_agree() {
-    let Some(mut machines) = MACHINES.iter().map(|_| load()).collect::<Option<Vec<Machine>>>() else {
-        return;
-    };
+    let mut machines: Vec<Machine> = MACHINES.iter().map(|_| load()).collect();
     let first: u64 = rand::random::<u32>().into();
     let (mut delivered, mut excused) = (0, 0);
     for (cloud, seed) in (0_u32..).zip(first..first + CLOUDS) {

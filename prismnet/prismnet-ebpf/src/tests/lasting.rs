@@ -45,10 +45,7 @@ fn vandalize(folder: &Path) -> usize {
 #[test]
 fn next_process_goes_on_with_what_there_is() {
     let test = || {
-        if !is_apart() {
-            println!("left out, as only root can have namespaces");
-            return;
-        }
+        assert!(is_apart(), "creating namespaces needs root");
         let folder = Path::new(PINS).join("prismnet");
         let (parts, hooks) = (parts(), BTreeMap::from([(LOOPBACK, Hook::Guest)]));
         let link = folder.join("hooks/guest-1");

@@ -7,7 +7,7 @@ use std::{
 };
 
 use aya::{
-    Ebpf, EbpfError, EbpfLoader, TestRun as _, TestRunOptions,
+    Ebpf, EbpfLoader, TestRun as _, TestRunOptions,
     maps::{Array, MapData},
     programs::SchedClassifier,
 };
@@ -19,7 +19,7 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 use crate::{
-    Error, Record, Records, Trial, hooks, kernel,
+    Record, Records, Trial, hooks, kernel,
     tables::{Tables, take},
     trial::{Steps, Way},
 };
@@ -67,22 +67,16 @@ fn octets(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// Loads the program, if this process may do that.
-pub(super) fn load() -> Option<Machine> {
+/// Loads the program.
+pub(super) fn load() -> Machine {
     let mut loader = EbpfLoader::new();
     loader.map_max_entries("flows", 1 << 18);
-    let mut program = match kernel::load(&mut loader) {
-        Err(Error::Load(error)) if matches!(*error, EbpfError::MapError(_)) => {
-            println!("left out, as only root can load programs: {error}");
-            return None;
-        }
-        loaded => loaded.unwrap(),
-    };
+    let mut program = kernel::load(&mut loader).expect("loading eBPF needs root");
     hooks::load(&mut program).unwrap();
     let tables = Tables::of(&mut program).unwrap();
     let records = Records::of(&mut program).unwrap().unwrap();
     let steps = Steps(take(&mut program, "steps").unwrap());
-    Some(Machine { program, tables, records, steps, here: Here::default() })
+    Machine { program, tables, records, steps, here: Here::default() }
 }
 
 impl Machine {

@@ -27,7 +27,7 @@ fn program_and_crate_have_the_same_steps_and_events() {
 
 #[test]
 fn each_flow_is_written_down_at_both_of_its_ends() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     for source in 0..FLOWS {
         let frame = frame(&packet("10.0.1.10", "10.0.1.11", tcp(source, 80)));
         assert_eq!(machine.send(ANNS, &frame).0, Fate::Delivered(BENS, 1));
@@ -50,7 +50,7 @@ fn each_flow_is_written_down_at_both_of_its_ends() {
 
 #[test]
 fn next_connection_with_the_same_ports_is_another_flow() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     for flags in [2, 4, 2] {
         let payload = Payload::Tcp { from: 5_000, to: 80, flags };
         machine.send(ANNS, &frame(&packet("10.0.1.10", "10.0.1.11", payload)));
@@ -65,7 +65,7 @@ fn next_connection_with_the_same_ports_is_another_flow() {
 
 #[test]
 fn flood_that_is_refused_is_one_record() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let udp = |from| frame(&packet("10.0.1.10", "10.0.1.11", Payload::Udp { from, to: 53 }));
     (1_000..2_000).for_each(|source| drop(machine.send(ANNS, &udp(source))));
     sleep(A_WHILE);
@@ -79,7 +79,7 @@ fn flood_that_is_refused_is_one_record() {
 
 #[test]
 fn network_without_records_has_none() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let mut town = town();
     Arc::make_mut(town.networks.get_mut(&1).unwrap()).is_unrecorded = true;
     machine.apply(&town, here(), &[]);
@@ -91,7 +91,7 @@ fn network_without_records_has_none() {
 
 #[test]
 fn trial_says_what_is_decided_and_changes_nothing() {
-    let Some(mut machine) = settled() else { return };
+    let mut machine = settled();
     let other = ip("192.0.2.2");
     machine.apply(&town(), here(), &[other]);
     let decisions = |trial: &Trial| trial.steps.iter().map(|step| step.decision).collect::<Vec<_>>();

@@ -14,7 +14,10 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::yield_now;
 
 use super::{Run, say};
-use crate::dns::{Asker, Query};
+use crate::{
+    budget,
+    dns::{Asker, Query},
+};
 
 const ZONES: usize = 40;
 const QUESTIONS: u32 = 20_000;
@@ -38,7 +41,8 @@ pub(super) async fn answers_agree_with_nsd_and_knot_where_those_agree(run: Run) 
     let mut random = StdRng::seed_from_u64(run.seed);
     let zones: Vec<_> = (0..ZONES).map(|number| zones::Zone::random(&mut random, number)).collect();
     let servers = servers::start_all(&run.folder, &zones).await?;
-    let [mut ours, mut nsd, mut knot] = servers.ports.map(|port| Asker::new(port, ANSWERED_AT_MOST));
+    let [mut ours, mut nsd, mut knot] =
+        servers.ports.map(|port| Asker::new(port, budget::deadline(ANSWERED_AT_MOST)));
     let (mut agreed, mut different) = (0_u32, Vec::new());
     for _ in 0..QUESTIONS {
         // Whoever interrupts the run is heard.

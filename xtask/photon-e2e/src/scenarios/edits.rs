@@ -11,6 +11,7 @@ use tokio::task::yield_now;
 
 use super::{Run, say};
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     dns::{Asker, Query, dig},
 };
@@ -28,7 +29,7 @@ pub(super) async fn every_change_is_answered_within_100_ms_of_the_command(run: R
     let cloud = Cloud::start(&run.folder, Layout { nodes: 3, ..Layout::default() }).await?;
     cloud.photon(&["dns", "zone", "create", ZONE])?;
     let mut random = StdRng::seed_from_u64(run.seed);
-    let mut asker = Asker::new(cloud.dns_port(), ANSWERED_AT_MOST)?;
+    let mut asker = Asker::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
     let mut address: Option<Ipv4Addr> = None;
     let mut visible = Vec::new();
     for number in 0..CHANGES {
@@ -49,7 +50,10 @@ pub(super) async fn every_change_is_answered_within_100_ms_of_the_command(run: R
     cloud.photon(&["dns", "zone", "delete", ZONE])?;
     let returned = Instant::now();
     while !dig(cloud.dns_port(), ZONE, "SOA")?.is_empty() {
-        ensure!(returned.elapsed() <= VISIBLE_AT_MOST, "the deleted zone is still answered");
+        ensure!(
+            returned.elapsed() <= budget::deadline(VISIBLE_AT_MOST),
+            "the deleted zone is still answered"
+        );
     }
     Ok(())
 }
@@ -78,12 +82,12 @@ fn visible_after(cloud: &Cloud, asker: &mut Asker, wanted: Option<Ipv4Addr>) -> 
             break waited;
         }
         ensure!(
-            waited <= VISIBLE_AT_MOST,
+            waited <= budget::deadline(VISIBLE_AT_MOST),
             "{} ms later, {wanted:?} is not answered: {answer:x?}",
             waited.as_millis()
         );
     };
-    ensure!(waited <= VISIBLE_AT_MOST, "a change was visible only {} ms later", waited.as_millis());
+    budget::time("publishing a change", waited, VISIBLE_AT_MOST)?;
     let dug = dig(cloud.dns_port(), &question.name, "A")?;
     let expected: Vec<_> = wanted.iter().map(Ipv4Addr::to_string).collect();
     ensure!(dug == expected, "dig answers {dug:?}, not {expected:?}");

@@ -75,7 +75,16 @@ async fn kept(store: Store, options: Options, run: Run) -> Result<()> {
 
 /// Everything that was acknowledged is there afterwards, and clients never saw anything else.
 pub(super) async fn no_write_is_lost_when_chainfires_leader_is_killed_twenty_times(run: Run) -> Result<()> {
-    let report = apart(Work::LeaderKills(KILLS), run.seed, run.folder).outcome().await?;
+    kill_chainfires_leader(run, KILLS).await
+}
+
+/// The gate's short form.
+pub(super) async fn no_write_is_lost_when_chainfires_leader_is_killed_three_times(run: Run) -> Result<()> {
+    kill_chainfires_leader(run, 3).await
+}
+
+async fn kill_chainfires_leader(run: Run, kills: usize) -> Result<()> {
+    let report = apart(Work::LeaderKills(kills), run.seed, run.folder).outcome().await?;
     report.lines.iter().for_each(|line| say(line));
     ensure!(report.passed, "a promise was broken");
     resumed_in_time(report.waits, "8 clients", CHAINFIRE_AIM)

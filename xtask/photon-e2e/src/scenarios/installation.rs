@@ -61,7 +61,7 @@ fn make_tarball() -> Result<PathBuf> {
 async fn serve(place: PathBuf) -> Result<()> {
     keep_programs()?;
     keep_namespaces()?;
-    let mut up = start(&place).await?;
+    let up = start(&place).await?;
     let photon = |words: &[&str]| photon(&place, words);
     photon(&["dns", "zone", "create", "example.org"])?;
     photon(&["dns", "record", "create", "example.org", "www", "A", "192.0.2.1"])?;
@@ -69,30 +69,46 @@ async fn serve(place: PathBuf) -> Result<()> {
     ensure!(photon(&["storage", "bucket", "list"])?.contains("backups"), "the bucket is not there");
     resolves().await?;
 
-    kill(flashdns_of(&up)?, Signal::SIGKILL)?;
-    wait_for("FlashDNS to be back", BACK_AT_MOST, async || {
-        is_back(&photon(&["--output", "json", "status"]).ok()?)
-    })
-    .await?;
+    crash_and_recover(&up, "flashdns", || photon(&["--output", "json", "status"])).await?;
     resolves().await?;
+    shut_down(up).await
+}
 
+/// Kills a service of `photon up`, and waits until `status`, the JSON of `photon status`, shows it restarted.
+pub(super) async fn crash_and_recover(
+    up: &Process,
+    service: &str,
+    status: impl Fn() -> Result<String>,
+) -> Result<()> {
+    kill(pid_of(up, service)?, Signal::SIGKILL)?;
+    let is_back = async || is_back(&status().ok()?, service);
+    wait_for(&format!("{service} to be back"), BACK_AT_MOST, is_back)
+        .await
+        .with_context(|| format!("{:?}", status()))
+}
+
+/// Stops `photon up`, which must exit with 0.
+pub(super) async fn shut_down(mut up: Process) -> Result<()> {
     up.ask_to_end()?;
     let ended = wait_for("the cloud to end", ENDED_AT_MOST, async || up.ended().ok().flatten()).await?;
     ensure!(ended.success(), "it ended with {ended}: {}", up.last_words());
     Ok(())
 }
 
-/// Starts the cloud and waits until it says that it is there.
 async fn start(place: &Path) -> Result<Process> {
     let log = place.join("up.log");
     let home = format!("HOME={}", place.display());
     let [program, data] = ["bin/photon", "data"].map(|name| place.join(name).display().to_string());
     let path = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
     let words = ["--ignore-environment", path, &home, &program, "up", "--data", &data];
-    let mut up = Process::start("env", &words, &log)?;
+    until_up(Process::start("env", &words, &log)?, &log).await
+}
+
+/// Waits until `photon up` says in its log that the cloud is up.
+pub(super) async fn until_up(mut up: Process, log: &Path) -> Result<Process> {
     let patience = Patience::new("the cloud to be up", UP_AT_MOST);
     loop {
-        let said = fs::read_to_string(&log)?;
+        let said = fs::read_to_string(log)?;
         if let Some((_, rest)) = said.split_once(UP) {
             say(&format!("the cloud was up after {}", rest.lines().next().unwrap_or_default()));
             return Ok(up);
@@ -107,7 +123,8 @@ fn photon(place: &Path, words: &[&str]) -> Result<String> {
     output(Command::new(place.join("bin/photon")).args(words).env_clear().env("HOME", place))
 }
 
-async fn resolves() -> Result<()> {
+/// Waits until `www.example.org` resolves at the default port.
+pub(super) async fn resolves() -> Result<()> {
     let dig = ["@127.0.0.1", "-p", "5300", "+short", "+tries=1", "+timeout=1", "www.example.org"];
     let answer =
         async || output(Command::new("dig").args(dig)).ok().filter(|answer| answer.trim() == "192.0.2.1");
@@ -115,20 +132,22 @@ async fn resolves() -> Result<()> {
 }
 
 /// The process that has its name from a link to the one file.
-fn flashdns_of(up: &Process) -> Result<Pid> {
+fn pid_of(up: &Process, service: &str) -> Result<Pid> {
     let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", up.pid()))?;
-    let is_flashdns = |pid: &&str| {
-        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == "flashdns")
-    };
-    let pid = children.split_whitespace().find(is_flashdns).context("no process is called flashdns")?;
+    let is_service =
+        |pid: &&str| fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == service);
+    let pid = children
+        .split_whitespace()
+        .find(is_service)
+        .with_context(|| format!("no process is called {service}"))?;
     Ok(Pid::from_raw(pid.parse()?))
 }
 
-/// Whether FlashDNS is ready again, and `photon status` knows that it has ended once.
-fn is_back(status: &str) -> Option<()> {
+/// Whether a service is ready again, and `photon status` knows that it has ended once.
+fn is_back(status: &str, service: &str) -> Option<()> {
     let rows: Vec<Value> = serde_json::from_str(status).ok()?;
-    let is_flashdns = |row: &&Value| row["process"].as_str().is_some_and(|name| name.starts_with("flashdns"));
-    let row = rows.iter().find(is_flashdns)?;
+    let is_service = |row: &&Value| row["process"].as_str().is_some_and(|name| name.starts_with(service));
+    let row = rows.iter().find(is_service)?;
     let is_told = row["why"].as_str().is_some_and(|why| why.contains("SIGKILL"));
     (row["health"] == "ready" && row["ends"] == 1 && is_told).then_some(())
 }

@@ -2,11 +2,12 @@
 
 use std::{ops::Range, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{Run, say, writers::Writers};
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     dns::{Asking, Query},
 };
@@ -77,10 +78,6 @@ async fn kill_everybody(cloud: &mut Cloud, writers: &Writers, random: &mut StdRn
 /// When it took too long.
 async fn resumed(writers: &Writers, round: u32) -> Result<Duration> {
     let waited = writers.resumed().await?;
-    ensure!(
-        waited <= RESUMED_AT_MOST,
-        "in round {round}, writes resumed only after {} ms",
-        waited.as_millis()
-    );
+    budget::time(&format!("resuming writes in round {round}"), waited, RESUMED_AT_MOST)?;
     Ok(waited)
 }

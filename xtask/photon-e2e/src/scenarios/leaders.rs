@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{Run, say, writers::Writers};
-use crate::cloud::{Cloud, Layout};
+use crate::{
+    budget,
+    cloud::{Cloud, Layout},
+};
 
 const NODES: usize = 3;
 const WRITERS: u64 = 64;
@@ -14,7 +17,7 @@ const WRITERS: u64 = 64;
 pub(super) const KILLS: usize = 20;
 /// Acknowledged writes between two kills.
 const WRITES_BETWEEN: std::ops::Range<u64> = 300..900;
-/// What a build without optimization on a busy machine may take; the aim is told beside the figure.
+/// The budget of the slowest failover; the aim is printed beside the figure.
 const RESUMED_AT_MOST: Duration = Duration::from_secs(3);
 const AIM: Duration = Duration::from_secs(1);
 /// History reaches back to the first write.
@@ -49,7 +52,7 @@ pub(super) fn resumed_in_time(mut waits: Vec<Duration>, writers: &str, aim: Dura
     waits.sort();
     say(&figures(&waits, writers, aim));
     let slowest = waits.last().copied().unwrap_or_default();
-    ensure!(slowest <= RESUMED_AT_MOST, "writes resumed only after {} ms", slowest.as_millis());
+    budget::time("the slowest failover", slowest, RESUMED_AT_MOST)?;
     Ok(())
 }
 

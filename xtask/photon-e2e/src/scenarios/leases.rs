@@ -28,6 +28,7 @@ use tokio::{
 
 use super::{Run, say};
 use crate::{
+    budget,
     etcd::{Etcd, free_ports},
     trace::{DELAYED, Tracer, delay},
 };
@@ -146,15 +147,14 @@ async fn leases_end_in_time(cluster: &mut Etcd, seed: u64, course: Course) -> Re
     }
     let mut ends = JoinSet::new();
     let beginnings = Duration::from_millis(course.beginnings_ms) + LATE_AT_MOST;
-    ends.spawn(timeout(course.all_ended, ends_of(watch, beginnings)));
+    ends.spawn(timeout(budget::deadline(course.all_ended), ends_of(watch, beginnings)));
     let losses = lose_leaders(cluster, &client, &course).await?;
     let mut leases = Vec::new();
     while let Some(held) = holders.join_next().await {
         leases.extend(held?);
     }
     let ended = ends.join_next().await.context("nobody has watched")??;
-    let ended =
-        ended.with_context(|| format!("not all have ended within {} s", course.all_ended.as_secs()))??;
+    let ended = ended.context("not all leases have expired")??;
     judge(&leases, &losses, &ended)
 }
 
@@ -225,7 +225,9 @@ fn judge(leases: &[Held], losses: &[Loss], ended: &HashMap<String, Instant>) -> 
         let over = held.left + held.ttl;
         let by = latest_end(over + LATE_AT_MOST, held.ttl, losses);
         let led_for = losses.iter().rev().find(|loss| loss.until <= end).map(|loss| end - loss.until);
-        ensure!(end <= by, "it ended {:?} late, under a leader of {led_for:?}: {held:?}", end - over);
+        let lateness = (end + LATE_AT_MOST).saturating_duration_since(by);
+        budget::time("expiry", lateness, LATE_AT_MOST)
+            .with_context(|| format!("under a leader of {led_for:?}: {held:?}"))?;
         let ends = if by == over + LATE_AT_MOST { &mut late } else { &mut with_a_loss };
         ends.push(end.saturating_duration_since(over).as_millis());
     }

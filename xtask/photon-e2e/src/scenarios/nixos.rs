@@ -64,7 +64,23 @@ impl Nix {
         let stand_in = folder.join("nixpkgs");
         output(Command::new("cp").arg("-r").arg(sources.join("nix/offline")).arg(&stand_in))?;
         fs::write(stand_in.join("built"), binary("photon")?.display().to_string())?;
-        Ok(Self { folder, stand_in, flake: format!("git+file://{}?dir=nix", sources.display()) })
+        // Users fetch the flake by Git, and the sources under test need not be a repository.
+        let repository = folder.join("sources");
+        fs::create_dir(&repository)?;
+        let commit = "-c user.name=test -c user.email= commit --quiet --message=test";
+        for (tree, words) in [
+            (&repository, "init --quiet"),
+            (&sources, "add --all"),
+            (&sources, commit),
+            (&repository, "reset --quiet --hard"),
+        ] {
+            let mut git = Command::new("git");
+            git.env("GIT_DIR", repository.join(".git"))
+                .env("GIT_WORK_TREE", tree)
+                .env_remove("GIT_INDEX_FILE");
+            output(git.env("GIT_CONFIG_GLOBAL", "/dev/null").args(words.split(' ')).current_dir(tree))?;
+        }
+        Ok(Self { folder, stand_in, flake: format!("git+file://{}?dir=nix", repository.display()) })
     }
 
     fn run(&self, words: &[&str]) -> Result<String> {

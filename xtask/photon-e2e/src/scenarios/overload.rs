@@ -18,6 +18,7 @@ use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{Run, say};
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     process,
 };
@@ -65,16 +66,14 @@ async fn overload(run: Run, calm: Duration, crowded: Duration) -> Result<()> {
     let best = before.rate.max(1);
     ensure!(during.refused > 0, "nobody was refused");
     ensure!(during.other == 0, "{} calls ended otherwise: {:?}", during.other, during.example);
-    ensure!(
+    budget::check(
         during.rate * 100 >= best * UNDER_LOAD_PERCENT,
-        "only {} of {best} writes/s were served",
-        during.rate
-    );
-    ensure!(
+        &format!("only {} of {best} writes/s were served", during.rate),
+    )?;
+    budget::check(
         after.rate * 100 >= best * AFTERWARDS_PERCENT,
-        "only {} of {best} writes/s afterwards",
-        after.rate
-    );
+        &format!("only {} of {best} writes/s afterwards", after.rate),
+    )?;
     let growth = during.resident_bytes_max.saturating_sub(before.resident_bytes_max);
     ensure!(growth <= GROWTH_BYTES_MAX, "a node grew by {} MiB", growth >> 20);
     Ok(())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::StreamExt as _;
-use metadata_store::{MetadataStore, Namespace, SERVICES, StoreError};
+use metadata_store::{EmbeddedStore, MetadataStore, Namespace, SERVICES, StoreError};
 use tokio::time::timeout;
 
 use super::Run;
@@ -29,6 +29,42 @@ pub(super) async fn each_service_owns_its_namespace_and_nothing_else(run: Run) -
         outside_is_refused(&cloud, store.as_ref(), service)
             .await
             .with_context(|| format!("outside /{service}/"))?;
+    }
+    Ok(())
+}
+
+/// The same table in each service's own folder.
+pub(super) async fn each_service_owns_its_prefix_in_the_embedded_backend(run: Run) -> Result<()> {
+    for namespace in SERVICES {
+        let store = EmbeddedStore::open(&run.folder.join(namespace.name), namespace, WATCHED_AT_MOST).await?;
+        owns_prefix(&store, namespace).await.context(namespace.name)?;
+    }
+    Ok(())
+}
+
+/// The same table in ChainFire, where all services share one key space.
+pub(super) async fn each_service_owns_its_prefix_in_chainfire(run: Run) -> Result<()> {
+    let cluster = Etcd::start_chainfire(&run.folder, &free_ports(1)?).await?;
+    for namespace in SERVICES {
+        owns_prefix(cluster.store(namespace).await?.as_ref(), namespace).await.context(namespace.name)?;
+    }
+    Ok(())
+}
+
+/// Leaves a record behind, which the next service's scan must not find.
+async fn owns_prefix(store: &dyn MetadataStore, namespace: Namespace) -> Result<()> {
+    ensure!(namespace.prefix == format!("/{}/", namespace.name), "its prefix is {}", namespace.prefix);
+    life_of_a_record(store, namespace).await?;
+    store.create(&format!("{}kept", namespace.prefix), "{}".into()).await?;
+    for other in SERVICES.iter().filter(|other| other.name != namespace.name) {
+        let key = format!("{}kept", other.prefix);
+        let write = store.create(&key, "{}".into()).await.map(drop);
+        for result in [write, store.scan(other.prefix, 10, None).await.map(drop)] {
+            ensure!(
+                matches!(result, Err(StoreError::Invalid { .. })),
+                "the store answered {result:?} to {key}"
+            );
+        }
     }
     Ok(())
 }

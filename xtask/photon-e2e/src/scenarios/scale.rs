@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::{Run, say};
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     filling::{Filling, commit, key, put, value},
     process,
@@ -128,7 +129,7 @@ async fn fill_kill_and_open(run: Run, records: u64) -> Result<()> {
         took.as_secs_f64(),
         memory(&cloud)?
     ));
-    ensure!(took <= OPENED_AT_MOST, "it served only after {:.1} s", took.as_secs_f64());
+    budget::time("serving after a kill", took, OPENED_AT_MOST)?;
     Ok(())
 }
 

@@ -65,7 +65,12 @@ async fn pass(
 
 /// Where a suite of this name and version is kept; made by `make` when it is not there yet.
 pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    let folder = cache::folder()?.join("suites").join(name);
+    let suites = cache::folder()?.join("suites");
+    fs::create_dir_all(&suites)?;
+    // Another scenario may be fetching the same one.
+    let lock = fs::File::create(suites.join(format!("{name}.lock")))?;
+    lock.lock()?;
+    let folder = suites.join(name);
     let ready = folder.join("ready");
     if !ready.exists() {
         tracing::info!(name, "fetching a suite");

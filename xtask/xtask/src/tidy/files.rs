@@ -15,7 +15,7 @@ const REASON: &str = "Long because";
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let mut findings = Vec::new();
-    for file in sources(root)? {
+    for file in sources(root, "rs")? {
         let text = fs::read_to_string(&file).with_context(|| format!("{} cannot be read", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         findings.extend(faults(&text).into_iter().map(|fault| format!("{name}: {fault}")));
@@ -40,15 +40,15 @@ fn faults(text: &str) -> Vec<String> {
     faults
 }
 
-/// Every Rust file, without what was built.
-fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Every file with an extension, without what was built.
+pub(super) fn sources(folder: &Path, wanted: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("{} cannot be read", folder.display()))? {
         let path = entry?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         if path.is_dir() && name != "target" && !name.starts_with('.') {
-            found.extend(sources(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            found.extend(sources(&path, wanted)?);
+        } else if path.extension().is_some_and(|extension| extension == wanted) {
             found.push(path);
         }
     }

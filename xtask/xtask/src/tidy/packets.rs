@@ -4,27 +4,21 @@ use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, Result};
 
-use crate::{progress, setup, workspace};
+use crate::workspace;
 
 /// Where their sources are, and what the objects there are called.
 const PROGRAMS: [(&str, &str); 2] =
     [("fiberlb/fiberlb-xdp/bpf", "fiberlb.o"), ("prismnet/prismnet-ebpf/bpf", "prismnet.o")];
 
-/// Compiles them, and compares. Where their compiler is not installed, nothing is checked: another one would make other programs.
+/// Compiles them, and compares.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
-    if !setup::on_path("clang-14") {
-        progress::say(
-            "The kernel's programs are not compared with their sources, as clang-14 is not installed",
-        );
-        return Ok(Vec::new());
-    }
     let findings = PROGRAMS.iter().map(|(folder, object)| compare(root, folder, object));
     Ok(findings.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
 }
 
 fn compare(root: &Path, folder: &str, object: &str) -> Result<Option<String>> {
-    let (script, made) = (root.join(folder).join("compile.sh"), workspace::target()?.join(object));
-    fs::create_dir_all(workspace::target()?)?;
+    let (script, made) = (root.join(folder).join("compile.sh"), workspace::target().join(object));
+    fs::create_dir_all(workspace::target())?;
     let compiled = Command::new(&script).arg(&made).output();
     let compiled = compiled.with_context(|| format!("{} cannot be started", script.display()))?;
     if !compiled.status.success() {

@@ -22,6 +22,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
         let said = output(Command::new(&program).args(WORDS).env_clear())?;
         let kept = fs::read_to_string(&file)?;
         if serde_json::from_str::<Value>(&kept).ok() != Some(serde_json::from_str(&said)?) {
+            let file = file.strip_prefix(root)?;
             let (program, words, file) = (program.display(), WORDS.join(" "), file.display());
             findings.push(format!("{file} is old; type {program} {words} > {file}"));
         }

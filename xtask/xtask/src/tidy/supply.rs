@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use cargo_metadata::Metadata;
 use spdx::{Expression, ParseMode};
 
-use crate::{setup, workspace};
+use crate::workspace;
 
 /// What `deny.toml` says.
 struct Rules {
@@ -58,7 +58,7 @@ fn allowed(licence: &str, allowed: &[String]) -> bool {
 }
 
 fn cargo_deny() -> Result<Option<String>> {
-    if !setup::on_path("cargo-deny") {
+    if !xtask::needs::on_path("cargo-deny") {
         return Ok(None);
     }
     let mut deny = Command::new("cargo-deny");

@@ -61,7 +61,7 @@ fn request_that_members_leave_unanswered_goes_to_one_more_and_not_for_long() {
     let (mut client, begun) = (site.client(), Instant::now());
     client.send(GET);
     client.expect(Reply::GatewayTimeout.bytes());
-    assert!(begun.elapsed() < silence * 2, "{:?}", begun.elapsed());
+    crate::budget::time("the gateway timeout", begun.elapsed(), silence * 2);
     let (metrics, name) = (site.metrics(), "fiberlb_retries_total{");
     assert!(metrics.lines().any(|line| line.starts_with(name) && line.ends_with("} 1")), "{metrics}");
 }

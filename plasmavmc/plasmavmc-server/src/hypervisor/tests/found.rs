@@ -21,7 +21,7 @@ fn process(id: Uuid) -> Pid {
 
 #[tokio::test]
 async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let order = examples::order();
     drop(site.hypervisor.start(&order).await.unwrap());
     let qemu = process(order.id);
@@ -46,7 +46,7 @@ async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
 
 #[tokio::test]
 async fn guest_of_a_newer_program_runs_on() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let order = examples::order();
     drop(site.hypervisor.start(&order).await.unwrap());
     let file = site.folder(order.id).file("order.json");
@@ -60,7 +60,7 @@ async fn guest_of_a_newer_program_runs_on() {
 
 #[tokio::test]
 async fn guest_that_needs_no_lease_any_more_does_not_end_with_it() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let until = since_boot().unwrap() + Duration::from_secs(3_600);
     site.hypervisor.lease(until).await.unwrap();
     let order = || Order { is_leased: true, ..examples::order() };

@@ -35,7 +35,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 
 #[tokio::test]
 async fn disk_is_written_twice_until_one_machine_fails() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let (disk, copy) = (site.disk(), site.disk());
     let order = Order { disks: vec![disk.clone()], ..examples::order() };
     let guest = site.hypervisor.start(&order).await.unwrap();

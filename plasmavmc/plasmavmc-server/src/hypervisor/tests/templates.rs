@@ -18,7 +18,7 @@ impl Site {
 
 #[tokio::test]
 async fn clone_goes_on_and_is_found_by_nobody_before_it_has_secrets_of_its_own() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let order = Order { disks: vec![site.disk()], ..examples::order() };
     let template = site.template(&order).await;
     let clone = Order { id: Uuid::now_v7(), disks: vec![site.disk()], ..order.clone() };

@@ -7,6 +7,7 @@ use flaredb_client::{Error, RdbClient};
 
 use super::{EVENTUAL, Flaredb};
 use crate::{
+    budget,
     faults::{
         nemesis::{Arena, CAUGHT_UP_AT_MOST, Proof, both_ways},
         network::{End, cut},
@@ -86,7 +87,7 @@ impl Arena<Flaredb> {
         let converged = healed.elapsed();
         reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
         ensure!(reader.raw_get(EVENTUAL, DELETED).await?.record.is_none(), "a delete did not stay");
-        ensure!(converged <= CONVERGED_AT_MOST, "it converged only after {} ms", converged.as_millis());
+        budget::time("converging", converged, CONVERGED_AT_MOST)?;
         Ok(converged)
     }
 }

@@ -5,7 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::{Arena, Proof};
-use crate::faults::subject::{Load as _, Subject};
+use crate::{
+    budget,
+    faults::subject::{Load as _, Subject},
+};
 
 /// From when all nodes were started again until a write goes on, in a build without optimization on a busy machine.
 const RESUMED_AT_MOST: Duration = Duration::from_secs(5);
@@ -54,7 +57,7 @@ impl<S: Subject> Arena<S> {
             self.cluster.run(slot, &[])?;
         }
         let resumed = self.load.resumed(since).await?;
-        ensure!(resumed <= RESUMED_AT_MOST, "the first write came only after {} ms", resumed.as_millis());
+        budget::time("resuming writes", resumed, RESUMED_AT_MOST)?;
         Ok(Proof {
             what: deaths.join(", "),
             effect: format!("first write {} ms after all were started again", resumed.as_millis()),

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::{Arena, Proof};
 use crate::{
+    budget,
     faults::subject::{Load as _, Subject},
     wait::wait_for,
 };
@@ -108,7 +109,7 @@ impl<S: Subject> Arena<S> {
         }
         let since = self.now_ms();
         let resumed = self.load.resumed(since).await?;
-        ensure!(resumed <= RESUMED_AT_MOST, "writes resumed only after {} ms", resumed.as_millis());
+        budget::time("resuming writes", resumed, RESUMED_AT_MOST)?;
         Ok(resumed)
     }
 }

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::{Member, NAME, Run, clients::answer, say};
 use crate::{
     apart::Apart,
+    budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
     ports,
@@ -141,7 +142,7 @@ async fn until_served() -> Result<Duration> {
     let died = Instant::now();
     wait_for("the address to be served again", STARTED_AT_MOST, is_served).await?;
     let took = died.elapsed();
-    ensure!(took <= SERVED_AT_MOST, "it took {} ms", took.as_millis());
+    budget::time("failover", took, SERVED_AT_MOST)?;
     Ok(took)
 }
 

@@ -17,6 +17,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Run, say};
 use crate::{
     apart::Apart,
+    budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
     process::{Process, output},
@@ -68,7 +69,7 @@ async fn spread(folder: PathBuf) -> Result<()> {
             failed = died.elapsed();
         }
     }
-    ensure!(failed <= SERVED_AT_MOST, "clients were sent to a dead process for {} ms", failed.as_millis());
+    budget::time("withdrawing the route", failed, SERVED_AT_MOST)?;
     site.until_answered_by(&NAMES[1..]).await?;
     machines[0] = site.start(0)?;
     site.until_answered_by(&NAMES).await.context("a machine has returned")?;

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
 use super::{Clients, Member, NAME, Run, TOLD_AT_MOST, create, members, say};
 use crate::{
+    budget,
     cloud::{Backend, Cloud, Layout},
     s3::Connection,
     wait::wait_for,
@@ -94,7 +95,7 @@ pub(in crate::scenarios) async fn members_that_fail_are_found_in_time_and_no_req
         until_in_state(&cloud, "down", 1).await.with_context(|| format!("{fault:?}"))?;
         let took = began.elapsed();
         found.push(format!("{fault:?}: {} ms", took.as_millis()));
-        ensure!(took <= FOUND_WITHIN, "a member is found after {} ms: {fault:?}", took.as_millis());
+        budget::time("detecting a failed member", took, FOUND_WITHIN)?;
         fault.end(member).await?;
         clients.until_answered_by(&NAMES).await.with_context(|| format!("after a member was {fault:?}"))?;
     }

@@ -15,6 +15,7 @@ use tonic::transport::Channel;
 
 use super::{Member, NAME, Run, clients::answer, say};
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     ports,
     process::{cpu_s, resident_bytes_max},
@@ -125,8 +126,8 @@ pub(in crate::scenarios) async fn ten_thousand_members_are_in_force_within_a_sec
         in_force.as_millis(),
         bytes >> 20
     ));
-    ensure!(in_force <= IN_FORCE_WITHIN, "they are in force only after {} ms", in_force.as_millis());
+    budget::time("applying all members", in_force, IN_FORCE_WITHIN)?;
     ensure!(bytes <= BYTES_MAX, "they take {} MiB", bytes >> 20);
-    ensure!(core_percent <= CORE_PERCENT_MAX, "checks take {core_percent:.1} % of a core");
+    budget::check(core_percent <= CORE_PERCENT_MAX, &format!("checks take {core_percent:.1} % of a core"))?;
     Ok(())
 }

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::{Member, NAME, Run, clients::answer, say};
 use crate::{
     apart::Apart,
+    budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
     ports,
@@ -70,7 +71,7 @@ async fn balance(folder: PathBuf) -> Result<()> {
     // A process that is stopped again and again takes no address. It is stopped once it has one.
     let is_in_place = async || (times_in_place() > 0).then_some(());
     wait_for("the program to be in place", STARTED_AT_MOST, is_in_place).await?;
-    wait_for("the address to be served", STARTED_AT_MOST, async || ask().await.ok()).await?;
+    wait_for("the address to be served", STARTED_AT_MOST, async || ask(ANSWERED_SOON).await.ok()).await?;
     let in_kernel = async || connect_past(&process).await;
     let mut client = wait_for("the kernel to answer for the process", STARTED_AT_MOST, in_kernel).await?;
 
@@ -79,7 +80,11 @@ async fn balance(folder: PathBuf) -> Result<()> {
     let began = Instant::now();
     let mut names = Vec::new();
     for _ in 0..NEW_CLIENTS {
-        names.push(ask().await.context("a new client gets no answer without the process")?);
+        names.push(
+            ask(budget::deadline(ANSWERED_SOON))
+                .await
+                .context("a new client gets no answer without the process")?,
+        );
     }
     let took = began.elapsed();
     for name in ["one", "two"] {
@@ -93,18 +98,18 @@ async fn balance(folder: PathBuf) -> Result<()> {
     let status = process.terminate()?;
     ensure!(status.success(), "the machine ended with {status}: {}", process.last_words());
     answer(&mut client).await.context("the process has ended under a client")?;
-    ensure!(ask().await.is_err(), "there are new clients where no process is");
+    ensure!(ask(ANSWERED_SOON).await.is_err(), "there are new clients where no process is");
     say(&format!("{NEW_CLIENTS} clients were answered in {} ms without the process", took.as_millis()));
     Ok(())
 }
 
 /// Who has answered a new client.
-async fn ask() -> Result<String> {
+async fn ask(limit: Duration) -> Result<String> {
     let asked = async {
         let mut connection = Connection::open(&format!("{ADDRESS}:80")).await?;
         Ok(answer(&mut connection).await?.0)
     };
-    timeout(ANSWERED_SOON, asked).await?
+    timeout(limit, asked).await?
 }
 
 /// A client that has got an answer while the process was stopped.

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use tokio::time::sleep;
 
 use self::edits::Edits;
@@ -19,6 +19,7 @@ use super::{
     takeover::{take_over, until_ended},
 };
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     wrk::Load,
 };
@@ -90,8 +91,8 @@ pub(in crate::scenarios) async fn no_client_notices_a_thousand_changes_in_a_minu
         p99.as_millis(),
         last.as_millis()
     ));
-    ensure!(made <= MADE_WITHIN, "the changes took {:.1} s", made.as_secs_f64());
-    ensure!(p99 <= IN_FORCE_WITHIN, "of 100 changes, one is in force only after {} ms", p99.as_millis());
+    budget::time("making the changes", made, MADE_WITHIN)?;
+    budget::time("applying a change at p99", p99, IN_FORCE_WITHIN)?;
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use super::{
     leftovers::{cleared, ensure_has_no_files, ensure_nothing_is_known},
     say,
 };
-use crate::{apart::Apart, cloud::Layout, wait::wait_for};
+use crate::{apart::Apart, budget, cloud::Layout, wait::wait_for};
 
 const IMAGE: &str = "small";
 pub(crate) const TEMPLATE: &str = "ready-made";
@@ -59,7 +59,10 @@ async fn live(folder: PathBuf, disk: PathBuf) -> Result<()> {
     launch(&api, "first", false).await?;
     api.converse("first", BOOTED_WITHIN).await?;
     let answered = began.elapsed();
-    ensure!(answered * 2 < booted, "a clone answers after {answered:.1?}, and others after {booted:.1?}");
+    budget::check(
+        answered * 2 < booted,
+        &format!("a clone answers after {answered:.1?}, and others after {booted:.1?}"),
+    )?;
     is_connected(&api, "first").await?;
 
     let names: Vec<String> = (1..=CLONES).map(|number| format!("clone-{number}")).collect();

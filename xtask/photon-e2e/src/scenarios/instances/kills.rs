@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     apart::Apart,
+    budget,
     scenarios::networks::site::{Guest as Visitor, PROJECT, Station},
     wait::wait_for,
 };
@@ -41,8 +42,8 @@ const DISKS: [&str; 2] = ["lasting", "passing"];
 const DISK_BYTES: u64 = 32 << 20;
 /// Guests beside that one.
 const OTHERS_MAX: usize = 2;
-/// From the start of a process until it has all guests. One that was built without optimization takes longer for everything.
-const ADOPTED_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 6 } else { 2 });
+/// From the start of a process until it has all guests.
+const ADOPTED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(in crate::scenarios) async fn guests_go_on_while_their_process_is_killed(run: Run) -> Result<()> {
     kill(run, 10).await
@@ -79,7 +80,7 @@ async fn go_on(run: Run, files: [PathBuf; 2], kills: usize) -> Result<()> {
         town.end(begun).await.with_context(|| format!("kill {number}"))?;
     }
     town.go_on().await?;
-    ensure!(longest < ADOPTED_WITHIN, "after a kill, the guests were found after {longest:.1?}");
+    budget::time("adopting the guests", longest, ADOPTED_WITHIN)?;
     say(&format!("after {kills} kills, each guest was found within {longest:.1?}, and none has noticed"));
     Ok(())
 }

@@ -24,7 +24,7 @@ use crate::{apart::Apart, namespace::Namespace, wait::wait_for};
 
 const WATCHER: usize = 2;
 /// How long it takes until the instance is at another machine. Its guest boots then.
-const MOVED_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 15 });
+const MOVED_WITHIN: Duration = Duration::from_secs(15);
 
 /// What happens to the machine of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

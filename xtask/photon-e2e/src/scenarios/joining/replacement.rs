@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::machine::{Machine, Machines, Part, READY_AT_MOST, ZONE, watch};
 use crate::{
     apart::Apart,
+    budget,
     process::output,
     scenarios::{Run, say},
     wait::wait_for,
@@ -117,7 +118,7 @@ async fn remove_running(machines: &mut Machines, operator: usize) -> Result<()> 
     let removing = tokio::task::spawn_blocking(move || output(&mut command));
     let ends = watches.iter_mut().map(async |watch| while let Ok(Some(_)) = watch.message().await {});
     ensure!(
-        timeout(REFUSED_WITHIN, join_all(ends)).await.is_ok(),
+        timeout(budget::deadline(REFUSED_WITHIN), join_all(ends)).await.is_ok(),
         "a connection of a removed machine stays open"
     );
     // A worker hears of it from a voter.

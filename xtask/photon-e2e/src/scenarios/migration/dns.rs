@@ -13,6 +13,7 @@ use super::{
     operator,
 };
 use crate::{
+    budget,
     cloud::{Cloud, Layout},
     dns::dig,
     process::Process,
@@ -77,8 +78,9 @@ fn load(folder: &Path, port: u16) -> Result<Process> {
     let (queries, port) = (folder.join("queries"), port.to_string());
     std::fs::write(&queries, format!("r0.{ZONE} A\nr1.{ZONE} A\n{ZONE} SOA\n"))?;
     let queries = queries.display().to_string();
+    let timeout_s = budget::deadline(Duration::from_secs(1)).as_secs().to_string();
     #[rustfmt::skip]
-    let words = ["-s", "127.0.0.1", "-p", &port, "-Q", QUERIES, "-l", SECONDS, "-t", "1", "-d", &queries];
+    let words = ["-s", "127.0.0.1", "-p", &port, "-Q", QUERIES, "-l", SECONDS, "-t", &timeout_s, "-d", &queries];
     Process::start("dnsperf", &words, &folder.join(REPORT))
 }
 

@@ -14,7 +14,7 @@ use super::{
     Run, say,
     site::{Echo, Guest, MACHINES, PROJECT, Site, Station, Voice},
 };
-use crate::apart::Apart;
+use crate::{apart::Apart, budget};
 
 const PAIRS: usize = 40;
 const MANY_PAIRS: usize = 500;
@@ -23,8 +23,6 @@ const PORTS: [u16; 2] = [7_001, 7_002];
 const NETWORKS: u8 = 3;
 const GUESTS_OF_NETWORK: u8 = 4;
 const ANSWERED_WITHIN: Duration = Duration::from_millis(700);
-/// On a busy machine, an answer may be late.
-const ATTEMPTS: usize = 3;
 
 const RULES: [&str; 9] = [
     "net group create open --allow all",
@@ -136,10 +134,7 @@ async fn ask(site: &Site, guests: &[Guest], question: Question) -> Result<String
     let (channel, token) = site.cloud.net_api(0)?;
     let told = ExplanationsClient::with_interceptor(channel, token).why(request).await?.into_inner();
     let is_expected = told.outcome() == Outcome::Reached;
-    let (attempts, mut is_answered) = (if is_expected { ATTEMPTS } else { 1 }, false);
-    for _ in 0..attempts {
-        is_answered = is_answered || sent.reach(from, to).await.is_ok();
-    }
+    let is_answered = sent.reach(from, to, is_expected).await.is_ok();
     let found = if is_answered { "an answer" } else { "no answer" };
     ensure!(is_answered == is_expected, "{question:?} gets {found}, and this is said: {told:?}");
     let outcome = told.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
@@ -171,20 +166,30 @@ impl Sent {
     }
 
     /// Sends it, and waits for an answer.
-    async fn reach(self, from: &Guest, to: SocketAddr) -> Result<()> {
+    async fn reach(self, from: &Guest, to: SocketAddr, is_expected: bool) -> Result<()> {
+        let limit = if is_expected { budget::deadline(ANSWERED_WITHIN) } else { ANSWERED_WITHIN };
         match self {
-            Self::Tcp(_) => from.connect(to).await.map(drop),
+            Self::Tcp(_) => timeout(limit, from.connect(to)).await?.map(drop),
             Self::Udp(_) => {
                 let socket = from.datagrams(from.at(to.is_ipv6(), 0))?;
                 socket.connect(to).await?;
                 socket.send(&[1]).await?;
-                timeout(ANSWERED_WITHIN, socket.recv(&mut [0])).await??;
+                timeout(limit, socket.recv(&mut [0])).await??;
                 Ok(())
             }
             Self::Ping => {
                 let (place, address) = (from.enter(), to.ip().to_string());
                 let mut ping = Command::new("nsenter");
-                ping.args([place.as_str(), "ping", "-n", "-c", "1", "-W", "1", &address]);
+                ping.args([
+                    place.as_str(),
+                    "ping",
+                    "-n",
+                    "-c",
+                    "1",
+                    "-W",
+                    &limit.as_secs().max(1).to_string(),
+                    &address,
+                ]);
                 let ended = ping.stdout(Stdio::null()).stderr(Stdio::null()).status().await?;
                 ensure!(ended.success(), "{address} does not answer");
                 Ok(())

@@ -28,8 +28,8 @@ const UDP: u32 = 17;
 /// Between some datagrams: queues of the kernel have room for a thousand.
 const PAUSE: Duration = Duration::from_millis(2);
 const WRITTEN_WITHIN: Duration = Duration::from_secs(20);
-/// Longer than it takes until something is written down.
-const A_WHILE: Duration = Duration::from_secs(3);
+/// The port of a flow that follows the traces: once it has its record, they would have theirs.
+const MARKER: u16 = 9;
 
 type Explanations = ExplanationsClient<InterceptedService<Channel, BearerToken>>;
 
@@ -83,9 +83,15 @@ async fn record(Run { folder, .. }: Run) -> Result<()> {
     ensure!(through.arrives && through.stages.len() == 2, "{through:?}");
     let stopped = trace(&site, &sender, &closed).await?;
     ensure!(!stopped.arrives && stopped.reason == "refused_in", "{stopped:?}");
-    sleep(A_WHILE).await;
+    socket.send_to(&[1], receiver.at(false, MARKER)).await?;
+    let without_marker = async || {
+        let records = written(&site, &sender).await.ok()?.records.into_iter();
+        let (marker, others): (Vec<_>, Vec<_>) =
+            records.partition(|record| record.remote_port == u32::from(MARKER));
+        (!marker.is_empty()).then_some(others)
+    };
     let ended = |record: &&FlowRecord| record.event() == FlowEvent::Ended;
-    let after = written(&site, &sender).await?.records;
+    let after = wait_for("the record of a later flow", WRITTEN_WITHIN, without_marker).await?;
     let began = after.len() - after.iter().filter(ended).count();
     ensure!(began <= before, "packets that were only tried have records");
     say(&format!("{} flows have {} records at each end", 2 * half, 2 * half));

@@ -21,7 +21,7 @@ use super::{
     Run, say,
     site::{Echo, Guest, PROJECT, Site, Station, Voice},
 };
-use crate::{apart::Apart, process::open_files};
+use crate::{apart::Apart, budget, process::open_files, wait::wait_for};
 
 const BY_PREFIX: u16 = 7_001;
 const BY_GROUP: u16 = 7_002;
@@ -92,8 +92,13 @@ async fn let_in(folder: PathBuf, connections: usize) -> Result<()> {
     speak(&mut kept).await?;
     let heard_bytes = echoes[1].heard_bytes();
     withdraw(&site, BY_GROUP).await?;
+    if budget::is_enforced() {
+        sleep(ENDED_WITHIN).await;
+    } else {
+        let is_applied = async || (!friends[0].reaches(to(BY_GROUP), false).await).then_some(());
+        wait_for("new connections to be refused", ENDED_WITHIN, is_applied).await?;
+    }
     let withdrawn = Instant::now();
-    sleep(ENDED_WITHIN).await;
     for stream in &mut cut {
         stream.write_all(&[1]).await?;
     }
@@ -108,8 +113,7 @@ async fn let_in(folder: PathBuf, connections: usize) -> Result<()> {
 /// Makes sure that a guest gets a connection at these ports, and at no others.
 async fn is_let_in_at(guest: &Guest, server: &Guest, expected: &[u16]) -> Result<()> {
     let attempts = PORTS.map(|port| async move {
-        let connected = guest.connect(server.at(false, port)).await;
-        connected.is_ok().then_some(port)
+        guest.reaches(server.at(false, port), expected.contains(&port)).await.then_some(port)
     });
     let found: Vec<u16> = join_all(attempts).await.into_iter().flatten().collect();
     ensure!(found == expected, "{} is let in at {found:?}, and not at {expected:?}", guest.station.port());

@@ -51,7 +51,7 @@ async fn route(folder: PathBuf) -> Result<()> {
     let echoes = others.iter().map(|guest| Echo::start(guest, guest.at(false, PORT), Voice::default()));
     let _echoes = echoes.collect::<Result<Vec<_>>>()?;
     let far = others[1].at(false, PORT);
-    ensure!(first.connect(far).await.is_err(), "networks are connected that no router connects");
+    ensure!(!first.reaches(far, false).await, "networks are connected that no router connects");
 
     site.photon(&format!("net router create office --subnet {SUBNETS}"))?;
     for is_ipv6 in [false, true] {

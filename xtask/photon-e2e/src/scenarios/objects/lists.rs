@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 
 use super::{Run, say, with_bucket};
 use crate::{
+    budget,
     cloud::Layout,
     s3::{Asked, Connection, Key},
 };
@@ -28,8 +29,8 @@ pub(in crate::scenarios) async fn bucket_of_a_hundred_thousand_keys_is_listed(ru
 /// For a release build.
 pub(in crate::scenarios) async fn bucket_of_a_million_keys_is_listed_in_milliseconds(run: Run) -> Result<()> {
     let (page, folders) = list(run, 1_000_000).await?;
-    ensure!(page <= PAGE_AT_MOST, "a page took {page:?}, and {PAGE_AT_MOST:?} are allowed");
-    ensure!(folders <= FOLDERS_AT_MOST, "the folders took {folders:?}, and {FOLDERS_AT_MOST:?} are allowed");
+    budget::time("a page", page, PAGE_AT_MOST)?;
+    budget::time("listing common prefixes", folders, FOLDERS_AT_MOST)?;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::{Bench, CLIENT_LOG, Run, end, say, written};
 use crate::{
+    budget,
     cloud::{Backend, Cloud, Layout},
     wait::wait_for,
 };
@@ -89,10 +90,10 @@ async fn lose_two(run: Run, objects: usize, usual_ms: f64) -> Result<()> {
     let told = fs::read_to_string(run.folder.join(CLIENT_LOG))?;
     let took: Vec<f64> = told.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let [before, after] = took[..] else { anyhow::bail!("a request failed: {told}") };
-    ensure!(
+    budget::check(
         after <= SLOWER_AT_MOST * before.max(usual_ms),
-        "{before} ms at p99 before, {after} ms after two had died"
-    );
+        &format!("{before} ms at p99 before, {after} ms after two had died"),
+    )?;
     bench.cloud.kill_9(4)?;
     bench.cloud.kill_9(8)?;
     let verified = bench.client("verify")?;

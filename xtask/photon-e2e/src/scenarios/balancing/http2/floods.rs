@@ -12,6 +12,7 @@ use tokio::{
 
 use super::super::{Clients, say};
 use crate::{
+    budget,
     cloud::Cloud,
     process::{cpu_s, forget_resident_bytes_max, resident_bytes_max},
 };
@@ -71,7 +72,7 @@ pub(super) async fn harm_nobody(cloud: &Cloud, port: u16, member: &str) -> Resul
     let (connections, cpu_before) = (CONNECTIONS * floods.len(), cpu_s([balancer.pid()])?);
     try_join_all(floods.iter().cycle().take(connections).map(|frames| flood(port, frames))).await?;
     let each_s = (cpu_s([balancer.pid()])? - cpu_before) / f64::from(u32::try_from(connections)?);
-    ensure!(each_s <= CPU_S_MAX, "a connection that floods costs {each_s:.3} s of CPU time");
+    budget::check(each_s <= CPU_S_MAX, &format!("a connection that floods costs {each_s:.3} s of CPU time"))?;
     clients.until_answered_by(&[member]).await?;
     let (answers, growth) = (clients.end().await?, resident_bytes_max(balancer)?.saturating_sub(before));
     ensure!(growth < GROWTH_BYTES_MAX, "the load balancer has taken {} MiB more", growth >> 20);

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{Station, Wire};
-use crate::{cloud::Cloud, faults::network::Network, namespace::Namespace, process::output};
+use crate::{budget, cloud::Cloud, faults::network::Network, namespace::Namespace, process::output};
 
 /// Datagrams that nobody has read yet: enough for seconds in which the tests' machine is busy.
 const WAITING_BYTES_MAX: usize = 16 << 20;
@@ -132,10 +132,20 @@ impl Guest {
     /// A connection from any of its ports.
     ///
     /// # Errors
-    /// When the first packet gets no answer.
+    /// When there is no answer; in the perf tier, when the first packet gets none.
     pub(in crate::scenarios) async fn connect(&self, to: SocketAddr) -> Result<TcpStream> {
+        self.connect_within(to, budget::deadline(LET_IN_AT_MOST)).await
+    }
+
+    /// Whether a connection succeeds. One that is expected to is awaited patiently.
+    pub(in crate::scenarios) async fn reaches(&self, to: SocketAddr, is_expected: bool) -> bool {
+        if is_expected { self.connect(to).await } else { self.connect_within(to, LET_IN_AT_MOST).await }
+            .is_ok()
+    }
+
+    async fn connect_within(&self, to: SocketAddr, limit: Duration) -> Result<TcpStream> {
         let socket = self.socket(self.at(to.is_ipv6(), 0))?;
-        let connected = timeout(LET_IN_AT_MOST, socket.connect(to)).await;
+        let connected = timeout(limit, socket.connect(to)).await;
         let stream = connected.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut));
         let stream =
             stream.flatten().with_context(|| format!("{} does not reach {to}", self.station.port()))?;

@@ -1,0 +1,275 @@
+//! `cargo xtask e2e`: selects scenarios from the catalog, and runs each in a process of its own.
+
+use std::{
+    cmp::Reverse,
+    env, fs,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use xtask::{
+    needs,
+    runner::{self, Job},
+    selection::{GATE_SEED, Service, TIER_VARIABLE, Tier},
+    summary::{self, Outcome, Status},
+};
+
+use crate::{
+    cloud::Backend,
+    report::{self, Ended},
+    scenarios::{Scenario, catalog},
+};
+
+/// Which scenarios to run, and with what.
+#[derive(Clone, Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Options {
+    /// Something other than the scenarios.
+    #[command(subcommand)]
+    pub(crate) what: Option<What>,
+    /// Show the scenarios with their tier, service and needs, and run none.
+    #[arg(long)]
+    list: bool,
+    /// By default the gate; --filter, --repro and --list look in all tiers.
+    #[arg(long, value_enum)]
+    tier: Option<Tier>,
+    /// Only the scenarios of this service.
+    #[arg(long, value_enum)]
+    service: Option<Service>,
+    /// Only scenarios whose name contains this; may be given several times.
+    #[arg(long)]
+    filter: Vec<String>,
+    /// Only scenarios with this metadata backend.
+    #[arg(long, value_enum)]
+    backend: Option<Backend>,
+    /// The seed of all random choices. By default it is fixed in the gate, and fresh otherwise.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Keep the folders of the clouds, also of scenarios that passed.
+    #[arg(long)]
+    keep: bool,
+    /// Fail if a scenario is skipped.
+    #[arg(long)]
+    strict: bool,
+    /// Scenarios at the same time; by default one for each core.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(runner::SLOTS_MAX)))]
+    jobs: Option<u16>,
+    /// For how long new rounds begin, with `--tier soak`.
+    #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    minutes: u64,
+    /// Repeat what failed: one scenario with the same choices.
+    #[arg(long, value_name = "SEED/SCENARIO", value_parser = repro, conflicts_with_all = ["seed", "filter"])]
+    repro: Option<(u64, String)>,
+    /// Write the outcomes here as JSON, and leave summary and verdict to `cargo xtask test`.
+    #[arg(long, hide = true)]
+    results: Option<PathBuf>,
+}
+
+fn repro(text: &str) -> Result<(u64, String), String> {
+    let (seed, name) =
+        text.split_once('/').ok_or("it is SEED/SCENARIO, as a run that failed has printed it")?;
+    Ok((seed.parse().map_err(|error| format!("{seed:?} is no seed: {error}"))?, name.to_owned()))
+}
+
+/// What can be run beside the scenarios.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum What {
+    /// Break a FlareDB cluster under load in every way, and check what its clients saw.
+    Flaredb(crate::faults::Options),
+    /// Do the same to a ChainFire cluster, or to one of etcd.
+    Chainfire(crate::faults::V3Options),
+    /// Do the same to services that keep their records in their own processes.
+    Embedded(crate::faults::Options),
+    /// Kill nodes of ChainFire's gossip and of Serf's, and measure how soon the others know.
+    Gossip(crate::gossip::Options),
+}
+
+impl Options {
+    fn tier(&self) -> Tier {
+        let looks_everywhere = self.list || self.repro.is_some() || !self.filter.is_empty();
+        self.tier.unwrap_or(if looks_everywhere { Tier::Full } else { Tier::Gate })
+    }
+
+    fn first_seed(&self) -> u64 {
+        let given = self.repro.as_ref().map(|(seed, _)| *seed).or(self.seed);
+        given.unwrap_or_else(|| if self.tier() == Tier::Gate { GATE_SEED } else { rand::random() })
+    }
+
+    fn chosen(&self) -> Vec<(Service, &'static Scenario)> {
+        let is_chosen = |(service, scenario): &(Service, &Scenario)| {
+            scenario.runs_in(self.tier())
+                && self.service.is_none_or(|chosen| chosen == *service)
+                && self.backend.is_none_or(|backend| backend == scenario.backend)
+                && self.repro.as_ref().is_none_or(|(_, name)| name == scenario.name)
+                && (self.filter.is_empty() || self.filter.iter().any(|part| scenario.name.contains(part)))
+        };
+        catalog::all().filter(is_chosen).collect()
+    }
+}
+
+/// Runs or lists the chosen scenarios.
+///
+/// # Errors
+/// When none matches, or their folders cannot be created.
+#[expect(clippy::print_stdout, reason = "the report is this command's result")]
+pub(crate) fn run(options: &Options) -> Result<ExitCode> {
+    let mut chosen = options.chosen();
+    ensure!(
+        !chosen.is_empty() || options.results.is_some(),
+        "no scenario matches; see cargo xtask e2e --list"
+    );
+    if options.list {
+        println!("{}", list(&chosen));
+        return Ok(ExitCode::SUCCESS);
+    }
+    chosen.sort_by_key(|(_, scenario)| Reverse(scenario.usual_s));
+    let root = tempfile::Builder::new().prefix("photon-e2e-").tempdir()?.keep();
+    let (mut outcomes, mut ended) = (Vec::new(), Vec::new());
+    let (mut seed, started) = (options.first_seed(), Instant::now());
+    loop {
+        println!("{} scenarios with seed {seed}", chosen.len());
+        let jobs = chosen.iter().map(|(_, scenario)| job(scenario, options, seed, &root));
+        let slots = options.jobs.unwrap_or_else(runner::default_slots);
+        for outcome in runner::run(jobs.collect::<Result<_>>()?, slots, announce) {
+            ended.extend(Ended::new(&outcome, seed, folder(&root, seed, &outcome.name)));
+            outcomes.push(outcome);
+        }
+        if options.tier() != Tier::Soak
+            || ended.is_empty()
+            || started.elapsed() >= Duration::from_mins(options.minutes)
+        {
+            break;
+        }
+        seed = rand::random();
+    }
+    if ended.iter().any(|ended| ended.error.is_some() || ended.folder.exists()) {
+        println!("the report is {}, with logs and notes beside it", report::write(&root, &ended)?.display());
+    } else {
+        fs::remove_dir_all(root)?;
+    }
+    if let Some(file) = &options.results {
+        fs::write(file, serde_json::to_vec(&outcomes)?)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    println!("{}{}", summary::slowest("scenarios", &outcomes), summary::render(&outcomes));
+    Ok(if summary::is_success(&outcomes, options.strict) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn list(scenarios: &[(Service, &Scenario)]) -> String {
+    let rows = scenarios.iter().map(|(service, Scenario { tier, is_timed, usual_s, name, needs, .. })| {
+        let tier = format!("{tier}{}", if *is_timed { "+perf" } else { "" });
+        format!("\n{tier:9}  {service:14}  {usual_s:7}  {name} [{needs}]")
+    });
+    let header = format!("{:9}  {:14}  SECONDS  SCENARIO [NEEDS]", "TIER", "SERVICE");
+    [header].into_iter().chain(rows).collect()
+}
+
+fn folder(root: &Path, seed: u64, name: &str) -> PathBuf {
+    root.join(format!("{seed}-{name}"))
+}
+
+fn job(scenario: &Scenario, options: &Options, seed: u64, root: &Path) -> Result<Job> {
+    let (name, tier, folder) = (scenario.name, options.tier(), folder(root, seed, scenario.name));
+    let needs: Vec<_> = scenario.needs.split_whitespace().map(str::to_owned).collect();
+    let mut path: Vec<_> = env::split_paths(&needs::search_path()).collect();
+    if tier == Tier::Gate {
+        path.insert(0, shadow_undeclared(&needs, root.join("undeclared").join(name))?);
+    }
+    let mut command = Command::new(env::current_exe()?);
+    command.args(["scenario", name, &seed.to_string()]).arg(&folder).args(options.keep.then_some("--keep"));
+    command.env(TIER_VARIABLE, tier.to_string()).env("PATH", env::join_paths(path)?);
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let tier_again = if tier == Tier::Soak { Tier::Full } else { tier };
+    Ok(Job {
+        name: name.to_owned(),
+        command,
+        needs,
+        deadline: scenario.deadline(),
+        exclusive: scenario.is_exclusive || tier == Tier::Perf,
+        log: folder.with_extension("log"),
+        repeat: format!("cargo xtask e2e{profile} --tier {tier_again} --repro {seed}/{name}"),
+    })
+}
+
+/// Fills a folder for the front of `PATH`, in which each program that a scenario has not declared fails. Otherwise a forgotten need
+/// would pass in CI, which has everything, and fail for a newcomer.
+fn shadow_undeclared(declared: &[String], folder: PathBuf) -> Result<PathBuf> {
+    fs::create_dir_all(&folder)?;
+    for (program, package) in needs::PROGRAMS.iter().filter(|(program, _)| !program.starts_with('/')) {
+        if !declared.iter().any(|need| needs::package(need) == Some(package)) {
+            let file = folder.join(program);
+            let script =
+                format!("#!/bin/sh\necho 'add {program} to the needs of this scenario' >&2\nexit 127\n");
+            fs::write(&file, script).with_context(|| format!("cannot write {}", file.display()))?;
+            fs::set_permissions(file, fs::Permissions::from_mode(0o755))?;
+        }
+    }
+    Ok(folder)
+}
+
+#[expect(clippy::print_stdout, reason = "the report is this command's result")]
+fn announce(outcome: &Outcome, output: &str) {
+    let Outcome { name, wall, cpu, .. } = outcome;
+    let times = format!("{:.1} s, {:.1} s CPU", wall.as_secs_f64(), cpu.as_secs_f64());
+    match &outcome.status {
+        Status::Passed => print!("PASS {name} ({times})\n{output}"),
+        Status::Failed(output) => println!("FAIL {name} ({times})\n{output}"),
+        Status::Skipped(missing) => println!("SKIP {name} (needs {})", missing.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{FromArgMatches as _, ValueEnum as _};
+
+    use super::*;
+
+    fn parse(line: &str) -> Options {
+        let command = Options::augment_args(clap::Command::new("e2e").no_binary_name(true));
+        Options::from_arg_matches(&command.try_get_matches_from(line.split_whitespace()).unwrap()).unwrap()
+    }
+
+    fn names(line: &str) -> Vec<&'static str> {
+        parse(line).chosen().iter().map(|(_, scenario)| scenario.name).collect()
+    }
+
+    #[test]
+    fn what_a_failure_prints_repeats_it() {
+        let root = tempfile::tempdir().unwrap();
+        for options in ["", "--tier full", "--tier perf"].map(parse) {
+            let (_, scenario) = options.chosen()[0];
+            let command = job(scenario, &options, 7, root.path()).unwrap().repeat;
+            let line = &command[command.find("--tier").unwrap()..];
+            assert_eq!(
+                (names(line), parse(line).first_seed(), parse(line).tier()),
+                (vec![scenario.name], 7, options.tier())
+            );
+        }
+        assert!(repro("a_b").is_err() && repro("x/a_b").is_err());
+    }
+
+    #[test]
+    fn list_shows_every_scenario_with_its_tier_and_service() {
+        let text = list(&parse("--list").chosen());
+        assert_eq!(text.lines().skip(1).count(), catalog::all().count());
+        for (line, (service, scenario)) in text.lines().skip(1).zip(catalog::all()) {
+            let columns: Vec<_> = line.split_whitespace().collect();
+            assert!(columns[0].starts_with(&scenario.tier.to_string()), "{line}");
+            assert_eq!([columns[1], columns[3]], [&service.to_string(), scenario.name]);
+        }
+    }
+
+    #[test]
+    fn gate_covers_every_service_with_a_fixed_seed_and_full_covers_everything() {
+        for service in Service::value_variants() {
+            assert!(!names(&format!("--service {service}")).is_empty(), "{service}");
+        }
+        assert_eq!(parse("").first_seed(), GATE_SEED);
+        assert_eq!(names("--tier pr"), names(""));
+        assert_eq!(names("--tier full").len(), catalog::all().count());
+    }
+}

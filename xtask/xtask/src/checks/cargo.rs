@@ -1,0 +1,58 @@
+//! The stages that are one call of cargo: format, clippy, doc tests and docs.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::Result;
+
+use crate::workspace;
+
+/// The arguments of [`clippy`] behind `--`, as `cargo clippy` hands them over.
+const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
+
+pub(super) fn format() -> Result<()> {
+    cargo(&["fmt", "--all", "--check"])
+}
+
+pub(super) fn doc_tests() -> Result<()> {
+    cargo(&["test", "--locked", "--workspace", "--doc", "--quiet"])
+}
+
+fn cargo(arguments: &[&str]) -> Result<()> {
+    workspace::run(workspace::cargo()?.args(arguments))
+}
+
+pub(super) fn clippy() -> Result<()> {
+    cargo(&[
+        "clippy",
+        "--locked",
+        "--workspace",
+        "--all-targets",
+        "--keep-going",
+        "--quiet",
+        "--",
+        "-D",
+        "warnings",
+    ])
+}
+
+/// What `cargo clippy` starts in place of rustc, if it is installed.
+fn clippy_driver() -> Option<PathBuf> {
+    let output = Command::new("rustc").args(["--print", "sysroot"]).output().ok()?;
+    let driver = Path::new(String::from_utf8(output.stdout).ok()?.trim()).join("bin/clippy-driver");
+    driver.exists().then_some(driver)
+}
+
+/// It goes on from what clippy has checked: with another compiler, or other arguments, cargo would check everything again. Each crate gets a
+/// folder of its own: in one that they share, each writes the index of all others anew, which takes ten times as long as the crate itself.
+pub(super) fn docs() -> Result<()> {
+    let mut cargo = workspace::cargo()?;
+    cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/rustdoc.sh"));
+    if let Some(driver) = clippy_driver() {
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
+    }
+    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items", "--quiet"]);
+    workspace::run(cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+}

@@ -1,0 +1,188 @@
+//! Prerequisites of checks: root, and external programs. A check whose prerequisites are missing is skipped and reported.
+
+use std::{
+    env,
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::LazyLock,
+};
+
+use anyhow::{Context as _, Result};
+use nix::unistd::geteuid;
+
+/// The need for root with the right to mount and to create namespaces. Every other need is in [`PROGRAMS`] or [`COMPONENTS`].
+pub const ROOT: &str = "root";
+
+/// External programs, or files by their absolute path, with their Debian packages.
+pub const PROGRAMS: &[(&str, &str)] = &[
+    ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
+    ("/usr/lib/postgresql", "postgresql"),
+    ("bird", "bird2"),
+    ("birdc", "bird2"),
+    ("bpftool", "bpftool"),
+    ("busybox", "busybox-static"),
+    ("caddy", "caddy"),
+    ("clang-14", "clang-14"),
+    ("curl", "curl"),
+    ("dbus-daemon", "dbus"),
+    ("dhclient", "isc-dhcp-client"),
+    ("dhcpcd", "dhcpcd-base"),
+    ("dig", "bind9-dnsutils"),
+    ("dnsperf", "dnsperf"),
+    ("docker", "docker.io"),
+    ("dockerd", "docker.io"),
+    ("e2fsck", "e2fsprogs"),
+    ("etcd", "etcd-server"),
+    ("etcdctl", "etcd-client"),
+    ("git", "git"),
+    ("haproxy", "haproxy"),
+    ("ip", "iproute2"),
+    ("knotd", "knot"),
+    ("libvirtd", "libvirt-daemon"),
+    ("llvm-strip-14", "llvm-14"),
+    ("mcopy", "mtools"),
+    ("mkfs.ext4", "e2fsprogs"),
+    ("named", "bind9"),
+    ("named-compilezone", "bind9-utils"),
+    ("networkctl", "systemd"),
+    ("nft", "nftables"),
+    ("nginx", "nginx"),
+    ("nix", "nix-bin"),
+    ("node", "nodejs"),
+    ("npm", "npm"),
+    ("nsd", "nsd"),
+    ("openssl", "openssl"),
+    ("ovs-vsctl", "openvswitch-switch"),
+    ("ovsdb-tool", "openvswitch-switch"),
+    ("ping", "iputils-ping"),
+    ("protoc", "protobuf-compiler libprotobuf-dev"),
+    ("psql", "postgresql"),
+    ("pyflakes3", "pyflakes3"),
+    ("python3", "python3-venv"),
+    ("qemu-img", "qemu-utils"),
+    ("qemu-io", "qemu-utils"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
+    ("rclone", "rclone"),
+    ("rdisc6", "ndisc6"),
+    ("restic", "restic"),
+    ("s3cmd", "s3cmd"),
+    ("s3fs", "s3fs"),
+    ("script", "bsdutils"),
+    ("serf", "serf"),
+    ("shellcheck", "shellcheck"),
+    ("slowhttptest", "slowhttptest"),
+    ("strace", "strace"),
+    ("syslinux", "syslinux"),
+    ("systemd-analyze", "systemd"),
+    ("tc", "iproute2"),
+    ("wrk", "wrk"),
+    ("xz", "xz-utils"),
+    ("zstd", "zstd"),
+];
+
+/// Programs of the toolchain that its minimal profile lacks, with their components.
+pub const COMPONENTS: [(&str, &str); 2] = [("cargo-fmt", "rustfmt"), ("cargo-clippy", "clippy")];
+
+/// From capabilities(7).
+const CAP_SYS_ADMIN: u64 = 1 << 21;
+
+/// Those of `needs` that this machine or user lacks.
+///
+/// # Errors
+/// When a need is unknown, so that a typo does not become a permanent skip.
+pub fn missing(needs: &[impl AsRef<str>]) -> Result<Vec<String>> {
+    let mut missing = Vec::new();
+    for need in needs.iter().map(AsRef::as_ref) {
+        if !is_met(need)? {
+            missing.push(need.to_owned());
+        }
+    }
+    missing.sort();
+    missing.dedup();
+    Ok(missing)
+}
+
+fn is_met(need: &str) -> Result<bool> {
+    // Debian's Python cannot create a virtual environment without a second package.
+    static HAS_VENV: LazyLock<bool> = LazyLock::new(|| succeeds("python3", &["-c", "import ensurepip"]));
+    Ok(match need {
+        ROOT => is_privileged(),
+        "python3" => *HAS_VENV,
+        // rustup's proxies exist without their components.
+        _ if lookup(&COMPONENTS, need).is_some() => succeeds(need, &["--version"]),
+        _ => {
+            package(need).with_context(|| format!("unknown need {need:?}; add it to xtask's needs.rs"))?;
+            if need.starts_with('/') { Path::new(need).exists() } else { on_path(need) }
+        }
+    })
+}
+
+/// Root in an ordinary container is not enough.
+fn is_privileged() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
+    let effective = effective.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+    geteuid().is_root() && effective.is_some_and(|capabilities| capabilities & CAP_SYS_ADMIN != 0)
+}
+
+fn succeeds(program: &str, arguments: &[&str]) -> bool {
+    Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
+}
+
+fn lookup(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    table.iter().find(|(known, _)| *known == name).map(|(_, source)| *source)
+}
+
+/// The Debian package of a program.
+pub fn package(program: &str) -> Option<&'static str> {
+    lookup(PROGRAMS, program)
+}
+
+/// The commands that provide missing needs.
+pub fn remedy(missing: &[String]) -> String {
+    let install = |command, table| {
+        let mut names: Vec<_> = missing.iter().filter_map(|need| lookup(table, need)).collect();
+        names.sort_unstable();
+        names.dedup();
+        (!names.is_empty()).then(|| format!("{command} {}", names.join(" ")))
+    };
+    let root = missing.iter().any(|need| need == ROOT);
+    let commands = [
+        install("rustup component add", &COMPONENTS[..]),
+        install("sudo apt-get install --no-install-recommends", PROGRAMS),
+        root.then(|| "cargo xtask test, as root".to_owned()),
+    ];
+    commands.into_iter().flatten().collect::<Vec<_>>().join("; then ")
+}
+
+/// `PATH` for tests. Debian keeps servers such as `nsd` in folders that only root's `PATH` has.
+pub fn search_path() -> OsString {
+    let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    path
+}
+
+/// Whether a program is in [`search_path`].
+pub fn on_path(program: &str) -> bool {
+    env::split_paths(&search_path()).any(|folder: PathBuf| folder.join(program).is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_need_is_an_error_and_not_a_skip() {
+        assert!(missing(&["qemu-imgg"]).unwrap_err().to_string().contains("qemu-imgg"));
+    }
+
+    #[test]
+    fn remedy_names_each_package_once_and_root_last() {
+        assert_eq!(
+            remedy(&["root", "qemu-img", "dig", "qemu-io"].map(str::to_owned)),
+            "sudo apt-get install --no-install-recommends bind9-dnsutils qemu-utils; then cargo xtask test, as root"
+        );
+    }
+}

@@ -1,0 +1,113 @@
+//! The test runner for crate tests and scenarios: each job is a process with prerequisites, a deadline and a log.
+//!
+//! Nothing is retried and no result is cached. It needs no tool beyond the toolchain, so a newcomer runs tests exactly as CI does.
+
+mod child;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    fs::{self, File},
+    num::NonZero,
+    path::PathBuf,
+    process::{Command, Stdio},
+    sync::{Mutex, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+
+pub use self::child::children_cpu;
+use crate::{
+    needs,
+    summary::{Outcome, Status},
+};
+
+/// The environment variable with a job's slot, below [`SLOTS_MAX`]. Jobs that run at the same time have different slots.
+pub const SLOT_VARIABLE: &str = "TEST_SLOT";
+
+/// Jobs at the same time. Most wait for the disk, which more of them would only slow down.
+pub const SLOTS_MAX: u16 = 8;
+
+/// One test or scenario.
+#[derive(Debug)]
+pub struct Job {
+    /// Its name in reports.
+    pub name: String,
+    /// It passes if this exits with 0.
+    pub command: Command,
+    /// See [`needs`].
+    pub needs: Vec<String>,
+    /// After this time it fails, and its processes are killed.
+    pub deadline: Duration,
+    /// Whether no other job may run beside it.
+    pub exclusive: bool,
+    /// Where its output goes. The file is kept only if it fails.
+    pub log: PathBuf,
+    /// The command that runs it again.
+    pub repeat: String,
+}
+
+/// One slot for each core.
+pub fn default_slots() -> u16 {
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    u16::try_from(cores).unwrap_or(SLOTS_MAX).min(SLOTS_MAX)
+}
+
+/// Runs the jobs in their order, the exclusive ones last. `report` gets each outcome with the job's output, as soon as it is known.
+pub fn run(jobs: Vec<Job>, slots: u16, report: impl Fn(&Outcome, &str) + Sync) -> Vec<Outcome> {
+    let (exclusive, shared): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| job.exclusive);
+    let outcomes = Mutex::new(Vec::new());
+    for (jobs, slots) in [(shared, slots), (exclusive, 1)] {
+        let queue = Mutex::new(jobs.into_iter());
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let work = |slot| {
+            while let Some(job) = next() {
+                let (outcome, output) = job.run(slot);
+                report(&outcome, &output);
+                outcomes.lock().unwrap_or_else(PoisonError::into_inner).push(outcome);
+            }
+        };
+        thread::scope(|scope| {
+            for slot in 0..slots {
+                scope.spawn(move || work(slot));
+            }
+        });
+    }
+    outcomes.into_inner().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Job {
+    fn run(mut self, slot: u16) -> (Outcome, String) {
+        let started = Instant::now();
+        let (status, cpu, output) = self.execute(slot).unwrap_or_else(|error| {
+            (Status::Failed(format!("error: {error:#}")), Duration::ZERO, String::new())
+        });
+        (Outcome { name: self.name, status, wall: started.elapsed(), cpu, repeat: self.repeat }, output)
+    }
+
+    fn execute(&mut self, slot: u16) -> Result<(Status, Duration, String)> {
+        let missing = needs::missing(&self.needs)?;
+        if !missing.is_empty() {
+            return Ok((Status::Skipped(missing), Duration::ZERO, String::new()));
+        }
+        let log = File::create(&self.log).with_context(|| format!("cannot create {}", self.log.display()))?;
+        self.command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let exit = child::run(self.command.env(SLOT_VARIABLE, slot.to_string()), self.deadline)?;
+        let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
+        let log = self.log.display();
+        let status = match exit.status {
+            Some(status) if status.success() => {
+                fs::remove_file(&self.log)?;
+                Status::Passed
+            }
+            Some(status) => Status::Failed(format!("{output}{status}; log: {log}")),
+            None => Status::Failed(format!(
+                "error: exceeded its deadline of {:?}; log: {log}\n{output}",
+                self.deadline
+            )),
+        };
+        Ok((status, exit.cpu, output))
+    }
+}

@@ -1,0 +1,135 @@
+//! Results of checks, and the summary that ends a run: the slowest checks, the skips, and how to repeat each failure.
+
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::needs;
+
+const SLOWEST_COUNT: usize = 8;
+/// The end of a failure's output that the summary repeats, for readers who have only the tail of a CI log.
+const EXCERPT_LINES: usize = 12;
+const EXCERPT_LINE_CHARS: usize = 400;
+
+/// How a check ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Status {
+    /// It ran and passed.
+    Passed,
+    /// It failed, with this output.
+    Failed(String),
+    /// It did not run, because these needs are missing.
+    Skipped(Vec<String>),
+}
+
+/// The result of one test, scenario or stage.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The check's name.
+    pub name: String,
+    /// How it ended.
+    pub status: Status,
+    /// Elapsed time.
+    pub wall: Duration,
+    /// CPU time, with that of the child processes that it waited for.
+    pub cpu: Duration,
+    /// The command that runs it again.
+    pub repeat: String,
+}
+
+impl Outcome {
+    /// Its row in a table of times.
+    pub fn timing(&self) -> String {
+        format!("{:7.1} s {:7.1} s CPU  {}", self.wall.as_secs_f64(), self.cpu.as_secs_f64(), self.name)
+    }
+}
+
+/// Whether nothing failed. With `strict`, a skip is a failure.
+pub fn is_success(outcomes: &[Outcome], strict: bool) -> bool {
+    outcomes.iter().all(|outcome| match outcome.status {
+        Status::Passed => true,
+        Status::Failed(_) => false,
+        Status::Skipped(_) => !strict,
+    })
+}
+
+/// A table of the checks that took longest; empty if none ran.
+pub fn slowest(title: &str, outcomes: &[Outcome]) -> String {
+    let mut ran: Vec<_> =
+        outcomes.iter().filter(|outcome| !matches!(outcome.status, Status::Skipped(_))).collect();
+    ran.sort_by_key(|outcome| Reverse(outcome.wall));
+    let rows: Vec<_> = ran.into_iter().take(SLOWEST_COUNT).map(Outcome::timing).collect();
+    if rows.is_empty() { String::new() } else { format!("\nSlowest {title}:\n{}\n", rows.join("\n")) }
+}
+
+/// The skips by cause, then the failures, then the counts.
+pub fn render(outcomes: &[Outcome]) -> String {
+    let mut skips = BTreeMap::<_, Vec<_>>::new();
+    let (mut passed, mut failures) = (0, Vec::new());
+    for Outcome { name, status, repeat, .. } in outcomes {
+        match status {
+            Status::Passed => passed += 1,
+            Status::Skipped(missing) => skips.entry(missing).or_default().push(name.as_str()),
+            Status::Failed(output) => {
+                failures
+                    .push(format!("\nFailed: {name}\n    {}\n  repeat with: {repeat}\n", excerpt(output)));
+            }
+        }
+    }
+    let skips = skips.into_iter().map(|(missing, names)| {
+        let (cause, remedy) = (missing.join(", "), needs::remedy(missing));
+        format!("\nSkipped without {cause}:\n    {}\n  enable with: {remedy}\n", names.join("\n    "))
+    });
+    let (failed, skipped) = (failures.len(), outcomes.len() - passed - failures.len());
+    let counts = format!("\n{passed} passed, {failed} failed, {skipped} skipped");
+    skips.chain(failures).chain([counts]).collect()
+}
+
+/// The lines from the first panic or error on; else the last ones.
+fn excerpt(output: &str) -> String {
+    let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+    let cause = lines.iter().position(|line| line.contains(" panicked at ") || line.starts_with("error: "));
+    let first = cause.unwrap_or_else(|| lines.len().saturating_sub(EXCERPT_LINES));
+    let lines = lines[first..].iter().take(EXCERPT_LINES);
+    let lines: Vec<String> = lines.map(|line| line.chars().take(EXCERPT_LINE_CHARS).collect()).collect();
+    lines.join("\n    ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(name: &str, status: Status, seconds: u64) -> Outcome {
+        let (wall, cpu) = (Duration::from_secs(seconds), Duration::ZERO);
+        Outcome { name: name.to_owned(), status, wall, cpu, repeat: format!("run {name}") }
+    }
+
+    #[test]
+    fn skip_is_listed_with_its_remedy_and_fails_only_a_strict_run() {
+        let outcomes =
+            [outcome("a", Status::Passed, 1), outcome("b", Status::Skipped(vec!["nsd".to_owned()]), 0)];
+        assert!(is_success(&outcomes, false) && !is_success(&outcomes, true));
+        assert_eq!(
+            render(&outcomes),
+            "\nSkipped without nsd:\n    b\n  enable with: sudo apt-get install --no-install-recommends nsd\n\
+             \n1 passed, 0 failed, 1 skipped"
+        );
+    }
+
+    #[test]
+    fn failure_is_listed_with_its_cause_and_its_command() {
+        let output = format!("{0}error: lost a write\n{0}", "noise\n".repeat(50));
+        let outcomes = [outcome("a", Status::Failed(output), 1)];
+        assert!(!is_success(&outcomes, false));
+        let text = render(&outcomes);
+        assert!(text.starts_with("\nFailed: a\n    error: lost a write\n"), "{text}");
+        assert!(text.ends_with("repeat with: run a\n\n0 passed, 1 failed, 0 skipped"), "{text}");
+    }
+
+    #[test]
+    fn slowest_check_comes_first() {
+        let text =
+            slowest("tests", &[outcome("quick", Status::Passed, 1), outcome("long", Status::Passed, 9)]);
+        assert!(text.find("long").unwrap() < text.find("quick").unwrap(), "{text}");
+    }
+}
