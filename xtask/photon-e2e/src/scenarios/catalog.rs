@@ -40,10 +40,10 @@ pub(crate) fn all() -> impl Iterator<Item = (Service, &'static Scenario)> {
 }
 
 const FLAREDB: &[Scenario] = scenarios! {
-    Gate Flaredb    14 guide::guide_works_as_it_is_typed "dig",
-    Gate Flaredb    24 kills::acknowledged_writes_survive_kills_of_the_leader_and_of_all_nodes "" timed,
-    Gate Flaredb    10 replaced_disks::flaredb_loses_nothing_when_disks_are_replaced "",
-    Gate Flaredb     2 syscalls::no_write_is_acknowledged_before_a_quorum_has_synced_it "root strace",
+    Gate Flaredb    18 guide::guide_works_as_it_is_typed "",
+    Gate Flaredb    26 kills::acknowledged_writes_survive_kills_of_the_leader_and_of_all_nodes "" timed,
+    Gate Flaredb    12 replaced_disks::flaredb_loses_nothing_when_disks_are_replaced "",
+    Gate Flaredb     3 syscalls::no_write_is_acknowledged_before_a_quorum_has_synced_it "root strace",
     Full Flaredb   600 dead_voter::leader_stays_level_for_ten_minutes_beside_a_dead_voter "" exclusive,
     Full Flaredb   600 dead_voter::leader_stays_level_for_ten_minutes_with_few_files_beside_a_dead_voter "" exclusive,
     Full Flaredb   120 dead_voter::leader_stays_level_for_a_minute_with_few_files_beside_a_dead_voter "" exclusive,
@@ -66,10 +66,10 @@ const FLAREDB: &[Scenario] = scenarios! {
 };
 
 const CHAINFIRE: &[Scenario] = scenarios! {
-    Gate Chainfire  30 etcdctl::etcdctl_drives_chainfire "etcd etcdctl",
-    Gate Chainfire  15 faults::no_write_is_lost_when_chainfires_leader_is_killed_three_times "root ip nft curl" timed,
-    Gate Chainfire   4 gateway::curl_gets_from_chainfire_what_it_gets_from_etcd "curl etcd",
-    Gate Chainfire  30 registry::process_is_registered_while_it_takes_calls "etcd",
+    Gate Chainfire  33 etcdctl::etcdctl_drives_chainfire "etcd etcdctl",
+    Gate Chainfire  19 faults::no_write_is_lost_when_chainfires_leader_is_killed_three_times "root ip nft curl" timed,
+    Gate Chainfire   5 gateway::curl_gets_from_chainfire_what_it_gets_from_etcd "curl etcd",
+    Gate Chainfire   1 registry::process_is_registered_while_it_takes_calls "etcd",
     Full Chainfire 600 elections::chainfire_elects_nobody_without_a_cause_in_ten_minutes "" exclusive,
     Full Chainfire  11 etcdctl::etcdctl_drives_etcd "etcd etcdctl",
     Full Chainfire 120 faults::leases_survive_a_stopped_leader_and_clocks_an_hour_off "root ip nft strace curl qemu-system-x86_64 qemu-img" timed exclusive,
@@ -90,16 +90,16 @@ const CHAINFIRE: &[Scenario] = scenarios! {
 
 const METADATA_STORE: &[Scenario] = scenarios! {
     Gate Embedded    2 conformance::embedded_backend_passes_the_conformance_suite "",
-    Gate Flaredb    23 conformance::flaredb_with_three_nodes_passes_the_conformance_suite "",
-    Gate Chainfire  21 conformance::chainfire_backend_with_three_chainfires_passes_the_conformance_suite "",
-    Gate Embedded   30 faults::services_keep_their_records_themselves "root ip nft strace curl qemu-system-x86_64 qemu-img",
-    Gate Flaredb    30 migration::plans_write_nothing_and_moves_refuse_what_is_in_their_way "etcdctl",
-    Gate Flaredb    14 migration::flashdns_answers_and_is_edited_while_its_zones_move "dig dnsperf" timed,
-    Gate Flaredb    23 migration::objects_move_from_chainfire_to_flaredb_while_they_are_written "",
+    Gate Flaredb    59 conformance::flaredb_with_three_nodes_passes_the_conformance_suite "",
+    Gate Chainfire  40 conformance::chainfire_backend_with_three_chainfires_passes_the_conformance_suite "",
+    Gate Embedded   18 faults::services_keep_their_records_themselves "root ip nft strace curl qemu-system-x86_64 qemu-img",
+    Gate Flaredb    13 migration::plans_write_nothing_and_moves_refuse_what_is_in_their_way "etcdctl",
+    Gate Flaredb    16 migration::flashdns_answers_and_is_edited_while_its_zones_move "dig dnsperf" timed,
+    Gate Flaredb    37 migration::objects_move_from_chainfire_to_flaredb_while_they_are_written "",
     Gate Flaredb     3 prefixes::each_service_owns_its_namespace_and_nothing_else "",
     Gate Embedded    1 prefixes::each_service_owns_its_prefix_in_the_embedded_backend "",
     Gate Chainfire   3 prefixes::each_service_owns_its_prefix_in_chainfire "",
-    Gate Flaredb     6 restores::service_follows_its_records_through_restores_of_an_older_backup "dig",
+    Gate Flaredb     8 restores::service_follows_its_records_through_restores_of_an_older_backup "dig",
     Full Flaredb    30 conformance::flaredb_with_one_node_passes_the_conformance_suite "",
     Full Chainfire  30 conformance::chainfire_backend_with_one_etcd_passes_the_conformance_suite "etcd",
     Full Chainfire  30 conformance::chainfire_backend_with_three_etcds_passes_the_conformance_suite "etcd",
@@ -120,22 +120,22 @@ const METADATA_STORE: &[Scenario] = scenarios! {
 };
 
 const FLASHDNS: &[Scenario] = scenarios! {
-    Gate Embedded    7 differential::answers_agree_with_nsd_and_knot_where_those_agree "nsd knotd",
+    Gate Embedded    8 differential::answers_agree_with_nsd_and_knot_where_those_agree "nsd knotd",
     Gate Embedded    1 prefixes::flashdns_serves_from_the_embedded_backend "dig",
-    Gate Chainfire   1 prefixes::flashdns_serves_from_the_chainfire_backend "dig etcd",
-    Gate Flaredb     3 prefixes::flashdns_serves_from_the_flaredb_backend "dig",
+    Gate Chainfire   3 prefixes::flashdns_serves_from_the_chainfire_backend "dig etcd",
+    Gate Flaredb     2 prefixes::flashdns_serves_from_the_flaredb_backend "dig",
     Gate Embedded    2 typed::records_are_published_as_they_are_typed "dig",
-    Gate Embedded    4 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
+    Gate Embedded    5 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
     Full Flaredb    30 edits::every_change_is_answered_within_100_ms_of_the_command "dig" timed,
     Full Embedded   30 typed::import_outlasts_the_time_out "dig",
 };
 
 const LIGHTNINGSTOR: &[Scenario] = scenarios! {
-    Gate Flaredb    14 objects::boto3_does_its_daily_work_over_flaredb "python3",
+    Gate Flaredb    16 objects::boto3_does_its_daily_work_over_flaredb "python3",
     Gate Embedded    2 objects::bucket_policies_decide_who_gets_in "python3",
     Gate Flaredb     9 objects::projects_know_nothing_of_each_other "",
     Gate Embedded    3 objects::what_cannot_be_done_is_refused_and_leaves_nothing "root ip",
-    Gate Flaredb    45 objects::acknowledged_objects_survive_kills "python3",
+    Gate Flaredb    23 objects::acknowledged_objects_survive_kills "python3",
     Full Flaredb   600 objects::acknowledged_objects_survive_twenty_kills "python3",
     Full Flaredb   120 objects::requests_stay_quick_when_two_of_eight_machines_die "python3" timed,
     Full Flaredb   900 objects::bucket_of_a_million_keys_is_listed_in_milliseconds "" timed,
@@ -164,11 +164,11 @@ const LIGHTNINGSTOR: &[Scenario] = scenarios! {
 
 const FIBERLB: &[Scenario] = scenarios! {
     Gate Flaredb     5 balancing::member_that_dies_gets_no_requests_until_it_is_back_over_flaredb "curl",
-    Gate Flaredb    10 balancing::load_is_balanced_while_the_database_and_the_api_restart "curl",
+    Gate Flaredb    11 balancing::load_is_balanced_while_the_database_and_the_api_restart "curl",
     Gate Flaredb     7 balancing::load_balancers_belong_to_their_project "curl",
-    Gate Embedded   13 balancing::hosts_have_certificates_that_change_under_their_clients "curl openssl",
-    Gate Embedded    3 balancing::clients_and_servers_speak_http2_and_grpc "curl openssl" timed,
-    Gate Flaredb     5 balancing::no_client_notices_that_the_program_is_replaced "curl",
+    Gate Embedded   12 balancing::hosts_have_certificates_that_change_under_their_clients "curl openssl",
+    Gate Embedded    4 balancing::clients_and_servers_speak_http2_and_grpc "curl openssl" timed,
+    Gate Flaredb     6 balancing::no_client_notices_that_the_program_is_replaced "curl",
     Full Embedded  600 balancing::large_and_compressed_messages_of_autobahn_end_the_same "curl python3",
     Full Embedded    4 balancing::member_that_dies_gets_no_requests_until_it_is_back "curl",
     Full Embedded   12 balancing::no_request_fails_while_members_change_200_times "curl",
@@ -197,11 +197,11 @@ const FIBERLB: &[Scenario] = scenarios! {
 
 const PRISMNET: &[Scenario] = scenarios! {
     Gate Flaredb     3 networks::networks_belong_to_their_project "curl",
-    Gate Flaredb     7 networks::two_tenants_with_the_same_addresses_never_meet "root ip",
+    Gate Flaredb    11 networks::two_tenants_with_the_same_addresses_never_meet "root ip",
     Gate Flaredb     5 networks::frames_of_a_hostile_guest_are_stopped "root ip ping",
-    Gate Flaredb    11 networks::groups_let_in_what_they_allow_and_cut_what_they_do_not_allow_any_more "root ip" timed,
-    Gate Flaredb    10 networks::routers_connect_networks_and_floating_ips_reach_guests "root ip ping" timed,
-    Gate Flaredb    16 networks::packets_go_on_whatever_happens_to_the_process "root ip bpftool" timed,
+    Gate Flaredb    13 networks::groups_let_in_what_they_allow_and_cut_what_they_do_not_allow_any_more "root ip" timed,
+    Gate Flaredb    11 networks::routers_connect_networks_and_floating_ips_reach_guests "root ip ping" timed,
+    Gate Flaredb    24 networks::packets_go_on_whatever_happens_to_the_process "root ip bpftool" timed,
     Full Flaredb     5 networks::addresses_are_given_out_once "",
     Full Embedded   35 networks::openstack_networks_work_as_they_are_typed "python3",
     Full Embedded    2 networks::guide_to_networks_works_as_it_is_typed "root ip dig ping",
@@ -219,9 +219,9 @@ const PRISMNET: &[Scenario] = scenarios! {
 };
 
 const PLASMAVMC: &[Scenario] = scenarios! {
-    Gate Flaredb    34 instances::instance_lives_from_image_to_deletion "root ip curl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
-    Gate Flaredb     6 instances::what_cannot_be_is_refused_and_leaves_nothing "root ip qemu-system-x86_64 busybox qemu-img",
-    Gate Flaredb   150 instances::lost_machines_guests_run_elsewhere_and_never_twice "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
+    Gate Flaredb    41 instances::instance_lives_from_image_to_deletion "root ip curl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
+    Gate Flaredb     7 instances::what_cannot_be_is_refused_and_leaves_nothing "root ip qemu-system-x86_64 busybox qemu-img",
+    Gate Flaredb   137 instances::lost_machines_guests_run_elsewhere_and_never_twice "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
     Full Flaredb    46 instances::guests_move_and_remember "root ip qemu-system-x86_64 busybox qemu-img",
     Full Flaredb   120 instances::guide_to_instances_works_as_it_is_typed "root ip qemu-system-x86_64 busybox qemu-img syslinux mcopy ping",
     Full Flaredb   120 instances::clones_answer_quickly_and_share_no_secret "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
@@ -231,13 +231,13 @@ const PLASMAVMC: &[Scenario] = scenarios! {
 };
 
 const PHOTON: &[Scenario] = scenarios! {
-    Gate Flaredb    15 joining::machines_join_by_one_command "root ip dig",
-    Gate Embedded   30 nixos::nix_files_evaluate_and_refuse_mistakes "nix git",
+    Gate Flaredb    23 joining::machines_join_by_one_command "root ip dig",
+    Gate Embedded   36 nixos::nix_files_evaluate_and_refuse_mistakes "nix git",
     Gate Flaredb     3 refusals::wrong_calls_are_refused_with_one_clear_message "",
-    Gate Flaredb     4 refusals::processes_that_cannot_start_say_why "",
-    Gate Flaredb    30 released::data_of_the_first_release_opens_whole "dig etcdctl",
-    Gate Chainfire  30 released::snapshots_of_the_first_release_are_restored "dig etcdctl",
-    Gate Flaredb    34 up::xtask_up_serves_all_seven_services_and_restarts_each_after_a_crash "root ip curl dig etcdctl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
+    Gate Flaredb     3 refusals::processes_that_cannot_start_say_why "",
+    Gate Flaredb     4 released::data_of_the_first_release_opens_whole "dig etcdctl",
+    Gate Chainfire   5 released::snapshots_of_the_first_release_are_restored "dig etcdctl",
+    Gate Flaredb    29 up::xtask_up_serves_all_seven_services_and_restarts_each_after_a_crash "root ip curl dig etcdctl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   120 containers::clusters_in_containers_survive_kills_and_an_upgrade "root ip dig docker dockerd" exclusive,
     Full Flaredb    30 installation::unpacked_tarball_is_a_whole_cloud "root ip dig",
     Full Flaredb   600 joining::certificates_of_a_minute_are_renewed_for_ten_minutes_and_after_a_rest "root ip dig" exclusive,

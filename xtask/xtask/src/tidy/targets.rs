@@ -21,7 +21,7 @@ pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
                 }
                 if target.is_lib() && !target.doctest && has_doctest(&text) {
                     findings.push(format!(
-                        "{name}: its examples never run; remove `doctest = false` from the manifest"
+                        "{name}: `cargo test` skips its examples; remove `doctest = false` from the manifest"
                     ));
                 }
             }
