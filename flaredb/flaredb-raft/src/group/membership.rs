@@ -180,6 +180,13 @@ impl Group {
             }
             let seen = Precondition::LastMembershipLogId { last_membership_log_id: *seen.log_id() };
             let written = self.0.raft.change_membership_if(change.clone(), retain, [seen]).await;
+            if let Ok(response) = &written {
+                // openraft may answer before it publishes the metrics from which callers read the members. The wait fails
+                // only if the replica stops, and the change is committed either way.
+                let is_shown =
+                    |now: &RaftMetrics<TypeConfig>| *now.membership_config.log_id() >= Some(response.log_id);
+                drop(self.0.raft.wait(None).metrics(is_shown, "the changed membership").await);
+            }
             if !matches!(written, Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) {
                 return changed(written);
             }

@@ -96,13 +96,29 @@ async fn learner_that_has_never_answered_is_not_promoted_however_short_the_log_i
     cluster.kill(2).await;
     let group = cluster.group(1).clone();
     group.add_learner(2, cluster.machines[&2].address.to_string()).await.unwrap();
-    wait_for("the learner is a member", async || (group.status().members.len() == 2).then_some(())).await;
     let refused = group.promote(2).await;
     assert!(matches!(refused, Err(ChangeError::Lagging { id: 2, .. })), "{refused:?}");
     cluster.propose("the quorum is intact").await.unwrap();
     cluster.restart(2).await;
     caught_up(&cluster, 2).await;
     group.promote(2).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn status_shows_a_change_as_soon_as_it_is_answered() {
+    let mut cluster = Cluster::of(1..=1).await;
+    cluster.propose("before").await.unwrap();
+    cluster.add(2).await;
+    cluster.kill(2).await;
+    let group = cluster.group(1).clone();
+    let ids = || group.status().members.iter().map(|member| member.id).collect::<Vec<_>>();
+    for id in 2..100 {
+        group.add_learner(id, cluster.machines[&2].address.to_string()).await.unwrap();
+        assert_eq!(ids(), [1, id]);
+        group.remove(id).await.unwrap();
+        assert_eq!(ids(), [1]);
+    }
     cluster.shutdown().await;
 }
 
