@@ -24,7 +24,7 @@ use xtask::{
 use super::Options;
 use crate::{progress, workspace};
 
-const DEADLINE: Duration = Duration::from_secs(300);
+const DEADLINE: Duration = Duration::from_secs(420);
 
 /// Each entry is a prefix of test names, and must match a test.
 #[derive(Debug, Default, Deserialize)]
