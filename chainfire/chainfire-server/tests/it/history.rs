@@ -110,7 +110,8 @@ async fn physical_compaction_may_take_longer_than_other_requests() {
 async fn range_of_any_size_is_deleted_by_one_request() {
     const KEYS: usize = 250_100;
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let default_timeout = chainfire_server::Config::default().server.request_timeout();
+    let node = cloud.single_with(|config| config.server.request_timeout_ms = 120_000).await;
     let put = |number: &usize| {
         let put = PutRequest { key: format!("logs/{number:07}").into(), ..PutRequest::default() };
         RequestOp { request: Some(Op::RequestPut(put)) }
@@ -122,7 +123,9 @@ async fn range_of_any_size_is_deleted_by_one_request() {
     }
     node.put("logt", "stays").await.unwrap();
     let all = DeleteRangeRequest { key: "logs/".into(), range_end: "logs0".into(), prev_kv: false };
+    let started = std::time::Instant::now();
     let deleted = node.kv().delete_range(all).await.unwrap().into_inner();
+    crate::budget::time("deleting the range", started.elapsed(), default_timeout);
     assert_eq!(usize::try_from(deleted.deleted).unwrap(), KEYS);
     assert_eq!(node.range("log", "logu").await.unwrap().count, 1);
     node.stop().await;

@@ -9,6 +9,8 @@ mod audits;
 mod auth;
 #[path = "../../../../flaredb/flaredb-node/tests/support/authority.rs"]
 mod authority;
+#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+mod budget;
 mod callers;
 mod cloud;
 mod credentials;
