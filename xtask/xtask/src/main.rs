@@ -120,7 +120,9 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Test(options) => checks::run(&options),
         Verb::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
         Verb::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
-        Verb::Tidy { record: true } => tidy::record(workspace::checkout()),
+        Verb::Tidy { record: true } => {
+            prepare(setup::Scope::Build).and_then(|()| tidy::record(workspace::checkout()))
+        }
         Verb::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
         Verb::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
         Verb::Env => print_environment(),
