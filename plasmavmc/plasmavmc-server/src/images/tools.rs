@@ -32,6 +32,8 @@ pub(crate) const QEMU_IMG: &str = "qemu-img";
 const USERS: std::ops::Range<u32> = 1_899_000_000..1_899_001_000;
 pub(crate) const GROUP: u32 = USERS.start;
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
+/// Stack of each thread. `qemu-img` starts up to 64 on a slow disk, and their stacks count as memory.
+const STACK_BYTES: u64 = 2 << 20;
 /// Whoever complains more than that is ended.
 const WORDS_BYTES_MAX: u64 = 16 << 10;
 
@@ -119,12 +121,15 @@ impl Tool<'_> {
             .stderr(Stdio::piped());
         // Secrets may be in the environment.
         command.env_clear().env("LC_ALL", "C").env("PATH", env::var_os("PATH").unwrap_or_default());
+        // glibc would reserve 64 MiB of the limited address space for each thread.
+        command.env("MALLOC_ARENA_MAX", "1");
         command.current_dir("/").kill_on_drop(true);
         if geteuid().is_root() {
             command.uid(next_user()).gid(GROUP);
         }
         let limits = [
             lowered(Resource::RLIMIT_AS, MEMORY_BYTES_MAX)?,
+            lowered(Resource::RLIMIT_STACK, STACK_BYTES)?,
             lowered(Resource::RLIMIT_FSIZE, self.output_bytes_max)?,
             lowered(Resource::RLIMIT_CORE, 0)?,
         ];
@@ -201,7 +206,9 @@ mod tests {
         assert_eq!(run("cat", &[], 1 << 20).await.unwrap(), "0123456789");
         let environment = run("env", &[], 1 << 20).await.unwrap();
         assert!(
-            environment.lines().all(|line| line.starts_with("PATH=") || line == "LC_ALL=C"),
+            environment
+                .lines()
+                .all(|line| line.starts_with("PATH=") || ["LC_ALL=C", "MALLOC_ARENA_MAX=1"].contains(&line)),
             "{environment}"
         );
     }
@@ -222,5 +229,13 @@ mod tests {
             format!("\nqemu-img: Could not open '{}': Unsupported qcow2 version 0\n", stdin_as("qcow2"));
         assert_eq!(told(&words), Some("Unsupported qcow2 version 0"));
         assert_eq!(told(" \n"), None);
+    }
+
+    #[tokio::test]
+    async fn many_threads_fit_into_the_memory_limit() {
+        let script = "import threading as t\nall = t.Barrier(65)\n\
+                      for _ in range(64): t.Thread(target=lambda: (bytearray(4096), all.wait()), daemon=True).start()\n\
+                      print(len(bytes(512 << 20)) >> 20)\nall.wait()";
+        assert_eq!(run("python3", &["-c", script], 1 << 20).await.unwrap(), "512\n");
     }
 }
