@@ -20,6 +20,8 @@ use flaredb_engine::format;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const FILE: &str = "identity.json";
+/// More than any label takes.
+const LABEL_BYTES: usize = 1 << 10;
 
 /// Who the node is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,6 +147,14 @@ impl Identity {
         if is_new {
             label.write(folder).map_err(|source| io_error(&path, source))?;
         }
+        // Reserves the block of the next label: a format upgrade must not stall applying on a full disk.
+        let next = path.with_extension("new");
+        if label.format < format::NEWEST
+            && !fs::metadata(&next).is_ok_and(|reserved| reserved.len() > 0)
+            && let Err(error) = fs::write(next, [b' '; LABEL_BYTES])
+        {
+            tracing::warn!(%error, "no space is reserved for a format upgrade");
+        }
         Ok(Claim { folder: folder.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
     }
 
@@ -235,8 +245,10 @@ fn foreign_service(folder: &Path, found: &str, service: &str) -> ClaimError {
 /// Whole or not at all, also when the power goes.
 pub(crate) fn write_durably(folder: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
+    // Truncating first would give up reserved space.
+    let mut file = File::options().write(true).create(true).truncate(false).open(&new)?;
     file.write_all(text)?;
+    file.set_len(text.len() as u64)?;
     file.sync_all()?;
     fs::rename(&new, path)?;
     File::open(folder)?.sync_all()

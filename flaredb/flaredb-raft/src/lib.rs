@@ -37,6 +37,7 @@ mod machine;
 mod metrics;
 mod node;
 pub mod planted;
+mod recovery;
 pub mod simulation;
 mod space;
 mod state_machine;

@@ -33,7 +33,7 @@ use crate::{
     },
     machine::{self, Machine, spool},
     proto::v1::raft_transport_server::RaftTransportServer,
-    simulation,
+    recovery, simulation,
     space::Space,
     state_machine::StateMachine,
     transport::{
@@ -254,6 +254,9 @@ impl Node {
         let machine = Arc::clone(&parts.machine.0);
         let applied = machine.last_applied();
         drop_detached(&mut log, &parts.log, applied).await.map_err(|error| error.to_string())?;
+        recovery::force_if_requested(config, &mut log, &parts.log)
+            .await
+            .map_err(|error| error.to_string())?;
         let blank = applied.is_none() && is_blank(&mut log).await.map_err(|error| error.to_string())?;
         let raft =
             Raft::build(config.id, Arc::clone(raft_config), network.clone(), log.clone(), parts.machine);

@@ -13,20 +13,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flaredb_proto::v1::{StatusRequest, cluster_client::ClusterClient};
 use flaredb_raft::MemberStatus;
 use futures::future::join_all;
-use photon_runtime::client::Endpoint;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::{clock, node::Node};
+use crate::{budget::Budget, clock, node::Node, peer_status::peer_status};
 
 /// How often the others are asked.
 const EVERY: Duration = Duration::from_secs(10);
 /// How soon again, if they did not agree, perhaps because some have just started.
 const AGAIN: Duration = Duration::from_secs(1);
-/// How long they may take.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// Clocks that are no further apart agree.
 const APART_MAX_MS: u64 = 2_000;
 
@@ -41,16 +37,13 @@ impl Clocks {
     }
 }
 
-/// Keeps a node's clock to what most of the cluster say, for as long as it is polled. `dial` reaches the other nodes.
-pub(crate) async fn keep<D>(node: Arc<Node>, dial: D)
-where
-    D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
-{
+/// Keeps a node's clock to what most of the cluster say, for as long as it is polled.
+pub(crate) async fn keep(node: Arc<Node>) {
     let Ok(region) = node.regions.first() else { return };
     loop {
         let members = region.group.status().members;
         let voters: Vec<_> = members.into_iter().filter(|member| member.voter).collect();
-        let agreed = ask_all(&node, &dial, &voters).await;
+        let agreed = ask_all(&node, &region.budget, &voters).await;
         // Alone, a clock has nobody to differ from, and may be set as its operator likes.
         node.clock.agree(agreed.filter(|_| voters.len() > 1));
         node.clocks.0.store(agreed.is_some(), Ordering::Relaxed);
@@ -58,42 +51,25 @@ where
     }
 }
 
-async fn ask_all<D>(node: &Node, dial: &D, voters: &[MemberStatus]) -> Option<u64>
-where
-    D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
-{
+/// The answers also tell the budget how much space the others have.
+async fn ask_all(node: &Node, budget: &Budget, voters: &[MemberStatus]) -> Option<u64> {
     let own = node.identity.node_id;
     let began = Instant::now();
     let said = join_all(voters.iter().map(async |voter| {
-        let said = if voter.id == own { Some(clock::wall_ms()) } else { ask(dial, &voter.endpoint).await };
-        Some((said?, began.elapsed()))
+        if voter.id == own {
+            return Some(((clock::wall_ms(), began.elapsed()), 0));
+        }
+        // 0 is of a version that does not say.
+        let status = peer_status(node, &voter.endpoint).await.filter(|status| status.clock_ms > 0)?;
+        Some(((status.clock_ms, began.elapsed()), status.disk_free_bytes))
     }));
-    let said = said.await;
+    let (said, free_bytes): (Vec<_>, _) = said.await.into_iter().flatten().unzip();
+    budget.observe_peers(free_bytes, voters.len());
     let took = began.elapsed();
     // The slowest answer is waited for, and time goes on meanwhile.
     let now =
         |(clock_ms, at): (u64, Duration)| clock_ms.saturating_add(clock::millis(took.saturating_sub(at)));
-    majority(said.into_iter().flatten().map(now).collect(), voters.len())
-}
-
-async fn ask<D>(dial: &D, endpoint: &str) -> Option<u64>
-where
-    D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
-{
-    let asked = async {
-        let channel = dial(endpoint)?.connect().await?;
-        let answer = ClusterClient::new(channel).status(StatusRequest {}).await?;
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(answer.into_inner().clock_ms)
-    };
-    match timeout(PATIENCE, asked).await {
-        // 0 is of a version that does not say.
-        Ok(Ok(clock_ms)) => Some(clock_ms).filter(|clock_ms| *clock_ms > 0),
-        Ok(Err(error)) => {
-            tracing::debug!(endpoint, %error, "a node does not say what time it is");
-            None
-        }
-        Err(_late) => None,
-    }
+    majority(said.into_iter().map(now).collect(), voters.len())
 }
 
 /// What more than half of `all` clocks say, within [`APART_MAX_MS`]; `None`: there is no such majority. Pure.

@@ -74,6 +74,8 @@ pub struct StorageConfig {
     /// Bytes of the disk that stay free: below them nothing new is written, so that what is under way and the node's
     /// own votes always have room. As many are held by a file, out of everybody else's reach. 0 keeps no reserve.
     pub space_low_bytes: u64,
+    /// A namespace with so many bytes of keys and values stops growing.
+    pub namespace_bytes_max: u64,
     /// How often the leader has the replicas compare a part of what they hold.
     pub audit_interval_ms: u64,
     /// Bytes of rows in such a part; the next one goes on behind it.
@@ -123,6 +125,7 @@ impl Default for StorageConfig {
             idempotency_ids_max: 5_000_000,
             history_check_ms: 10_000,
             space_low_bytes: 64 << 20,
+            namespace_bytes_max: 50 << 30,
             audit_interval_ms: 180_000,
             audit_bytes_max: 256 << 20,
             checkpoint_interval_ms: 60_000,
@@ -192,6 +195,7 @@ impl Config {
             ("storage.proposals_bytes_max", storage.proposals_bytes_max),
             ("storage.watches_max", u64::from(storage.watches_max)),
             ("storage.history_revisions_max", storage.history_revisions_max),
+            ("storage.namespace_bytes_max", storage.namespace_bytes_max),
             ("storage.history_bytes_max", storage.history_bytes_max),
             ("storage.idempotency_ids_max", storage.idempotency_ids_max),
             ("storage.history_check_ms", storage.history_check_ms),

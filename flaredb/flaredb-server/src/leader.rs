@@ -41,7 +41,7 @@ pub(crate) async fn forget(node: Arc<Node>, region: Arc<Region>, config: Storage
         // Whose clock may be wrong does not know what is old.
         let before_ts = node.clocks.agree().then(|| node.clock.before_now(keeper.tombstones));
         let now = Now { uptime: keeper.start.elapsed(), before_ts, format: region.state.format() };
-        for plan in keeper.plan(&region.state.namespaces(), now) {
+        for plan in keeper.plan(&region, now) {
             if let Err(refusal) = carry_out(&region, plan).await {
                 report(region.id, &refusal);
                 break;
@@ -153,13 +153,17 @@ impl Keeper {
         }
     }
 
-    fn plan(&mut self, namespaces: &[NamespaceInfo], mut now: Now) -> Vec<Plan> {
+    fn plan(&mut self, region: &Region, mut now: Now) -> Vec<Plan> {
+        let namespaces = region.state.namespaces();
         self.notes.retain(|id, _| namespaces.iter().any(|namespace| namespace.id.0 == *id));
         now.before_ts = now.before_ts.filter(|_| self.collection_is_due(now.uptime));
-        namespaces.iter().filter_map(|namespace| self.plan_one(namespace, now)).collect()
+        namespaces
+            .iter()
+            .filter_map(|namespace| self.plan_one(namespace, now, region.budget.is_tight(namespace)))
+            .collect()
     }
 
-    fn plan_one(&mut self, namespace: &NamespaceInfo, now: Now) -> Option<Plan> {
+    fn plan_one(&mut self, namespace: &NamespaceInfo, now: Now, is_tight: bool) -> Option<Plan> {
         let namespace_id = namespace.id.0;
         if namespace.mode == NamespaceMode::Eventual {
             return now.before_ts.map(|before_ts| Plan::Tombstones { namespace_id, before_ts });
@@ -168,7 +172,9 @@ impl Keeper {
         progress.note(now.uptime, namespace.revision);
         let ids_revision = progress.forget_ids_up_to(now.uptime, self.keep);
         let bytes = namespace.history_bytes.saturating_sub(self.keep.bytes_max);
-        let revision = progress.forget_up_to(now.uptime, namespace.oldest_revision, self.keep);
+        // Deleted records take space for as long as history has them.
+        let keep = if is_tight { Retention { revisions_max: 0, ..self.keep } } else { self.keep };
+        let revision = progress.forget_up_to(now.uptime, namespace.oldest_revision, keep);
         // In format 1, ids go with their revisions.
         let has_old_ids = now.format >= 2 && namespace.ids_to_forget(ids_revision) >= IDS_MIN;
         let is_due = revision.is_some() || bytes > 0 || has_old_ids || namespace.is_forgetting();

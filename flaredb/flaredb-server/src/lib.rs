@@ -15,6 +15,7 @@
 //! It does not forward writes to the leader (the client does, so that nobody retries twice), it does not open a data
 //! folder of another node or cluster, and it does not go on after a failed fsync.
 
+mod budget;
 pub mod cli;
 mod clock;
 mod clocks;
@@ -23,6 +24,7 @@ mod history;
 mod leader;
 mod metrics;
 mod node;
+mod peer_status;
 mod region;
 mod server;
 mod service;

@@ -60,10 +60,11 @@ impl Node {
         let host = Host::open(settings(config, connector)).await?;
         let open = |engine: &flaredb_engine::Engine, id| engine.region(id).map(FlareCommands);
         let hosted = host.region(FIRST_REGION, config.storage.write_limits(), open).await?;
+        let region = Region::new(Arc::new(hosted), &host, config.storage.namespace_bytes_max);
         Ok(Self {
             host,
             endpoint: config.node.endpoint.clone(),
-            regions: Regions::new([Arc::new(Region::new(Arc::new(hosted)))]),
+            regions: Regions::new([Arc::new(region)]),
             clock: Clock::default(),
             clocks: Clocks::default(),
             watches: Admission::new("watches", config.storage.watches_max),

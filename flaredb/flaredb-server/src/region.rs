@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 use flaredb_engine::{Applied, EngineError, Entry, NamespaceInfo};
-use flaredb_node::{Closed, Commands, Hosted, NotProposed};
+use flaredb_node::{Closed, Commands, Host, Hosted, NotProposed};
 use flaredb_proto::v1::{
     Conflict, FlareRequest, FlareResponse, NamespaceMode, Refused, flare_request::Command,
     flare_response::Outcome, refused::Reason,
@@ -17,6 +17,7 @@ use flaredb_raft::{ProposeError, ReadError, Role};
 use prost::Message as _;
 
 use crate::{
+    budget::Budget,
     session::Session,
     status::{Refusal, mode_name},
 };
@@ -26,13 +27,16 @@ pub(crate) const FIRST_REGION: u64 = 1;
 
 /// One region on this node.
 #[derive(Debug)]
-pub(crate) struct Region(Arc<Hosted>);
+pub(crate) struct Region {
+    hosted: Arc<Hosted>,
+    pub(crate) budget: Budget,
+}
 
 impl Deref for Region {
     type Target = Hosted;
 
     fn deref(&self) -> &Hosted {
-        &self.0
+        &self.hosted
     }
 }
 
@@ -97,13 +101,16 @@ pub(crate) enum Written {
 
 impl Region {
     /// What is hosted, as FlareDB understands it.
-    pub(crate) fn new(hosted: Arc<Hosted>) -> Self {
-        Self(hosted)
+    pub(crate) fn new(hosted: Arc<Hosted>, host: &Host, namespace_bytes_max: u64) -> Self {
+        Self {
+            hosted,
+            budget: Budget::new(Arc::clone(&host.disk), Arc::clone(&host.room), namespace_bytes_max),
+        }
     }
 
     /// What is hosted, for what goes on beside the requests.
     pub(crate) fn hosted(&self) -> &Arc<Hosted> {
-        &self.0
+        &self.hosted
     }
 
     /// Proposes a command and waits for its outcome.
@@ -111,7 +118,16 @@ impl Region {
     /// # Errors
     /// Any [`Refusal`]; only [`Refusal::Indeterminate`] leaves open whether it happened.
     pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, Refusal> {
-        let makes_room = makes_room(&command);
+        self.submit(makes_room(&command), command).await
+    }
+
+    async fn propose_in(&self, namespace: &NamespaceInfo, command: Command) -> Result<Outcome, Refusal> {
+        let admitted = self.budget.admit(&self.state, namespace, &command);
+        // A follower's disk decides nothing.
+        self.submit(admitted.map_err(|refusal| self.check_leader().err().unwrap_or(refusal))?, command).await
+    }
+
+    async fn submit(&self, makes_room: bool, command: Command) -> Result<Outcome, Refusal> {
         let request = FlareRequest { command: Some(command) };
         let bytes = request.encoded_len();
         let response = self.proposals.propose(makes_room, bytes, || request.encode_to_vec().into()).await?;
@@ -131,13 +147,13 @@ impl Region {
     ) -> Result<Written, Refusal> {
         let mut namespace = self.namespace(name).await?;
         check_mode(&namespace, mode)?;
-        let mut outcome = self.propose(command(namespace.id.0)).await?;
+        let mut outcome = self.propose_in(&namespace, command(namespace.id.0)).await?;
         if is_refused(&outcome, Reason::NoSuchNamespace) {
             // The name may have got another id that this replica had not applied yet; nothing was written.
             self.read_index().await?;
             namespace = self.known(name)?;
             check_mode(&namespace, mode)?;
-            outcome = self.propose(command(namespace.id.0)).await?;
+            outcome = self.propose_in(&namespace, command(namespace.id.0)).await?;
         }
         if is_refused(&outcome, Reason::Moved) {
             // This replica may not have applied yet where they went.

@@ -118,6 +118,6 @@ fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
         let forget = leader::forget(Arc::clone(node), Arc::clone(region), config.storage());
         context.tasks.spawn_critical("history", until(context.tasks.shutdown(), forget));
     }
-    let clocks = clocks::keep(Arc::clone(node), dial(context.tls.as_ref()));
+    let clocks = clocks::keep(Arc::clone(node));
     context.tasks.spawn_critical("clocks", until(context.tasks.shutdown(), clocks));
 }

@@ -8,7 +8,6 @@ use tonic::Code;
 use crate::{
     cloud::{Cloud, Running, wait_for},
     disk::Disk,
-    filling::fill,
     http,
 };
 
@@ -37,7 +36,7 @@ async fn full_disk_loses_nothing_and_writes_resume_when_there_is_room() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(200));
     let node = node_on(&cloud, &disk).await;
     node.put("before", "1").await.unwrap();
-    fill(&disk).await;
+    disk.fill();
     let refused = wait_for("writes are refused", async || node.put("meanwhile", "1").await.err()).await;
     assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, REFUSAL));
     assert_eq!(node.get("before").await.as_deref(), Some("1"));

@@ -16,8 +16,6 @@ mod cloud;
 mod credentials;
 #[path = "../../../../flaredb/flaredb-engine/tests/it/disk.rs"]
 mod disk;
-#[path = "../../../../flaredb/flaredb-node/tests/support/filling.rs"]
-mod filling;
 mod full_disk;
 mod gossip;
 mod history;

@@ -18,7 +18,7 @@ use photon_runtime::{Action, Health};
 use tonic::{Request, Response, Status};
 
 use super::Api;
-use crate::{clock, region::Region, status::Refusal};
+use crate::{clock, peer_status::peer_status, region::Region, status::Refusal};
 
 /// How long a new node may take to catch up, a whole snapshot included.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(600);
@@ -53,7 +53,7 @@ impl Cluster for Api {
         let region = self.allow_cluster(&request, Action::Admin)?;
         let request = request.into_inner();
         check_member(&request)?;
-        check_vacant(&request, &region.group.status())?;
+        check_vacant(&request, &region.group.status(), peer_status(self, &request.endpoint).await)?;
         region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
         if !request.learner {
             promote(region, request.node_id, CATCH_UP_PATIENCE).await?;
@@ -119,13 +119,19 @@ fn check_member(request: &AddMemberRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A node would never catch up where another member answers. It may have the address of one that is lost, which only the leader knows.
-fn check_vacant(request: &AddMemberRequest, status: &GroupStatus) -> Result<(), Refusal> {
+/// A node would never catch up where another one answers, be it to `answer` or to the leader's heartbeats. It may have the address of one
+/// that is lost.
+fn check_vacant(
+    request: &AddMemberRequest,
+    status: &GroupStatus,
+    answer: Option<StatusResponse>,
+) -> Result<(), Refusal> {
     let wanted = request.endpoint.trim_end_matches('/');
-    let mut others = status.members.iter().filter(|member| member.id != request.node_id && !member.silent);
-    match others.find(|member| member.endpoint.trim_end_matches('/') == wanted) {
-        Some(member) if status.role == Role::Leader => {
-            let found = format!("{:?}, where node {} answers", request.endpoint, member.id);
+    let mut heard = status.members.iter().filter(|member| status.role == Role::Leader && !member.silent);
+    let heard = heard.find(|member| member.endpoint.trim_end_matches('/') == wanted).map(|member| member.id);
+    match answer.map(|answer| answer.node_id).or(heard) {
+        Some(other) if other != request.node_id => {
+            let found = format!("{:?}, where node {other} answers", request.endpoint);
             Err(Refusal::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
         }
         _ => Ok(()),

@@ -233,7 +233,7 @@ mod tests {
         let host = Host::open(settings).await.unwrap();
         let open = |engine: &Engine, id| engine.region(id).map(FlareCommands);
         let hosted = host.region(FIRST_REGION, storage.write_limits(), open).await.unwrap();
-        let region = Region::new(Arc::new(hosted));
+        let region = Region::new(Arc::new(hosted), &host, u64::MAX);
         region.hub.confirm(Instant::now() - Duration::from_secs(60));
         let contact_ms = region.group.status().leader_contact_ms;
         assert!(contact_ms < 60_000 && lag_ms(&region) >= 60_000, "{contact_ms}, {}", lag_ms(&region));

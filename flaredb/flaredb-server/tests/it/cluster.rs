@@ -2,7 +2,7 @@
 
 use std::{
     net::SocketAddr,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use flaredb_client::{Error, RdbClient, Swap};
@@ -60,26 +60,24 @@ async fn new_node_gets_the_address_of_a_lost_member_and_not_of_one_that_answers(
     let mut nodes = cluster(&cloud, 3).await;
     let client = cloud.client(&nodes);
     create(&client, "notes", NamespaceMode::Strong).await;
-    let ids = AtomicU64::new(4);
+    let first = leader(&cloud, &nodes).await;
+    // The third node may have been silent until a moment ago.
+    let has_all = async || {
+        let members = cloud.client([&nodes[first]]).cluster().members().await.ok()?;
+        members.iter().all(|member| member.matched_index > Some(1)).then_some(())
+    };
+    wait_for("all nodes have the log", has_all).await;
     for (id, node) in (1..).zip(&nodes) {
-        // On a busy machine, a member may have missed the last heartbeat.
-        let refused = async || {
-            let new = ids.fetch_add(1, Ordering::Relaxed);
-            let added = client.cluster().add(new, &node.endpoint, true).await;
-            let is_member = client.cluster().remove(new).await.is_ok();
-            added
-                .err()
-                .filter(|error| !is_member && error.to_string().contains(&format!("node {id} answers")))
-        };
-        wait_for("the address of a member is refused", refused).await;
+        let error = client.cluster().add(4, &node.endpoint, true).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("where node {id} answers")), "{error}");
     }
+    assert_eq!(client.cluster().members().await.unwrap().len(), 3);
 
-    let lost = nodes.remove((leader(&cloud, &nodes).await + 1) % 3);
-    let (endpoint, new) = (lost.endpoint.clone(), ids.into_inner());
+    let lost = nodes.remove((first + 1) % 3);
+    let endpoint = lost.endpoint.clone();
     lost.stop().await;
-    let added = async || client.cluster().add(new, &endpoint, true).await.ok();
-    let members = wait_for("the address is vacant", added).await;
-    assert!(members.iter().any(|member| member.node_id == new && member.endpoint == endpoint));
+    let added = async || client.cluster().add(4, &endpoint, true).await.ok();
+    assert_eq!(wait_for("the address is vacant", added).await.len(), 4);
     for node in nodes {
         node.stop().await;
     }
@@ -152,4 +150,31 @@ async fn node_joins_gets_a_vote_and_is_removed_again() {
     nodes.remove(0).stop().await;
     assert_eq!(there.cas_put("notes", "k", "x", 2).await.unwrap(), Swap::Done(3));
     joiner.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn survivor_of_three_is_forced_to_be_a_cluster_with_all_that_it_has_stored() {
+    let cloud = Cloud::new();
+    let mut nodes = cluster(&cloud, 3).await;
+    let addresses: Vec<SocketAddr> =
+        nodes.iter().map(|node| node.endpoint.trim_start_matches("https://").parse().unwrap()).collect();
+    create(&cloud.client(&nodes), "notes", NamespaceMode::Strong).await;
+    for node in &nodes {
+        wait_for("the node has caught up", async || cloud.client([node]).get("notes", "k").await.ok()).await;
+    }
+    // From here on, no write is acknowledged without the survivor.
+    nodes.remove(2).stop().await;
+    assert_eq!(cloud.client(&nodes).cas_put("notes", "k", "v", 0).await.unwrap(), Swap::Done(1));
+    for node in nodes {
+        node.stop().await;
+    }
+    let config = cloud.config(2, addresses[1], &addresses);
+    let request = config.node.data_dir.join("raft/force-new-cluster");
+    std::fs::write(&request, &config.node.endpoint).unwrap();
+    let survivor = cloud.start(config).await.unwrap();
+    let client = cloud.client([&survivor]);
+    assert_eq!(client.cas_put("notes", "k", "w", 1).await.unwrap(), Swap::Done(2));
+    assert_eq!(client.cluster().members().await.unwrap().len(), 1);
+    assert!(!request.exists());
+    survivor.stop().await;
 }

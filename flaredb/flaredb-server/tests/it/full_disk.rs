@@ -18,7 +18,6 @@ use tonic::Code;
 use crate::{
     cloud::{Cloud, Running, create, free_address, wait_for},
     disk::Disk,
-    filling::fill,
 };
 
 /// Writes must resume within this, once there is room.
@@ -66,9 +65,12 @@ async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
-    fill(&disk).await;
+    put(&client, "unwanted").await.unwrap();
+    disk.fill();
     let reason = short(&node).await;
     assert!(reason.starts_with("writes are refused, reads go on: "), "{reason}");
+    client.cas_delete("notes", "unwanted", 2).await.unwrap();
+    assert!(client.get("notes", "unwanted").await.unwrap().record.is_none(), "a deletion passes");
     let refused = put(&client, "meanwhile").await.unwrap_err();
     assert!(matches!(&refused, Error::NoSpace { quota, .. } if quota == "disk"), "{refused}");
     let request = CasRequest {
@@ -140,7 +142,7 @@ fn noise(count: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_namespace_gives_the_small_disk_that_it_has_filled_its_room_back() {
+async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_deletion() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
     ready(&node).await;
@@ -155,7 +157,36 @@ async fn deleted_namespace_gives_the_small_disk_that_it_has_filled_its_room_back
             Err(error) => panic!("{error}"),
         }
     }
-    client.namespaces().delete("large").await.unwrap();
+    put(&client, "meanwhile").await.unwrap();
+    let first = client.get("large", "0").await.unwrap().record.unwrap();
+    client.cas_delete("large", "0", first.version).await.unwrap();
+    client.cas_put("large", "0", value, 0).await.unwrap();
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleted_namespaces_give_the_small_disk_that_they_have_filled_its_room_back() {
+    let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
+    let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
+    ready(&node).await;
+    let client = cloud.client([&node]);
+    create(&client, "notes", NamespaceMode::Strong).await;
+    // Each is too small to be stopped before the disk is full.
+    let (names, value): (Vec<_>, _) =
+        ((0..150).map(|number| format!("n{number}")).collect(), noise(900 << 10));
+    for name in &names {
+        create(&client, name, NamespaceMode::Strong).await;
+    }
+    for (number, name) in names.iter().cycle().enumerate() {
+        match client.cas_put(name, number.to_string(), value.clone(), 0).await {
+            Ok(_) | Err(Error::Indeterminate { .. } | Error::Unavailable { .. }) => {}
+            Err(Error::NoSpace { .. }) => break,
+            Err(error) => panic!("{error}"),
+        }
+    }
+    for name in &names {
+        client.namespaces().delete(name).await.unwrap();
+    }
     wait_for("writes resume", async || put(&client, "after").await.ok()).await;
     node.stop().await;
 }
@@ -167,7 +198,7 @@ async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
     ready(&node).await;
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
-    fill(&disk).await;
+    disk.fill();
     let stop = CancellationToken::new();
     let (writers, refused) = writers(&client, 4, &stop);
     let reason = short(&node).await;
@@ -198,7 +229,7 @@ async fn node_that_somebody_else_fills_under_load_goes_on_to_serve_reads() {
     let stop = CancellationToken::new();
     let (writers, _refused) = writers(&client, 4, &stop);
     wait_for("something was written", async || client.get("notes", "0/50").await.ok()?.record).await;
-    fill(&disk).await;
+    disk.fill();
     short(&node).await;
     for _again in 0..50 {
         assert!(client.get("notes", "0/50").await.unwrap().record.is_some());
@@ -219,7 +250,7 @@ async fn node_on_a_full_disk_stops_when_it_is_told_to() {
     ready(&node).await;
     let client = cloud.client([&node]);
     create(&client, "notes", NamespaceMode::Strong).await;
-    fill(&disk).await;
+    disk.fill();
     let stop = CancellationToken::new();
     let (writers, _refused) = writers(&client, 1, &stop);
     short(&node).await;
@@ -252,14 +283,14 @@ async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() 
     create(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
     let full = leader(&client).await;
-    fill(&disks[full]).await;
+    disks[full].fill();
     short(&nodes[full]).await;
     wait_for("another node leads", async || (leader(&client).await != full).then_some(())).await;
     for number in 0..50 {
         put(&client, &format!("with one full/{number}")).await.unwrap();
     }
     for (index, disk) in disks.iter().enumerate().filter(|(index, _)| *index != full) {
-        fill(disk).await;
+        disk.fill();
         short(&nodes[index]).await;
     }
     wait_for("writes are refused", async || {
@@ -301,7 +332,7 @@ async fn follower_that_has_no_room_for_the_log_tells_how_old_its_records_are() {
     client.raw_put("sessions", "k", "v").await.unwrap();
     let fresh = async || follower.raw_get_within("sessions", "k", AGE_MAX).await;
     wait_for("the follower has it", async || fresh().await.ok()?.record).await;
-    fill(&disk).await;
+    disk.fill();
     let refused = wait_for("the follower is behind and refuses", async || {
         client.raw_put("sessions", "other", vec![7; 256 << 10]).await.unwrap();
         let lag_ms = follower.raw_get("sessions", "k").await.unwrap().staleness.lag_ms;

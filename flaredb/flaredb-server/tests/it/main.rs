@@ -17,8 +17,6 @@ mod dashboard;
 #[path = "../../../flaredb-engine/tests/it/disk.rs"]
 mod disk;
 mod failed_sync;
-#[path = "../../../flaredb-node/tests/support/filling.rs"]
-mod filling;
 mod forgetting;
 mod full_disk;
 mod kills;

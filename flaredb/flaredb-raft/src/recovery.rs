@@ -1,0 +1,52 @@
+//! Recovery from a lost quorum: the survivor becomes the only voter.
+//!
+//! An operator asks for it by putting the file [`FORCE_FILE`], which holds this node's endpoint, into the Raft folder of the stopped node.
+//! The next start appends a membership of one to the log, and so commits everything that the node has stored. The other members must
+//! never be started with their old data again.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+};
+
+use openraft::{
+    BasicNode, RaftLogReader as _,
+    entry::RaftEntry as _,
+    storage::{RaftLogStorage as _, RaftLogStorageExt as _},
+};
+
+use crate::{
+    config::NodeConfig,
+    entry::Entry,
+    log::{region::RegionLog, store::LogStore},
+    types::{CommittedLeaderId, LogId, Membership, Vote},
+};
+
+const FORCE_FILE: &str = "force-new-cluster";
+
+/// Makes this node the only voter if that was requested. The request counts once.
+pub(crate) async fn force_if_requested(
+    config: &NodeConfig,
+    log: &mut LogStore,
+    region: &RegionLog,
+) -> io::Result<()> {
+    let file = config.dir.join(FORCE_FILE);
+    if !file.exists() {
+        return Ok(());
+    }
+    let own = BasicNode::new(fs::read_to_string(&file)?.trim());
+    let last = log.get_log_state().await?.last_log_id.filter(|_| !region.lacks_missed());
+    let (Some(last), Some(vote)) = (last, log.read_vote().await?) else {
+        fs::remove_file(&file)?;
+        return Err(io::Error::other("this node never caught up with its cluster; restore a backup instead"));
+    };
+    let (term, node_id) = (vote.leader_id.term.max(last.leader_id.term) + 1, config.id);
+    let alone = Membership::new(vec![BTreeSet::from([node_id])], BTreeMap::from([(node_id, own)]));
+    let id = LogId::new(CommittedLeaderId { term, node_id }, last.index + 1);
+    log.save_vote(&Vote::new(term, node_id)).await?;
+    let entry = Entry::new_membership(id, alone.map_err(io::Error::other)?);
+    log.blocking_append([entry]).await.map_err(io::Error::other)?;
+    tracing::warn!(node_id, "this node is now the only member of its cluster");
+    fs::remove_file(&file)?;
+    fs::File::open(&config.dir)?.sync_all()
+}

@@ -1,0 +1,21 @@
+//! Asks another node for its status.
+
+use std::time::Duration;
+
+use flaredb_proto::v1::{StatusRequest, StatusResponse, cluster_client::ClusterClient};
+use photon_runtime::BoxError;
+use tokio::time::timeout;
+
+use crate::node::Node;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The status of the node at `endpoint`; `None` if none answers there.
+pub(crate) async fn peer_status(node: &Node, endpoint: &str) -> Option<StatusResponse> {
+    let asked = async {
+        let channel = flaredb_node::dial(node.tls.as_ref())(endpoint)?.connect().await?;
+        Ok::<_, BoxError>(ClusterClient::new(channel).status(StatusRequest {}).await?.into_inner())
+    };
+    let answer = timeout(TIMEOUT, asked).await.ok()?;
+    answer.inspect_err(|error| tracing::debug!(endpoint, %error, "a node gives no status")).ok()
+}
