@@ -36,6 +36,17 @@ impl fmt::Debug for FlareDbStore {
     }
 }
 
+pub(crate) async fn connect(
+    endpoints: Vec<String>,
+    timeout: Duration,
+    credentials: Credentials,
+) -> Result<RdbClient, OpenError> {
+    let Credentials { ca_pem, identity_pem, token, .. } = credentials;
+    let tls = ca_pem.map(|ca| Tls { ca, identity: identity_pem });
+    let config = ClientConfig { endpoints, tls, token, request_timeout: timeout, ..ClientConfig::default() };
+    RdbClient::connect(config).await.map_err(refused_config)
+}
+
 impl FlareDbStore {
     /// Reaches the cluster and finds the service's namespace there, or creates it.
     ///
@@ -48,12 +59,7 @@ impl FlareDbStore {
         namespace: Namespace,
         create: bool,
     ) -> Result<FlareDbStore, OpenError> {
-        let Credentials { ca_pem, identity_pem, token, .. } = credentials;
-        let tls = ca_pem.map(|ca| Tls { ca, identity: identity_pem });
-        let config =
-            ClientConfig { endpoints, tls, token, request_timeout: timeout, ..ClientConfig::default() };
-        let client = RdbClient::connect(config).await.map_err(refused_config)?;
-        FlareDbStore::over(client, namespace, create).await
+        FlareDbStore::over(connect(endpoints, timeout, credentials).await?, namespace, create).await
     }
 
     /// The service's store over a client that is there already.

@@ -35,6 +35,7 @@ mod pace;
 mod phase;
 mod plan;
 mod pulse;
+mod recovery;
 mod source;
 mod steps;
 mod target;
@@ -278,6 +279,7 @@ impl Migration {
             *wanted = Wanted::WhereTheyAre;
         }
         match (phase, &seen.closed) {
+            (Phase::Moved | Phase::Completed, _) if *wanted == Wanted::Served => Ok(Some(phase)),
             (Phase::Untouched | Phase::Copying, _) if *wanted != Wanted::InFlareDb => Ok(Some(phase)),
             (Phase::Closed, _) if *wanted != Wanted::InFlareDb => {
                 self.take_back(lock, opened_at).await.map(|()| None)
@@ -334,6 +336,8 @@ enum Wanted {
     InChainFire,
     /// Where the service works with them, or did last.
     WhereTheyAre,
+    /// The same, without keeping ChainFire up to date afterwards.
+    Served,
 }
 
 /// What the two clusters show.

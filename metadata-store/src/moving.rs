@@ -14,11 +14,15 @@ use std::{
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use futures::{StreamExt as _, stream};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout_at},
+};
 
 use crate::{
     Backend, ChainFireStore, Commit, Credentials, FlareDbStore, IdempotencyId, MetadataStore, Namespace,
-    OpenError, Page, Place, Record, Revision, Scan, StoreError, Token, Version, Watch,
+    OpenError, Page, Place, Record, Revision, Scan, StoreError, Token, Version, Watch, chainfire, flaredb,
+    migrate::Migration,
 };
 
 #[cfg(test)]
@@ -26,13 +30,16 @@ mod tests;
 
 /// Between two questions whether the records have arrived.
 const PAUSE: Duration = Duration::from_millis(3);
+/// A cut-over is normally over by then.
+const WATCHDOG_DELAY: Duration = Duration::from_secs(1);
 /// Commits of unknown outcome that are remembered with the cluster that knows it.
 const DOUBTS_MAX: usize = 1_024;
 
 /// A cluster, and the service's records there.
-struct Home {
-    place: Place,
-    store: Arc<dyn MetadataStore>,
+pub(crate) struct Home {
+    pub(crate) place: Place,
+    pub(crate) store: Arc<dyn MetadataStore>,
+    pub(crate) credentials: Credentials,
 }
 
 struct Shared {
@@ -45,6 +52,8 @@ struct Shared {
     known: tokio::sync::Mutex<Vec<Arc<Home>>>,
     /// Only the cluster that was asked can say whether they happened, also once the records have left it.
     doubts: Mutex<VecDeque<(IdempotencyId, Arc<Home>)>>,
+    /// Watches over a cut-over that operations wait for.
+    watchdog: Mutex<JoinSet<()>>,
 }
 
 /// A service's metadata in whichever cluster it is. Clones share everything.
@@ -61,13 +70,12 @@ impl fmt::Debug for MovingStore {
 impl MovingStore {
     /// Begins at the place that the configuration names. The credentials are for the other one.
     pub(crate) fn new(
-        place: Place,
-        store: Arc<dyn MetadataStore>,
+        home: Home,
         namespace: Namespace,
         timeout: Duration,
         credentials: Credentials,
     ) -> MovingStore {
-        let home = Arc::new(Home { place, store });
+        let home = Arc::new(home);
         MovingStore(Arc::new(Shared {
             namespace,
             timeout,
@@ -75,6 +83,7 @@ impl MovingStore {
             known: tokio::sync::Mutex::new(vec![Arc::clone(&home)]),
             home: ArcSwap::new(home),
             doubts: Mutex::default(),
+            watchdog: Mutex::default(),
         }))
     }
 
@@ -108,9 +117,27 @@ impl MovingStore {
         sleep(PAUSE).await;
         if Arc::ptr_eq(from, &self.0.home.load()) {
             let home = self.home_at(to).await?;
+            self.watch_cut_over([Arc::clone(from), Arc::clone(&home)]);
             self.0.home.compare_and_swap(from, home);
         }
         Ok(())
+    }
+
+    /// Makes sure that the cut-over ends, even if its migrator has died.
+    fn watch_cut_over(&self, mut homes: [Arc<Home>; 2]) {
+        let mut watchdog = lock(&self.0.watchdog);
+        while watchdog.try_join_next().is_some() {}
+        if !watchdog.is_empty() {
+            return;
+        }
+        homes.sort_by_key(|home| home.place.backend == Backend::Flaredb);
+        let (namespace, timeout) = (self.0.namespace, self.0.timeout);
+        watchdog.spawn(async move {
+            sleep(WATCHDOG_DELAY).await;
+            if let Err(error) = Box::pin(unblock(homes, namespace, timeout)).await {
+                tracing::warn!(service = namespace.name, %error, "could not check on a move of the records");
+            }
+        });
     }
 
     async fn home_at(&self, place: Place) -> Result<Arc<Home>, StoreError> {
@@ -126,7 +153,7 @@ impl MovingStore {
             other => StoreError::unavailable(other),
         })?;
         tracing::info!(service = namespace.name, %place, "the service's records are being moved; following them");
-        let home = Arc::new(Home { place, store });
+        let home = Arc::new(Home { place, store, credentials: credentials.clone() });
         known.push(Arc::clone(&home));
         Ok(home)
     }
@@ -183,6 +210,17 @@ impl MovingStore {
         }
         answer
     }
+}
+
+async fn unblock(
+    [source, target]: [Arc<Home>; 2],
+    namespace: Namespace,
+    timeout: Duration,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let (from, to) = (source.place.endpoints.clone(), target.place.endpoints.clone());
+    let keys = chainfire::connect(from.clone(), timeout, source.credentials.clone()).await?;
+    let database = flaredb::connect(to.clone(), timeout, target.credentials.clone()).await?;
+    Ok(Migration::new(namespace, (keys, from), (database, to)).unblock().await?)
 }
 
 /// Every change under these locks is one step, so a panic elsewhere left nothing half done.

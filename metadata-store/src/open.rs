@@ -7,7 +7,7 @@ use crate::EmbeddedStore;
 use crate::{
     Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, MetadataConfig, MetadataStore, Namespace,
     OpenError, Place, chainfire, find,
-    moving::{MovingStore, open_at},
+    moving::{Home, MovingStore, open_at},
 };
 
 /// How the process shows a cluster who it is. Everything is PEM as it stands in the files.
@@ -93,18 +93,24 @@ pub async fn open(
     }
     if config.registry.is_empty() {
         let place = Place { backend: config.backend, endpoints: config.endpoints.clone() };
-        let store = open_at(&place, namespace, timeout, credentials, config.create_namespace).await?;
-        return Ok(Arc::new(MovingStore::new(place, store, namespace, timeout, others)));
+        let store = open_at(&place, namespace, timeout, credentials.clone(), config.create_namespace).await?;
+        return Ok(Arc::new(MovingStore::new(
+            Home { place, store, credentials },
+            namespace,
+            timeout,
+            others,
+        )));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
     let left = find::records(&chainfire, namespace).await?;
     let place = Place { backend: Backend::Flaredb, endpoints: find::flaredb(chainfire.clone()).await? };
     // A service that has records begins nowhere without them.
     let create = config.create_namespace && left == 0;
-    let store = FlareDbStore::open(place.endpoints.clone(), timeout, credentials, namespace, create).await;
+    let store =
+        FlareDbStore::open(place.endpoints.clone(), timeout, credentials.clone(), namespace, create).await;
     let store = store.map_err(|error| if left > 0 { find::unmoved(error, left) } else { error })?;
     let store = Arc::new(store.following(chainfire));
-    Ok(Arc::new(MovingStore::new(place, store, namespace, timeout, others)))
+    Ok(Arc::new(MovingStore::new(Home { place, store, credentials }, namespace, timeout, others)))
 }
 
 /// Opens a namespace that all services read, in the FlareDB where a service has its own. It is not made where it is not there:

@@ -21,6 +21,7 @@ use crate::{
     metadata::{
         FlareDbMetadataStore, decode, keys,
         records::{ChangeRecord, DoneRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
+        unknown_fields::keep_unknown_fields,
     },
     plan::{self, Author, Basis, Planned, Refused, Request, Row},
 };
@@ -326,6 +327,7 @@ impl Editor {
 
     /// Commits, and finds out what became of it when that is not told at once.
     pub(crate) async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
+        let commit = keep_unknown_fields(&self.store, commit).await?;
         let doubt = match self.store.commit(commit.clone()).await {
             Err(error) if error.may_have_happened() => error,
             answer => return answer,

@@ -27,14 +27,19 @@ impl MetadataStore for Scripted {
 
 fn home(backend: Backend, answers: impl IntoIterator<Item = Result<Version, StoreError>>) -> Arc<Home> {
     let answers = Mutex::new(answers.into_iter().collect());
-    Arc::new(Home { place: Place { backend, endpoints: Vec::new() }, store: Arc::new(Scripted(answers)) })
+    Arc::new(Home {
+        place: Place { backend, endpoints: Vec::new() },
+        store: Arc::new(Scripted(answers)),
+        credentials: Credentials::default(),
+    })
 }
 
 /// A store that begins at the first of two clusters.
 async fn between(first: Arc<Home>, second: Arc<Home>) -> MovingStore {
     let (place, timeout) = (first.place.clone(), Duration::from_secs(5));
     let namespace = crate::SERVICES[0];
-    let store = MovingStore::new(place, Arc::clone(&first.store), namespace, timeout, Credentials::default());
+    let first = Home { place, store: Arc::clone(&first.store), credentials: Credentials::default() };
+    let store = MovingStore::new(first, namespace, timeout, Credentials::default());
     store.0.known.lock().await.push(second);
     store
 }

@@ -11,7 +11,7 @@ use metadata_store::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{CommitError, rewrite::rewrite};
+use crate::CommitError;
 
 /// Most compares and writes of a commit. The database takes 1,024.
 const OPERATIONS_MAX: usize = 1_000;
@@ -172,7 +172,7 @@ impl<'a> Draft<'a> {
             return Err(CommitError::TooMuch);
         }
         let value = match self.seen.get(&key) {
-            Some(before) => rewrite(&key, record, before)?,
+            Some(before) => metadata_store::rewrite(&key, record, before)?,
             None => encode(record)?,
         };
         self.keep(key.clone(), version);

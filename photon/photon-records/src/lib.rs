@@ -12,8 +12,10 @@
 //! - A machine never waits for the store: it goes on with the last records, after a restart too.
 //!
 //! # What it refuses to do
-//! It knows no service's records, and has none of its own but names ([`NameRecord`]) and holdings. Who may do what is decided before.
+//! It knows no service's records, and has none of its own but names ([`NameRecord`]), holdings and [`BackupHold`]s.
+//! Who may do what is decided before.
 
+mod backups;
 mod clock;
 mod desk;
 mod draft;
@@ -23,10 +25,10 @@ mod holdings;
 mod machine;
 mod machines;
 mod pages;
-mod rewrite;
 mod shelf;
 mod wanted;
 
+pub use backups::{BackupHold, BackupHolds};
 pub use clock::unix_ms;
 pub use desk::{Change, Desk};
 pub use draft::{Draft, NameRecord, read};

@@ -40,12 +40,9 @@ pub(in super::super) async fn flashdns_answers_and_is_edited_while_its_zones_mov
     let mut migrator = cloud.start_photon(&["migrate", "run", "flashdns"], &log)?;
     edits.make(1)?;
     migrator.kill_9()?;
-    // If it had just closed ChainFire, the service takes no edits until the move is resumed, as the guide says.
-    let is_closed = cloud.photon(&["migrate", "status", "flashdns"])?.contains(" closed ");
-    let mut edit = |count| if is_closed { Ok(()) } else { edits.make(count) };
-    edit(EDITS)?;
+    edits.make(EDITS)?;
     migrator = cloud.start_photon(&["migrate", "resume", "flashdns"], &log)?;
-    operator::until_moved(&cloud, "flashdns", &mut migrator, || edit(1)).await?;
+    operator::until_moved(&cloud, "flashdns", &mut migrator, || edits.make(1)).await?;
     edits.make(EDITS)?;
     cloud.photon(&["migrate", "complete", "flashdns"])?;
     edits.make(EDITS)?;

@@ -4,11 +4,15 @@
 //! decide about, so it leaves it as it is. What it would misread has another schema, and is refused before.
 
 use bytes::Bytes;
-use metadata_store::{Entity, StoreError, decode, encode};
 use serde_json::Value;
 
+use crate::{Entity, StoreError, decode, encode};
+
 /// The value of a record, in place of the one that was read `before`.
-pub(crate) fn rewrite<E: Entity>(key: &str, record: &E, before: &[u8]) -> Result<Bytes, StoreError> {
+///
+/// # Errors
+/// When `before` is no such record.
+pub fn rewrite<E: Entity>(key: &str, record: &E, before: &[u8]) -> Result<Bytes, StoreError> {
     let after = encode(record)?;
     let known = encode(&decode::<E>(key, before)?)?;
     if known == before {
@@ -55,10 +59,33 @@ fn keep(after: &mut Value, known: &Value, before: Value) {
 
 #[cfg(test)]
 mod tests {
+    use serde::{Deserialize, Serialize};
     use uuid::Uuid;
 
     use super::*;
-    use crate::examples::{Item, Label, Size};
+
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    struct Item {
+        name: String,
+        label: Option<Label>,
+        sizes: Vec<Size>,
+    }
+
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    struct Label {
+        color: String,
+    }
+
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    struct Size {
+        id: Uuid,
+        price: u32,
+    }
+
+    impl Entity for Item {
+        const KIND: &'static str = "Item";
+        const SCHEMA: u32 = 1;
+    }
 
     #[test]
     fn what_a_newer_process_has_written_stays() {
