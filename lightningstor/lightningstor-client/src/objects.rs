@@ -68,6 +68,34 @@ impl<'a> At<'a> {
 }
 
 impl S3 {
+    /// Gives an object the tags that one of another S3 has.
+    ///
+    /// # Errors
+    /// Any, of either side.
+    pub async fn copy_tags(&self, at: At<'_>, from: &Self, source: At<'_>) -> Result<(), S3Error> {
+        let wanted = from.tag_set(source).await?;
+        if wanted != self.tag_set(at).await? {
+            let mut ask = at.ask(Method::PUT);
+            ask.query.push(("tagging", ""));
+            self.ask(&ask, &format!("<Tagging><TagSet>{}</TagSet></Tagging>", wanted.concat())).await?;
+        }
+        Ok(())
+    }
+
+    /// The tags of an object as XML elements, in order.
+    async fn tag_set(&self, at: At<'_>) -> Result<Vec<String>, S3Error> {
+        let mut ask = at.ask(Method::GET);
+        ask.query.push(("tagging", ""));
+        let told = self.ask(&ask, "").await?.xml()?;
+        let element = |tag: &Element| {
+            let [key, value] = ["Key", "Value"].map(|name| quick_xml::escape::escape(tag.text_of(name)));
+            format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>")
+        };
+        let mut tags: Vec<_> = told.all("TagSet").flat_map(|set| set.all("Tag")).map(element).collect();
+        tags.sort_unstable();
+        Ok(tags)
+    }
+
     /// Where browsers find an object.
     pub fn address(&self, at: At<'_>) -> String {
         format!("{}{}", self.place_of(at.bucket), at.ask(Method::GET).path())

@@ -6,8 +6,9 @@ mod reading;
 
 use std::{
     collections::{HashMap, HashSet},
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard},
     thread::{self, JoinHandle},
@@ -20,7 +21,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
     BLOCK_BYTES_MAX, BlockId, DataId, DiskId, OpenError, WriteError,
-    extent::Extent,
     gathered::Gathered,
     index::Index,
     record::{ALIGN, Header, Kind},
@@ -31,6 +31,10 @@ use crate::{
 const QUEUE_MAX: usize = 4_096;
 /// KiB of blocks that wait or are being written.
 const QUEUE_KIB_MAX: u32 = 64 << 10;
+/// A disk is short of space when it can take less than this part of its size...
+const SHORT_SHARE: u64 = 20;
+/// ...and less than this.
+const SHORT_BYTES_MAX: u64 = 4 << 30;
 
 /// How a disk is used.
 #[derive(Debug, Clone)]
@@ -62,6 +66,8 @@ pub struct Usage {
     pub size_bytes: u64,
     /// Whether it takes no more blocks until there is room again.
     pub is_full: bool,
+    /// Whether it is full, or nearly so.
+    pub is_short: bool,
 }
 
 /// A disk. Clones are of the same one. Dropped for the last time, it writes what it has taken.
@@ -99,13 +105,16 @@ impl Drop for Inner {
 }
 
 impl Disk {
-    /// Opens the disk in a folder, which is made if it is not there. Reads the heads of all records.
+    /// Opens the disk in a folder, which is made if it is not there.
     ///
     /// # Errors
     /// When another process has it open, or it cannot be read.
     pub fn open(folder: &Path, options: &Options) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Io { path: folder.to_owned(), source };
         fs::create_dir_all(folder).map_err(failed)?;
+        if let Err(error) = fs::set_permissions(folder, Permissions::from_mode(0o700)) {
+            tracing::warn!(%error, folder = %folder.display(), "other users of this host may be able to read objects");
+        }
         let claim = opening::claim(folder)?;
         let id = opening::own_id(folder).map_err(failed)?;
         let mut index = opening::read(folder)?;
@@ -221,9 +230,28 @@ impl Disk {
     pub fn usage(&self) -> io::Result<Usage> {
         let (free_bytes, size_bytes) = (free_bytes(&self.0.folder)?, size_bytes(&self.0.folder)?);
         let is_full = !has_room(free_bytes, self.0.free_bytes_min, RESERVE);
+        let margin = (size_bytes / SHORT_SHARE).min(SHORT_BYTES_MAX);
+        let is_short = !has_room(free_bytes.saturating_sub(margin), self.0.free_bytes_min, RESERVE);
         let index = self.index();
         let (bytes, live_bytes) = index.bytes();
-        Ok(Usage { blocks: index.blocks(), bytes, live_bytes, free_bytes, size_bytes, is_full })
+        Ok(Usage { blocks: index.blocks(), bytes, live_bytes, free_bytes, size_bytes, is_full, is_short })
+    }
+
+    /// Bytes of the blocks, by the top four bits of their index.
+    pub fn class_bytes(&self) -> [u64; 16] {
+        self.index().class_bytes
+    }
+
+    /// Files with content that is not recognized. Every intact block of them is served, and only an operator removes them.
+    pub fn damaged_files(&self) -> Vec<PathBuf> {
+        let mut files = self.index().damaged_files.clone();
+        files.retain(|file| file.exists());
+        files
+    }
+
+    /// Where the disk is.
+    pub fn folder(&self) -> &Path {
+        &self.0.folder
     }
 
     fn index(&self) -> RwLockReadGuard<'_, Index> {
@@ -233,17 +261,4 @@ impl Disk {
 
 fn bytes(header: &Header) -> u32 {
     u32::try_from(header.bytes).unwrap_or(u32::MAX)
-}
-
-/// The blocks that a record says were deleted. One that cannot be read says nothing, and keeps nobody from the others.
-fn deleted(extent: &Extent, at: u32, header: &Header) -> Vec<BlockId> {
-    match extent.read(header.id, at, 0..header.bytes) {
-        Ok(body) => body.as_chunks().0.iter().copied().map(BlockId::decode).collect(),
-        // Nobody was told that they are deleted.
-        Err(_) if extent.is_unfinished(at, header) => Vec::new(),
-        Err(error) => {
-            tracing::error!(%error, extent = extent.number, at, "it is not known which blocks were deleted");
-            Vec::new()
-        }
-    }
 }

@@ -4,10 +4,11 @@
 //! passed over like damaged ones.
 
 use std::{
+    collections::HashMap,
     fs::{File, OpenOptions},
     io::{self, IoSliceMut},
     ops::Range,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -44,7 +45,7 @@ const KEPT: Duration = Duration::from_secs(24 * 3_600);
 #[derive(Debug, Clone)]
 pub(crate) struct Extent {
     pub(crate) number: u32,
-    nonce: u64,
+    pub(crate) nonce: u64,
     file: Arc<File>,
     /// Since when it is known that there may be a record which the disk cannot read.
     hidden: Arc<OnceLock<Instant>>,
@@ -57,12 +58,17 @@ pub(crate) fn path(folder: &Path, number: u32) -> PathBuf {
     folder.join(format!("{number:08x}.extent"))
 }
 
-/// Whether anything was written at the beginning of an extent's file.
-pub(crate) fn was_begun(path: &Path) -> io::Result<bool> {
-    let mut head = [0; HEAD_BYTES];
-    match File::open(path)?.read_at(&mut head, 0) {
-        Err(error) if is_bad_place(&error) => Ok(true),
-        read => Ok(head[..read?].iter().any(|byte| *byte != 0)),
+/// Whether a file has nothing but zeros from a place on, in units of 4 KiB. What cannot be read may be anything.
+pub(crate) fn is_blank_from(path: &Path, at: u32) -> io::Result<bool> {
+    let (file, mut from) = (File::open(path)?, u64::from(at) * ALIGN);
+    let (mut window, zeros) = (vec![0; WINDOW_BYTES], vec![0; WINDOW_BYTES]);
+    loop {
+        match file.read_at(&mut window, from) {
+            Ok(0) => return Ok(true),
+            Ok(read) if window[..read] == zeros[..read] => from += read as u64,
+            Err(error) if !is_bad_place(&error) => return Err(error),
+            _ => return Ok(false),
+        }
     }
 }
 
@@ -83,13 +89,18 @@ impl Extent {
 
     /// Begins an extent. It is there for good once the folder is synced.
     pub(crate) fn create(folder: &Path, number: u32) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path(folder, number))?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path(folder, number))?;
         let nonce = rand::random();
         file.write_all_at(&head(number, nonce), 0)?;
         Ok(Self::new(number, nonce, file))
     }
 
-    /// Opens an extent. Where its beginning is damaged, its first record tells what is needed of it. `None`: that does not either.
+    /// Opens an extent. Where its beginning is damaged, its records tell what is needed of it. `None`: none of them is whole.
     pub(crate) fn open(folder: &Path, number: u32) -> Result<Option<Self>, OpenError> {
         let path = path(folder, number);
         let failed = |source| OpenError::Io { path: path.clone(), source };
@@ -111,11 +122,11 @@ impl Extent {
             return Ok(Some(extent));
         }
         let is_sound = number_at(20) == crc32fast::hash(&found[..20]);
-        if !is_sound && let Some(extent) = extent.by_first_record().map_err(failed)? {
+        if !is_sound && let Some(extent) = extent.by_records().map_err(failed)? {
             tracing::warn!(extent = number, "the beginning of an extent is damaged; its records are not");
             return Ok(Some(extent));
         }
-        if found.starts_with(&MAGIC) && number_at(4) != FORMAT {
+        if is_sound && found.starts_with(&MAGIC) && number_at(4) != FORMAT {
             return Err(OpenError::Format { path, found: number_at(4), known: FORMAT });
         }
         Ok(None)
@@ -126,14 +137,29 @@ impl Extent {
         Self { waits: false, ..self }
     }
 
-    /// The same extent with the nonce that its first record has, if that is whole.
-    fn by_first_record(&self) -> io::Result<Option<Self>> {
-        let mut head = [0; HEADER_BYTES];
-        if !self.fill_if_good(&mut head, ALIGN)? {
-            return Ok(None);
+    /// The same extent with the nonce of its records. Stored data may look like records too, but these lie inside the real ones, so the
+    /// nonce wins whose intact records cover most of the file.
+    fn by_records(&self) -> io::Result<Option<Self>> {
+        let (mut covered, mut at, last) = (HashMap::<u64, u32>::new(), 1, self.pages()?);
+        while at < last {
+            let mut head = [0; HEADER_BYTES];
+            self.fill_if_good(&mut head, u64::from(at) * ALIGN)?;
+            let candidate = Self { nonce: Header::nonce(&head), ..self.clone() };
+            let pages = match candidate.header(at)? {
+                // No data lies in front of the first record.
+                Some(_) if at == 1 => return Ok(Some(candidate)),
+                Some(header) if candidate.read(header.id, at, 0..header.bytes).is_ok() => room(header.bytes),
+                _ => 0,
+            };
+            if pages > 0 {
+                *covered.entry(candidate.nonce).or_default() += pages;
+            }
+            at = at.saturating_add(pages.max(1));
         }
-        let extent = Self { nonce: Header::nonce(&head), ..self.clone() };
-        Ok(extent.header(1)?.map(|_| extent))
+        Ok(covered
+            .into_iter()
+            .max_by_key(|(_, pages)| *pages)
+            .map(|(nonce, _)| Self { nonce, ..self.clone() }))
     }
 
     /// Shows each record and where it stands, in order. What is damaged is passed over; returns where the last one ends,
@@ -142,7 +168,7 @@ impl Extent {
         &self,
         mut look: impl FnMut(u32, &Header) -> io::Result<()>,
     ) -> io::Result<(u32, usize)> {
-        let last = u32::try_from(self.file.metadata()?.len() / ALIGN).unwrap_or(u32::MAX);
+        let last = self.pages()?;
         let (mut at, mut end, mut gaps) = (1, 1, 0);
         while at < last {
             match self.header(at)? {
@@ -306,13 +332,23 @@ impl Extent {
         }
     }
 
-    /// Whether no record was begun at a place.
-    pub(crate) fn is_blank(&self, at: u32) -> io::Result<bool> {
-        let mut head = [0; HEADER_BYTES];
-        match self.read_some(&mut head, u64::from(at) * ALIGN) {
-            Err(error) if is_bad_place(&error) => Ok(false),
-            read => read.map(|_bytes| head == [0; HEADER_BYTES]),
+    /// Frees the space of a dead record, but for its first page; whether the file system can do that.
+    pub(crate) fn punch(&self, at: u32, header: &Header) -> io::Result<bool> {
+        let bytes = |pages: u32| i64::try_from(u64::from(pages) * ALIGN).unwrap_or(i64::MAX);
+        let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        let pages = room(header.bytes) - 1;
+        if pages == 0 {
+            return Ok(true);
         }
+        match fallocate(&*self.file, mode, bytes(at + 1), bytes(pages)) {
+            Err(nix::errno::Errno::EOPNOTSUPP) => Ok(false),
+            punched => Ok(punched.map(|()| true)?),
+        }
+    }
+
+    /// Length of the file, in whole pages.
+    pub(crate) fn pages(&self) -> io::Result<u32> {
+        Ok(u32::try_from(self.file.metadata()?.len().div_ceil(ALIGN)).unwrap_or(u32::MAX))
     }
 
     /// Gives back what is behind a place.

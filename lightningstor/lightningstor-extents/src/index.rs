@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
     ops::Bound::{Excluded, Unbounded},
+    path::PathBuf,
 };
 
 use foldhash::fast::RandomState;
@@ -36,6 +37,19 @@ pub(crate) struct Filled {
     pub(crate) end: u32,
     /// What is needed of it: blocks, and the notes of which ones were deleted.
     pub(crate) live: u32,
+    /// How much was dead when holes were last punched.
+    pub(crate) punched: u32,
+    pub(crate) is_summarized: bool,
+}
+
+impl Filled {
+    pub(crate) fn empty(extent: Extent) -> Self {
+        Self { extent, end: 1, live: 0, punched: 0, is_summarized: false }
+    }
+
+    pub(crate) fn dead(&self) -> u32 {
+        self.end.saturating_sub(self.live)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +59,10 @@ pub(crate) struct Index {
     pub(crate) extents: BTreeMap<u32, Filled>,
     /// Blocks that were deleted or moved, whose records still lie in so many places. A deletion counts for as long.
     buried: HashMap<BlockId, u32, RandomState>,
+    /// Bytes of live blocks, by the top four bits of their index.
+    pub(crate) class_bytes: [u64; 16],
+    /// Files with content that is not recognized.
+    pub(crate) damaged_files: Vec<PathBuf>,
 }
 
 impl Index {
@@ -59,6 +77,7 @@ impl Index {
 
     /// A block lies at this place now. If it has lain elsewhere before, that is dead.
     pub(crate) fn put(&mut self, id: BlockId, place: Place) {
+        self.class_bytes[class(id)] += u64::from(place.bytes);
         if let Some(before) = self.blocks.insert(id, place) {
             self.bury(id, before);
         }
@@ -89,6 +108,7 @@ impl Index {
     }
 
     fn bury(&mut self, id: BlockId, place: Place) {
+        self.class_bytes[class(id)] -= u64::from(place.bytes);
         self.pass_over(id);
         if let Some(filled) = self.extents.get_mut(&place.extent) {
             filled.live = filled.live.saturating_sub(place.room());
@@ -104,7 +124,9 @@ impl Index {
     pub(crate) fn remove(&mut self, extent: u32, dead: &[BlockId]) {
         if self.extents.remove(&extent).is_some_and(|filled| filled.live > 0) {
             // There may be blocks whose records cannot be recognized any more.
-            self.blocks.retain(|_, place| place.extent != extent);
+            for (id, place) in self.blocks.extract_if(.., |_, place| place.extent == extent) {
+                self.class_bytes[class(id)] -= u64::from(place.bytes);
+            }
         }
         for id in dead {
             if let Entry::Occupied(mut count) = self.buried.entry(*id) {
@@ -138,4 +160,8 @@ impl Index {
             |of: fn(&Filled) -> u32| self.extents.values().map(|filled| u64::from(of(filled)) * ALIGN).sum();
         (sum(|filled| filled.end), sum(|filled| filled.live))
     }
+}
+
+fn class(id: BlockId) -> usize {
+    (id.index >> 28) as usize
 }

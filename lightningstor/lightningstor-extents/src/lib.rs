@@ -13,7 +13,9 @@
 //! - Every record says in which extent and where in it it stands, so that data which looks like a record is none, and one
 //!   damaged record hides no other.
 //! - An extent is never written again once the process that began it has ended. What was being written then belongs to nobody.
-//! - Space comes back: once more than an eighth of what lives is dead, extents are [compacted](Disk::compact).
+//! - Space comes back: once more than an eighth of what lives is dead, extents are [compacted](Disk::compact). A disk that is
+//!   short of space frees each dead block at once.
+//! - No file with unrecognized content is removed: it is [set aside](Disk::damaged_files).
 //!
 //! # What it refuses
 //! To write on after a sync that failed, because nobody knows what is on the disk then; and to fill the disk to the last byte.
@@ -27,6 +29,7 @@ mod gathered;
 mod index;
 mod output;
 mod record;
+mod summary;
 mod writer;
 
 pub use block::{BLOCK_BYTES_MAX, BlockId, DataId, DiskId};

@@ -17,6 +17,7 @@ use crate::{
     index::{Filled, Index, Place},
     output::Output,
     record::{ALIGN, Header, Kind, room},
+    summary,
 };
 
 /// Bytes of one group, but for the block that goes beyond.
@@ -41,8 +42,8 @@ pub(crate) enum Job {
     StayDeleted { ids: Vec<BlockId> },
     /// Write nothing more to this extent.
     Seal { extent: u32 },
-    /// Remove an extent in which nothing lives. These are the blocks of its records.
-    Remove { extent: u32, dead: Vec<BlockId> },
+    /// Remove an extent in which nothing lives. These are the blocks of its records. A damaged one is set aside.
+    Remove { extent: u32, dead: Vec<BlockId>, is_damaged: bool },
 }
 
 /// A job on its way.
@@ -218,7 +219,7 @@ impl Writer {
                 }
                 Ok(None)
             }
-            Job::Remove { extent, dead } => self.remove(extent, &dead).map(|()| None),
+            Job::Remove { extent, dead, is_damaged } => self.remove(extent, &dead, is_damaged).map(|()| None),
         }
     }
 
@@ -299,7 +300,7 @@ impl Writer {
         }
         let extent = Extent::create(&self.folder, number)?;
         sync_folder(&self.folder)?;
-        let filled = Filled { extent: extent.clone(), end: 1, live: 0 };
+        let filled = Filled::empty(extent.clone());
         self.index.write().unwrap_or_else(PoisonError::into_inner).extents.insert(number, filled);
         let output = extent.output(&self.folder);
         Ok(Open { extent, output, end: 1, reserved: 1, is_reserved: false })
@@ -336,12 +337,21 @@ impl Writer {
         Ok(())
     }
 
-    fn remove(&mut self, extent: u32, dead: &[BlockId]) -> Result<(), WriteError> {
+    fn remove(&mut self, extent: u32, dead: &[BlockId], is_damaged: bool) -> Result<(), WriteError> {
         // What was moved out of it has to be on the disk first.
         self.sync()?;
-        let removed = std::fs::remove_file(extent::path(&self.folder, extent));
+        // There may be none, and one that stays is never used.
+        drop(std::fs::remove_file(summary::path(&self.folder, extent)));
+        let file = extent::path(&self.folder, extent);
+        let aside = is_damaged.then(|| file.with_extension(format!("{:08x}.damaged", rand::random::<u32>())));
+        let removed = match &aside {
+            Some(aside) => std::fs::rename(file, aside),
+            None => std::fs::remove_file(file),
+        };
         removed.and_then(|()| sync_folder(&self.folder)).map_err(|error| self.fail(error))?;
-        self.index.write().unwrap_or_else(PoisonError::into_inner).remove(extent, dead);
+        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        index.remove(extent, dead);
+        index.damaged_files.extend(aside);
         Ok(())
     }
 

@@ -2,6 +2,8 @@
 //!
 //! A write is answered when so many disks have their shards that another one may be lost; for the others it waits a moment, and
 //! has them look later. A read takes what is near and answers, restores what is missing, and asks every disk before it gives up.
+//!
+//! A block may be kept in copies although its head names an erasure code: it was written while too few disks answered, or re-encoded since.
 
 mod restore;
 
@@ -54,6 +56,8 @@ pub(crate) struct Block {
 pub(crate) enum BlockError {
     #[error("there are no disks for the data")]
     NoDisks,
+    #[error("too few disks have room to keep the data redundantly")]
+    Full,
     #[error("{there} disks have taken the data, {needed} are needed")]
     TooFew {
         there: usize,
@@ -70,7 +74,7 @@ pub(crate) enum BlockError {
 }
 
 impl Block {
-    fn shard(self, shard: u8) -> ShardId {
+    pub(crate) fn shard(self, shard: u8) -> ShardId {
         ShardId { data: self.data, number: self.number, code: self.code, shard }
     }
 }
@@ -97,14 +101,32 @@ impl Blocks {
 
     /// How new data is to be kept: as wanted, or in copies if too few machines are there or answer.
     pub(crate) fn code(&self) -> Code {
-        let view = self.disks.cluster().view();
-        let answering = view.apart(|disk| self.disks.takes_data(disk));
-        let is_possible = needed(self.wanted, self.wanted.slots()).is_some_and(|needed| answering >= needed);
-        if is_possible { view.code(self.wanted) } else { Code::Copies }
+        if self.is_possible(self.wanted) {
+            self.disks.cluster().view().code(self.wanted)
+        } else {
+            Code::Copies
+        }
+    }
+
+    /// Whether enough nodes answer to acknowledge a block of this code.
+    fn is_possible(&self, code: Code) -> bool {
+        let answering = || self.disks.cluster().view().apart(|disk| self.disks.takes_data(disk));
+        code == Code::Copies || needed(code, code.slots()).is_some_and(|needed| answering() >= needed)
     }
 
     /// Writes a new block. On return it is on disks. Where one of the group fails, another one keeps its shard meanwhile.
     pub(crate) async fn write(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {
+        let may_copy = || block.code != Code::Copies && self.disks.all_read_recoded();
+        if self.is_possible(block.code) || !may_copy() {
+            match self.write_shards(block, data).await {
+                Err(BlockError::TooFew { .. } | BlockError::NoDisks) if may_copy() => {}
+                outcome => return outcome,
+            }
+        }
+        self.write_shards(Block { code: Code::Copies, ..block }, data).await
+    }
+
+    async fn write_shards(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {
         let shards = block.code.cut(data)?;
         let view = self.disks.cluster().view();
         let group = block.shard(0).group();
@@ -122,26 +144,31 @@ impl Blocks {
         let is_whole = own.iter().all(|(disk, _)| self.disks.takes_data(*disk));
         let mut running: FuturesUnordered<_> =
             own.iter().map(|(disk, shard)| write(instead(*disk), *shard)).collect();
-        let (mut there, mut last) = (0, None);
+        let (mut there, mut last, mut is_full) = (0, None, false);
         let patience = sleep(Duration::MAX);
         tokio::pin!(patience);
         loop {
             tokio::select! {
-                next = running.next() => match next {
-                    Some((_, Ok(()))) => {
-                        there += 1;
-                        if there == needed {
-                            patience.as_mut().reset(Instant::now() + LAG);
+                            next = running.next() => match next {
+                                Some((_, Ok(()))) => {
+                                    there += 1;
+                                    if there == needed {
+                                        patience.as_mut().reset(Instant::now() + LAG);
+                                    }
+                                }
+                                Some((shard, Err(error))) => {
+            is_full |= error == DiskError::NoSpace;
+                                    last = Some(error);
+                                    running.extend(spare.pop().map(|disk| write(disk, shard)));
+                                }
+                                None => break,
+                            },
+                            () = &mut patience => break,
                         }
-                    }
-                    Some((shard, Err(error))) => {
-                        last = Some(error);
-                        running.extend(spare.pop().map(|disk| write(disk, shard)));
-                    }
-                    None => break,
-                },
-                () = &mut patience => break,
-            }
+        }
+        // A disk that is down will catch up. A full one will not, so the block would stay without redundancy.
+        if is_full && there < own.len() && there <= block.code.parts() {
+            return Err(BlockError::Full);
         }
         if there < needed {
             return Err(BlockError::TooFew { there, needed, last: last.unwrap_or(DiskError::Missing) });
@@ -161,6 +188,8 @@ impl Blocks {
             view.used().filter(|disk| is_free(*disk) && self.disks.takes_data(*disk)).collect();
         let turn = group % spare.len().max(1);
         spare.rotate_left(turn);
+        let node = |disk: &DiskId| view.disks.get(disk).map(|known| &known.address);
+        spare.sort_by_cached_key(|disk| own.iter().all(|(taken, _)| node(taken) != node(disk)));
         spare
     }
 
@@ -198,17 +227,31 @@ impl Blocks {
     /// Reads a part of a shard where it is to be, or else makes it of others.
     async fn read_shard(&self, block: Block, shard: u8, part: Range<usize>) -> Result<Bytes, BlockError> {
         let id = block.shard(shard);
+        if let Some(read) = self.read_at_holders(id, &part).await {
+            return Ok(read);
+        }
+        let start = usize::from(shard) * block.code.shard_bytes(block.bytes);
+        let (is_coded, in_copy) = (block.code != Code::Copies, start + part.start..start + part.end);
+        if is_coded && let Some(read) = self.read_at_holders(id.as_copy(), &in_copy).await {
+            return Ok(read);
+        }
+        let columns = Code::columns(&part);
+        match self.restore(id, columns.clone(), None).await {
+            Err(BlockError::Lost { .. }) if is_coded => self.restore(id.as_copy(), in_copy, None).await,
+            restored => Ok(restored?.slice(part.start - columns.start..part.end - columns.start)),
+        }
+    }
+
+    async fn read_at_holders(&self, id: ShardId, part: &Range<usize>) -> Option<Bytes> {
         for disk in self.holders(id) {
             let read = self.disks.read_hurried(disk, id.on_disk(), part.clone());
             if let Ok(Ok(read)) = timeout(HEDGE, read).await
                 && read.len() == part.len()
             {
-                return Ok(read);
+                return Some(read);
             }
         }
-        let columns = Code::columns(&part);
-        let restored = self.restore(id, columns.clone(), None).await?;
-        Ok(restored.slice(part.start - columns.start..part.end - columns.start))
+        None
     }
 
     /// The disks that should have a shard, the nearest and surest first. Those that do not answer are left out.

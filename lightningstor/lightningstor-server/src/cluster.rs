@@ -62,7 +62,10 @@ impl View {
             machine: known.address.to_string(),
             zone: known.record.zone.clone(),
             weight: (known.record.bytes >> 30).max(1),
-            state: known.record.state.into(),
+            state: match known.record.state {
+                DiskState::Draining if known.record.reduces_redundancy => State::Leaving,
+                state => state.into(),
+            },
         };
         self.disks.iter().map(member).collect()
     }
@@ -78,12 +81,10 @@ impl View {
     }
 
     /// Whether other disks can take all that a disk has. Groups that are filling are looked at once they are done.
-    pub(crate) fn can_empty(&self, disk: DiskId) -> bool {
+    pub(crate) fn can_empty(&self, disk: DiskId, reduces_redundancy: bool) -> bool {
+        let state = if reduces_redundancy { State::Leaving } else { State::Draining };
         let mut members = self.members();
-        members
-            .iter_mut()
-            .filter(|member| member.disk == disk)
-            .for_each(|member| member.state = State::Draining);
+        members.iter_mut().filter(|member| member.disk == disk).for_each(|member| member.state = state);
         let map = next(&self.map, &members);
         let groups = map.as_ref().unwrap_or(&self.map).groups();
         let keeps = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.disk == disk);
@@ -93,7 +94,32 @@ impl View {
 
     /// Whether all data has a disk to go to.
     fn is_placed(&self) -> bool {
-        self.map.groups().iter().all(|group| group[0].is_some())
+        self.map.groups().iter().all(|group| group[..Code::Copies.slots()].iter().any(Option::is_some))
+    }
+
+    /// Nodes with disks that get new data.
+    pub(crate) fn nodes(&self) -> usize {
+        self.count_nodes(self.used())
+    }
+
+    fn count_nodes(&self, disks: impl Iterator<Item = DiskId>) -> usize {
+        disks.filter_map(|disk| Some(&self.disks.get(&disk)?.address)).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Whether blocks of a group are on fewer nodes than their code calls for, in a cloud of so many `nodes`.
+    pub(crate) fn is_crowded(&self, group: usize, code: Code, nodes: usize) -> bool {
+        let wanted = if code == Code::Copies { nodes.min(code.slots()) } else { code.slots() };
+        let disks = self.map.groups()[group][..code.slots()].iter().flatten().map(|slot| slot.disk);
+        nodes > 1 && self.count_nodes(disks) < wanted
+    }
+
+    /// Nodes that are to stay, or disks if there is one node. Those that are away or have failed count: they may come back.
+    pub(crate) fn failure_domains(&self) -> usize {
+        let staying = self.disks.iter().filter(|(_, known)| known.record.state != DiskState::Draining);
+        match self.count_nodes(staying.clone().map(|(disk, _)| *disk)) {
+            1 => staying.count(),
+            nodes => nodes,
+        }
     }
 
     /// The code of new data: the wanted one, or else one that tolerates as many losses with the machines that there are.
@@ -170,7 +196,7 @@ impl Cluster {
             let written = match change(before.clone()) {
                 Some(after) if after == before => return Ok(()),
                 Some(after) => {
-                    let value = metadata_store::encode(&after)?;
+                    let value = metadata_store::rewrite(&key, &after, &found.value)?;
                     self.0.store.compare_and_set(&key, found.version, value).await
                 }
                 None => self.0.store.compare_and_delete(&key, found.version).await,

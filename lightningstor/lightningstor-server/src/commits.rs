@@ -19,9 +19,13 @@ use uuid::Uuid;
 use self::group::Group;
 use crate::{
     holdings::Withheld,
-    metadata::{FlareDbMetadataStore, head::Listed, keys},
+    metadata::{
+        FlareDbMetadataStore,
+        head::{Head, Listed},
+        keys,
+    },
     metrics::CommitMetrics,
-    quotas::{self, Full, LatelyFull, Unsettled},
+    quotas::{self, Full, LatelyFull, ProjectQuotas, Unsettled},
     usage::{Rows, Usage},
 };
 
@@ -77,6 +81,7 @@ struct Pending {
 pub(crate) struct Commits {
     queue: mpsc::Sender<Pending>,
     pub(crate) lately_full: LatelyFull,
+    pub(crate) project_quotas: ProjectQuotas,
 }
 
 impl Commits {
@@ -84,8 +89,9 @@ impl Commits {
     pub(crate) fn new(store: FlareDbMetadataStore, name: &str) -> (Self, Desk) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let rows = (0..RUNNING_MAX).map(|turn| Rows::new(format!("{name}-{turn}"))).collect();
+        let project_quotas = ProjectQuotas::new(store.clone());
         let desk = Desk { store, waiting, rows, metrics: CommitMetrics::default() };
-        (Self { queue, lately_full: LatelyFull::default() }, desk)
+        (Self { queue, lately_full: LatelyFull::default(), project_quotas }, desk)
     }
 
     /// Carries a change out; returns its version.
@@ -207,9 +213,16 @@ async fn commit(
     Err(quotas::contended().into())
 }
 
-/// Whether a commit is refused for what one of its changes is, or for what it reads, so that the others may do without it.
+/// Whether a commit is refused for what one of its changes is, or for what it reads, so that the others may do without it. A full
+/// database still takes deletions.
 fn is_of_one(error: &StoreError) -> bool {
-    matches!(error, StoreError::TooLarge { .. } | StoreError::Invalid { .. } | StoreError::Corrupt { .. })
+    matches!(
+        error,
+        StoreError::TooLarge { .. }
+            | StoreError::Invalid { .. }
+            | StoreError::Corrupt { .. }
+            | StoreError::NoSpace { .. }
+    )
 }
 
 /// Answers all changes of a group. Those that have no part in a conflict go back to the front of the queue.
@@ -262,7 +275,7 @@ fn refuse(group: Group<Pending>, full: &Full, queue: &mut Vec<Pending>) {
 
 impl Change {
     /// What a bucket holds more afterwards.
-    fn usage_of(&self, bucket: Uuid) -> Usage {
+    pub(crate) fn usage_of(&self, bucket: Uuid) -> Usage {
         let mut all = Usage::default();
         self.usage.iter().filter(|(of, _)| *of == bucket).for_each(|(_, usage)| all += *usage);
         all
@@ -276,6 +289,11 @@ impl Change {
     /// A bucket has a version less.
     pub(crate) fn lose(&mut self, bucket: Uuid, listed: &Listed) {
         self.usage.push((bucket, -Usage::of(listed)));
+    }
+
+    /// A part of an upload counts no longer.
+    pub(crate) fn lose_part(&mut self, part: &Head) {
+        self.usage.extend(Usage::of_part(part).map(|(bucket, usage)| (bucket, -usage)));
     }
 
     /// What of a conflict is this change's own.

@@ -84,6 +84,8 @@ pub struct DisksConfig {
     pub away_after_s: u64,
     /// Data of deleted objects stays for so long, for those who still read it.
     pub grace_s: u64,
+    /// So many percent of the disks may hold deleted data that backups refer to.
+    pub backup_percent: u8,
     /// How often all data is read and checked.
     pub scrub_interval_s: u64,
     /// Bytes that this process reads for that in a second.
@@ -114,6 +116,7 @@ impl Default for DisksConfig {
             redundancy: Redundancy::default(),
             away_after_s: 600,
             grace_s: GRACE_S,
+            backup_percent: 10,
             scrub_interval_s: 14 * 24 * 3_600,
             scrub_bytes_per_s: 32 << 20,
             repair_bytes_per_s: 256 << 20,
@@ -146,6 +149,13 @@ impl Config {
         if self.disks.grace_s > GRACE_S {
             let accepted = format!("at most {GRACE_S}");
             return Err(ConfigError::invalid("disks.grace_s", self.disks.grace_s.to_string(), accepted));
+        }
+        if self.disks.backup_percent > 100 {
+            return Err(ConfigError::invalid(
+                "disks.backup_percent",
+                self.disks.backup_percent.to_string(),
+                "0 to 100",
+            ));
         }
         if self.lifecycle.day_s == 0 {
             return Err(ConfigError::invalid("lifecycle.day_s", "0", "1 or more"));

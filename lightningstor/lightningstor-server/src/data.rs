@@ -1,6 +1,7 @@
 //! Data of objects on its way to and from disks. `arriving` is the way there.
 
 mod arriving;
+mod manifest;
 mod notes;
 mod room;
 
@@ -11,8 +12,8 @@ use futures::{Stream, StreamExt as _, stream};
 use lightningstor_extents::DataId;
 use metadata_store::Write;
 use sync_wrapper::SyncStream;
-use uuid::Uuid;
 
+pub(crate) use self::manifest::Manifest;
 use self::{
     notes::{Note, Notes},
     room::Room,
@@ -201,33 +202,34 @@ impl Kept {
     /// there for ever if they came after it was deleted.
     pub(crate) fn give_up(&self, change: &mut Change) {
         self.claim(change);
-        bury_data(&[self.note.data], change);
+        bury_data(&DeadRecord::of(&[self.note.data], self.stored.bytes), change);
     }
 }
 
 /// The change that replaces or deletes an object leaves its data to the dead, unless others may have it as well.
 pub(crate) fn bury(head: &Head, change: &mut Change) {
     let data: Vec<_> = head.stored().map(|(data, _)| data).collect();
+    let dead = DeadRecord::of(&data, head.listed.bytes);
     match data.first() {
         Some(first) if head.details.is_shared => {
-            change.writes.push(put_dead(&keys::released(*first, rand::random()), &data));
+            change.writes.push(put_dead(&keys::released(*first, rand::random()), &dead));
         }
-        _ => bury_data(&data, change),
+        _ => bury_data(&dead, change),
     }
 }
 
 /// Leaves data to the dead.
-pub(crate) fn bury_data(data: &[DataId], change: &mut Change) {
-    if let Some(first) = data.first() {
-        change.writes.push(put_dead(&keys::dead(clock::unix_s() + GRACE_S, *first), data));
+pub(crate) fn bury_data(dead: &DeadRecord, change: &mut Change) {
+    if let Some(first) = dead.data.first() {
+        change
+            .writes
+            .push(put_dead(&keys::dead(clock::unix_s() + GRACE_S, DataId(first.into_bytes())), dead));
     }
 }
 
-fn put_dead(key: &str, data: &[DataId]) -> Write {
-    let data = data.iter().map(|data| Uuid::from_bytes(data.0)).collect();
-    // Ids alone: there is nothing that JSON could not say.
-    let value = metadata_store::encode(&DeadRecord { data }).unwrap_or_default();
-    Write::Put { key: key.to_owned(), value }
+fn put_dead(key: &str, dead: &DeadRecord) -> Write {
+    // Ids and numbers: there is nothing that JSON could not say.
+    Write::Put { key: key.to_owned(), value: metadata_store::encode(dead).unwrap_or_default() }
 }
 
 impl From<Code> for KeptAs {

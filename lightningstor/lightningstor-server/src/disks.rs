@@ -83,6 +83,24 @@ impl Disks {
         }
     }
 
+    /// How full a disk is, as its process last said.
+    pub(crate) fn usage(&self, disk: DiskId) -> Option<v1::DiskUsage> {
+        match self.own_disk(disk) {
+            Some(own) => Some(own.usage()),
+            None => self
+                .0
+                .peers
+                .disks(&self.address(disk)?)?
+                .into_iter()
+                .find(|usage| usage.disk_id == disk.0[..]),
+        }
+    }
+
+    /// Whether every process is known to look for copies of a block whose head names another code. Earlier releases do not.
+    pub(crate) fn all_read_recoded(&self) -> bool {
+        self.0.cluster.view().with_data().all(|disk| self.is_own(disk) || self.usage(disk).is_some())
+    }
+
     fn address(&self, disk: DiskId) -> Option<Arc<str>> {
         self.0.cluster.view().disks.get(&disk).map(|known| Arc::clone(&known.address))
     }

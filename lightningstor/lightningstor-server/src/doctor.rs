@@ -8,6 +8,7 @@
 
 mod inspection;
 mod names;
+mod orphans;
 mod probe;
 mod records;
 mod shelves;
@@ -26,7 +27,7 @@ use self::{
     records::Records,
     shelves::{LeftOver, Shelves, Unnamed, left_over},
 };
-use crate::{disks::Disks, metadata::FlareDbMetadataStore, pace::Pace};
+use crate::{disks::Disks, health, metadata::FlareDbMetadataStore, pace::Pace};
 
 /// Pieces of data that are compared with the records at a time: 136 MiB.
 const PIECES_MAX: usize = 8 << 20;
@@ -86,7 +87,8 @@ impl Doctor {
                     break;
                 }
             }
-            left += left_over(&self.disks, &unnamed.left()).await;
+            let (data, bytes) = left_over(&self.disks, &unnamed.left()).await;
+            left += LeftOver { data: data.len() as u64, bytes };
         }
         self.findings(inspection, &shelves, left).await
     }
@@ -135,6 +137,12 @@ impl Doctor {
             disks.entry(*disk).or_default().error.clone_from(error);
         }
         let view = self.disks.cluster().view();
+        for disk in view.disks.keys() {
+            let warnings = health::warnings(&self.disks, *disk);
+            if !warnings.is_empty() {
+                disks.entry(*disk).or_default().warnings = warnings;
+            }
+        }
         for (disk, findings) in &mut disks {
             findings.id = disk.to_string();
             findings.address =

@@ -17,6 +17,7 @@ use crate::{
     metadata::{
         FlareDbMetadataStore, keys,
         records::{AccessKeyRecord, BucketRecord},
+        replacing,
     },
     quotas::ATTEMPTS_MAX,
 };
@@ -220,7 +221,9 @@ impl Holdings {
             decide(&mut held)?;
             let mut change = change.clone();
             change.compares.push(Compare { key: key.clone(), version });
-            change.writes.push(Write::Put { key: key.clone(), value: metadata_store::encode(&held)? });
+            change
+                .writes
+                .push(Write::Put { key: key.clone(), value: replacing(&self.store, &key, &held).await? });
             match self.commits.commit(change).await {
                 Err(Refused::Conflict(mut conflict)) => {
                     conflict.found.retain(|found| found.key != key);

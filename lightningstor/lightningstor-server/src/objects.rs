@@ -8,6 +8,7 @@ mod buckets;
 mod history;
 mod listing;
 mod quotas;
+mod recovery;
 mod replace;
 mod sealing;
 mod settings;
@@ -196,7 +197,12 @@ impl Objects {
             let mut along = Change::default();
             arrived.stored.iter().for_each(|kept| kept.claim(&mut along));
             let new = New { head: &head, along: &along, was_begun: false };
-            let error = match self.replace(&mut bucket, key, Some(new), condition).await {
+            let named = bucket.clone();
+            let (replaced, ()) = tokio::join!(
+                self.replace(&mut bucket, key, Some(new), condition),
+                self.data.write_manifest(&named, key, &head, "")
+            );
+            let error = match replaced {
                 Ok(listed) => return Ok(listed.unwrap_or(head.listed)),
                 Err(error) => error,
             };

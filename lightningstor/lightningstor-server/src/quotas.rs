@@ -9,6 +9,7 @@
 //! - A row without an allowance may grow for ever. It is written only by a commit that finds that there is no quota.
 
 mod lately;
+mod projects;
 mod shares;
 
 use std::fmt;
@@ -20,8 +21,8 @@ use metadata_store::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::lately::LatelyFull;
 use self::shares::{Step, next_step, outgrown};
+pub(crate) use self::{lately::LatelyFull, projects::ProjectQuotas};
 use crate::{
     metadata::{FlareDbMetadataStore, keys},
     usage::{Changed, Row, Usage},
@@ -33,7 +34,7 @@ pub(crate) const ATTEMPTS_MAX: usize = 1_000;
 const WITHDRAWALS_AT_ONCE: usize = 64;
 
 /// Most that a bucket may hold, with what its objects were before. `None`: any number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Quota {
     pub(crate) bytes: Option<u64>,
     pub(crate) objects: Option<u64>,
@@ -73,9 +74,10 @@ impl fmt::Display for Quota {
 
 /// A bucket has no room for a change.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("its quota is {quota}, and it holds {} bytes in {} objects", .used.bytes, .used.objects)]
+#[error("{whose} quota is {quota}, and it holds {} bytes in {} objects", .used.bytes, .used.objects)]
 pub(crate) struct Full {
     pub(crate) bucket: Uuid,
+    whose: &'static str,
     quota: Quota,
     used: Usage,
 }
@@ -149,7 +151,7 @@ impl Books {
     /// Whether there is room for a change.
     pub(crate) fn check(&self, bucket: Uuid, change: &Usage) -> Result<(), Full> {
         let (Some((_, quota)), used) = (self.quota, self.used()) else { return Ok(()) };
-        if change.fits(&quota.left(&used)) { Ok(()) } else { Err(Full { bucket, quota, used }) }
+        if change.fits(&quota.left(&used)) { Ok(()) } else { Err(Full { bucket, whose: "its", quota, used }) }
     }
 
     /// Takes a row out, with its version.

@@ -3,6 +3,7 @@
 //! A disk asks the others of its groups what they have, and takes or makes what it lacks. So it makes no difference why something
 //! is missing: a new disk, a dead one, a write that it was too slow for, a damaged block.
 
+mod recoding;
 mod scrub;
 
 use std::{
@@ -11,15 +12,15 @@ use std::{
     time::Duration,
 };
 
-use crate::placement::GROUPS;
+use crate::placement::{Code, GROUPS};
 use futures::{TryStreamExt as _, stream};
 use lightningstor_extents::{BlockId, DiskId};
 use metadata_store::StoreError;
 use photon_runtime::errors::chain;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::scrub::scrub;
+pub(crate) use self::{recoding::Recoding, scrub::scrub};
 use crate::{
     blocks::{BlockError, Blocks},
     cluster::View,
@@ -31,8 +32,12 @@ use crate::{
 
 /// How often a disk compares all that it has with the others, lest something was missed.
 const EVERY: Duration = Duration::from_secs(3_600);
+/// How often a disk looks for blocks that it could not hand over before.
+const TRIM_EVERY: Duration = Duration::from_secs(15);
 /// Pause before a failed pass is tried again.
 const PAUSE: Duration = Duration::from_secs(5);
+/// First pause between two passes while anything is left to re-encode.
+const RECODING_PAUSE: Duration = Duration::from_secs(1);
 /// Blocks that are made at once.
 const AT_ONCE: usize = 4;
 /// Blocks of which others are asked together.
@@ -99,7 +104,7 @@ impl Repair {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
         let all = || Due { groups: (0..GROUPS).collect(), ..Due::default() };
-        let mut due = all();
+        let (mut due, mut backoff, mut compared) = (all(), RECODING_PAUSE, Instant::now());
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let work = async {
@@ -121,12 +126,37 @@ impl Repair {
                     continue;
                 }
             }
+            // Views are also published when nothing in them has changed.
+            let differs = |now: &Arc<View>| !Arc::ptr_eq(&now.map, &view.map) || now.disks != view.disks;
             tokio::select! {
                 () = stop.cancelled() => return,
+                () = self.until_recoding(compared + backoff) => {
+                    (due, backoff, compared) = (all(), (backoff * 2).min(EVERY), Instant::now());
+                }
                 more = self.disk.checks().next() => due = more,
-                changed = views.changed() => if changed.is_err() { return },
-                () = sleep(EVERY) => due = all(),
+                changed = views.wait_for(differs) => if changed.is_err() { return } else { backoff = RECODING_PAUSE },
+                () = sleep_until(compared + EVERY) => (due, compared) = (all(), Instant::now()),
+                () = sleep(TRIM_EVERY) => {}
             }
+        }
+    }
+
+    /// Returns when any disk has shards that should become copies, but not before `earliest`.
+    async fn until_recoding(&self, earliest: Instant) {
+        let disks = self.blocks.disks();
+        sleep_until(earliest).await;
+        loop {
+            let recoding = Recoding::of(disks);
+            if disks
+                .cluster()
+                .view()
+                .with_data()
+                .filter_map(|disk| disks.usage(disk))
+                .any(|usage| recoding.bytes_on(&usage) > 0)
+            {
+                return;
+            }
+            sleep(PAUSE).await;
         }
     }
 
@@ -145,7 +175,7 @@ impl Repair {
         }
         let skipped = Skipped::default();
         for block in due.damaged.iter().filter_map(|block| ShardId::of(*block)) {
-            skipped.pass_over(self.make(block).await)?;
+            skipped.pass_over(self.make(block, block.code).await)?;
         }
         let places = self.places(view);
         let is_new =
@@ -165,6 +195,13 @@ impl Repair {
         let sources: BTreeSet<_> = slots
             .flat_map(|slot| [Some(slot.disk), slot.former])
             .flatten()
+            // A disk that leaves without a successor has no slots any more.
+            .chain(
+                view.disks
+                    .iter()
+                    .filter(|(_, known)| known.record.reduces_redundancy && !groups.is_empty())
+                    .map(|(disk, _)| *disk),
+            )
             .filter(|disk| *disk != self.disk.id() && with_data.contains(disk))
             .collect();
         // One that answers again before the others are done has not been asked all the same.
@@ -196,19 +233,21 @@ impl Repair {
         loop {
             let listed = self.blocks.disks().list(source, behind, groups).await;
             let listed = listed.map_err(|error| RepairError::Silent { disk: source, source: error })?;
+            let recoding = Recoding::of(self.blocks.disks());
             let own = |block: &BlockId| {
                 let shard = ShardId::of(*block)?;
-                let own = shard.code.shard_of(*places.get(&shard.group())?)?;
-                Some(ShardId { shard: own, ..shard })
+                let code = if recoding.applies_to(shard.code) { Code::Copies } else { shard.code };
+                let own = code.shard_of(*places.get(&shard.group())?)?;
+                Some((ShardId { shard: own, code, ..shard }, shard.code))
             };
             let missing = listed.blocks.iter().filter_map(own);
             let missing =
-                missing.filter(|own| !self.disk.has(own.on_disk()) && !self.disk.was_deleted(own.data));
-            let missing: BTreeSet<_> = missing.collect();
+                missing.filter(|(own, _)| !self.disk.has(own.on_disk()) && !self.disk.was_deleted(own.data));
+            let missing: BTreeMap<_, _> = missing.collect();
             // If it fails, they are missing until the next attempt counts anew.
             self.disk.counts().missing.set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
             stream::iter(missing.into_iter().map(Ok))
-                .try_for_each_concurrent(AT_ONCE, |own| self.make_missing(own, skipped))
+                .try_for_each_concurrent(AT_ONCE, |(own, from)| self.make_missing(own, from, skipped))
                 .await?;
             behind = listed.next_behind;
             if behind.is_none() {
@@ -217,15 +256,19 @@ impl Repair {
         }
     }
 
-    async fn make_missing(&self, shard: ShardId, skipped: &Skipped) -> Result<(), RepairError> {
-        skipped.pass_over(self.make(shard).await)?;
+    async fn make_missing(&self, shard: ShardId, from: Code, skipped: &Skipped) -> Result<(), RepairError> {
+        skipped.pass_over(self.make(shard, from).await)?;
         self.disk.counts().missing.dec();
         Ok(())
     }
 
-    /// Writes a shard to the disk: copied from another disk, or restored from other shards.
-    async fn make(&self, shard: ShardId) -> Result<(), RepairError> {
-        let data = match self.blocks.whole_shard(shard, self.disk.id()).await {
+    /// Writes a shard to the disk: copied from another disk, or restored from shards of the code `from`.
+    async fn make(&self, shard: ShardId, from: Code) -> Result<(), RepairError> {
+        let made = match from == shard.code {
+            true => self.blocks.whole_shard(shard, Some(self.disk.id())).await,
+            false => self.blocks.whole_block(ShardId { code: from, ..shard }).await,
+        };
+        let data = match made {
             Ok(data) => data,
             // An upload that broke off has left less than a block. Where nobody is missing, waiting does not help.
             Err(error @ BlockError::Lost { .. }) if self.blocks.is_everybody_there() => {
@@ -262,7 +305,7 @@ impl Repair {
             behind = Some(*last);
             let mut asked: BTreeMap<DiskId, Vec<BlockId>> = BTreeMap::new();
             let mut foreign = Vec::new();
-            for block in blocks {
+            for block in self.drop_recoded(view, blocks).await? {
                 let holders = self.others_to_have(view, block);
                 if !holders.is_empty() {
                     foreign.push(block);

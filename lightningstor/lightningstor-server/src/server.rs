@@ -1,7 +1,8 @@
 //! The server process: what is opened, what is started, and in which order.
 
-use std::{sync::Arc, time::Duration};
+use std::{io::ErrorKind, path::PathBuf, sync::Arc, time::Duration};
 
+use futures::future::try_join_all;
 use lightningstor_extents::{Disk, OpenError as DiskOpenError, Options};
 use lightningstor_proto::{
     FILE_DESCRIPTOR_SET,
@@ -19,7 +20,10 @@ use photon_runtime::{
     config::{check_address, check_folder},
     errors::chain,
 };
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    task::spawn_blocking,
+};
 
 use crate::{
     api::{Api, BucketsApi, DisksApi, DoctorApi},
@@ -32,8 +36,8 @@ use crate::{
     disks::{Disks, OwnDisk, Peers, PeersApi},
     doctor::Doctor,
     hashing::Hashing,
+    health,
     holdings::Holdings,
-    leftovers::Leftovers,
     lifecycle::Runner,
     metadata::{FlareDbMetadataStore, NAMESPACE},
     metrics::{DiskFigures, Requests, SweepMetrics},
@@ -41,7 +45,7 @@ use crate::{
     pace::Pace,
     repair::{Repair, scrub},
     s3::{Counted, S3},
-    sweep::Sweeper,
+    sweep::{Retention, Sweeper},
 };
 
 const SEALING_KEYS: &str = "sealing_keys_file";
@@ -83,14 +87,12 @@ impl Service for LightningStor {
         context.tasks.spawn_critical("cluster", cluster.clone().run(context.tasks.shutdown()));
         let disks = Disks::new(own.clone(), cluster.clone(), Peers::new(context.tls.as_deref()));
         let blocks = Blocks::new(disks, config.disks.redundancy.into());
-        let leftovers = Leftovers { store: store.clone(), commits: commits.clone() };
         let (place, reached) = (own_place(&config.registry, &context), Arc::new(Notify::new()));
-        let is_acting = look_after(&config.disks, &blocks, &place, &reached, &leftovers, &context);
+        let is_acting = look_after(&config.disks, &blocks, &place, &reached, (&store, &commits), &context);
         let projects = Projects::follow(&config.metadata, &context);
         let joining = Joining {
             store: store.clone(),
             cluster,
-            leftovers,
             disks: own.clone(),
             unopened,
             place,
@@ -108,7 +110,7 @@ impl Service for LightningStor {
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let api = Api::new(objects.clone(), projects.clone(), endpoint, config.s3.region.clone());
         let buckets = BucketsApi { objects: objects.clone(), projects: projects.clone() };
-        let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()));
+        let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()), objects.clone());
         let peers = PeersApi { disks: own, reached };
         let grpc =
             grpc(Arc::new(api), buckets, DisksApi(blocks), doctor, peers, config.server.message_size_max());
@@ -132,25 +134,28 @@ async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, St
 
 /// Opens the disks of this process; returns also why some of them cannot be opened. If none can, the process does not start.
 async fn open_disks(config: &Config) -> Result<(Vec<OwnDisk>, Vec<String>), StartError> {
-    let folders = config.folders();
-    let open = move || {
-        let (mut own, mut failed) = (Vec::new(), Vec::new());
-        for folder in folders {
-            match Disk::open(&folder.join("extents"), &Options::default()) {
-                Ok(disk) => own.push(OwnDisk::new(disk)),
-                Err(error @ DiskOpenError::Io { .. }) => failed.push(error),
-                Err(error) => return Err(error),
-            }
+    let open =
+        |folder: PathBuf| spawn_blocking(move || Disk::open(&folder.join("extents"), &Options::default()));
+    let (mut own, mut failed) = (Vec::new(), Vec::new());
+    for opened in try_join_all(config.folders().into_iter().map(open)).await? {
+        match opened {
+            Ok(disk) => own.push(OwnDisk::new(disk)),
+            Err(error @ DiskOpenError::Io { .. }) => failed.push(error),
+            Err(error) => return Err(error.into()),
         }
-        match failed.pop() {
-            Some(error) if own.is_empty() => Err(error),
-            last => Ok((own, failed.into_iter().chain(last).collect::<Vec<_>>())),
-        }
-    };
-    let (own, failed) = tokio::task::spawn_blocking(open).await??;
+    }
+    if let Some(error) = failed.pop_if(|_| own.is_empty()) {
+        return Err(error.into());
+    }
     let told = |error: DiskOpenError| {
         tracing::error!(error = %chain(&error), "a disk cannot be opened; the others are used");
-        chain(&error).to_string()
+        let is_read_only = matches!(&error, DiskOpenError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem);
+        let hint = if is_read_only {
+            " (under systemd, the unit needs it in ReadWritePaths: run `photon up --install` again)"
+        } else {
+            ""
+        };
+        format!("{}{hint}", chain(&error))
     };
     Ok((own, failed.into_iter().map(told).collect()))
 }
@@ -181,7 +186,7 @@ fn look_after(
     blocks: &Blocks,
     place: &OwnPlace,
     reached: &Arc<Notify>,
-    records: &Leftovers,
+    (store, commits): (&FlareDbMetadataStore, &Commits),
     context: &Context,
 ) -> watch::Receiver<bool> {
     let (acting, is_acting) = watch::channel(false);
@@ -199,14 +204,18 @@ fn look_after(
         registry.register_collector(Box::new(DiskFigures(blocks.disks().clone())));
     });
     let sweeper = Sweeper {
-        store: records.store.clone(),
-        commits: records.commits.clone(),
+        store: store.clone(),
+        commits: commits.clone(),
         disks: blocks.disks().clone(),
         acting: is_acting.clone(),
         grace_s: config.grace_s,
+        retention: Retention::new(config.backup_percent),
         metrics,
     };
     context.tasks.spawn_critical("sweeper", sweeper.run(context.tasks.shutdown()));
+    let report =
+        health::report(blocks.disks().clone(), context.health.condition("disks"), context.tasks.shutdown());
+    context.tasks.spawn_critical("disk health", report);
     let pace = Arc::new(Pace::new(config.repair_bytes_per_s));
     let every = Duration::from_secs(config.scrub_interval_s);
     for disk in blocks.disks().own() {
@@ -266,7 +275,10 @@ fn grpc(
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
         .service(BucketsServer::new(buckets).max_decoding_message_size(message_bytes_max))
         .service(DisksServer::new(disks).max_decoding_message_size(message_bytes_max))
-        .streams(&["/photon.lightningstor.v1.Doctor/Examine"])
+        .streams(&[
+            "/photon.lightningstor.v1.Doctor/Examine",
+            "/photon.lightningstor.v1.Doctor/ResolveOrphans",
+        ])
         .service(DoctorServer::new(doctor).max_decoding_message_size(message_bytes_max))
         .internal(PeersServer::new(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
 }

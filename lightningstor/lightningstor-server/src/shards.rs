@@ -56,6 +56,11 @@ impl ShardId {
         Some(Self { data: on_disk.data, number: number(on_disk), code, shard })
     }
 
+    /// The whole block, as it is called where it is kept in copies.
+    pub(crate) fn as_copy(self) -> Self {
+        Self { code: Code::Copies, shard: 0, ..self }
+    }
+
     pub(crate) fn group(self) -> usize {
         group_of(&self.data.0, self.number)
     }

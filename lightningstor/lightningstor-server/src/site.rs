@@ -25,7 +25,6 @@ use crate::{
     disks::{Disks, OwnDisk, Peers},
     hashing::Hashing,
     holdings::Holdings,
-    leftovers::Leftovers,
     metadata::{FlareDbMetadataStore, NAMESPACE},
     objects::Objects,
     pace::Pace,
@@ -111,12 +110,10 @@ impl Site {
             running.spawn(scrub(disk.clone(), Pace::new(u64::MAX), Duration::from_millis(100), stop.clone()));
         }
         let reached = Arc::new(Notify::new());
-        let leftovers = Leftovers { store: store.clone(), commits: commits.clone() };
         let place = OwnPlace { address, zone: String::new() };
         let joining = Joining {
             store: store.clone(),
             cluster,
-            leftovers,
             disks: own,
             unopened: Vec::new(),
             place,

@@ -5,7 +5,11 @@
 //!
 //! The process that leaves data to the dead says by its own clock until when the data stays. So the earliest time of all processes
 //! counts: a clock that is ahead deletes nothing too soon.
+//!
+//! Only a record is a reason to delete. One whose data a backup needs moves to `retained/` first; one whose data an absent disk may still have
+//! moves to `missed/`, and is swept again when all disks are back or removed.
 
+mod retention;
 mod shares;
 mod uploads;
 
@@ -18,16 +22,22 @@ use photon_runtime::errors::chain;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::retention::Retention;
 use crate::{
     commits::{Change, Commits, Refused},
     data::GRACE_S,
     disks::{DiskError, Disks},
-    metadata::{FlareDbMetadataStore, keys, records::DeadRecord},
+    metadata::{
+        FlareDbMetadataStore, keys,
+        records::{DeadRecord, DiskState},
+    },
     metrics::SweepMetrics,
 };
 
 /// Between two looks at the dead.
 const EVERY: Duration = Duration::from_secs(10);
+/// Extents of a disk that get their summary between two looks.
+const SUMMARIES_MAX: usize = 16;
 /// Records that are swept together.
 const RECORDS_MAX: usize = 200;
 
@@ -41,7 +51,16 @@ pub(crate) struct Sweeper {
     pub(crate) acting: watch::Receiver<bool>,
     /// How long dead data stays.
     pub(crate) grace_s: u64,
+    pub(crate) retention: Retention,
     pub(crate) metrics: SweepMetrics,
+}
+
+/// The disks that data is deleted from.
+#[derive(Debug)]
+struct Targets {
+    disks: Vec<DiskId>,
+    /// No disk is away or has failed.
+    is_all: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +82,7 @@ impl Sweeper {
                     self.sweep_all().await;
                 } else {
                     self.metrics.late_s.set(0);
+                    self.retention.reset().await;
                 }
                 self.compact().await;
                 sleep(EVERY).await;
@@ -85,13 +105,16 @@ impl Sweeper {
         }
     }
 
-    async fn sweep_all(&self) {
+    pub(crate) async fn sweep_all(&self) {
         loop {
             match self.sweep().await {
                 Ok(true) => {}
-                Ok(false) => return,
+                Ok(false) => break,
                 Err(error) => return tracing::warn!(error = %chain(&error), "dead data stays for now"),
             }
+        }
+        if let Err(error) = self.review_retained().await {
+            tracing::warn!(error = %chain(&error), "data of old backups stays for now");
         }
     }
 
@@ -104,33 +127,44 @@ impl Sweeper {
         let now = self.due_until();
         let page = self.store.page(&scan, None).await?;
         self.metrics.late_s.set(late_s(&page.records, now));
-        let view = self.disks.cluster().view();
-        let disks: Vec<DiskId> = view.with_data().collect();
-        // A process that has just started knows none yet.
-        if disks.is_empty() || disks.iter().any(|disk| self.disks.is_silent(*disk)) {
-            return Ok(is_more_released);
-        }
+        let Some(targets) = self.targets() else { return Ok(is_more_released) };
         let is_due = |record: &Record| keys::due_unix_s(&record.key).is_some_and(|due| due <= now);
         let due: Vec<Record> = page.records.into_iter().take_while(is_due).collect();
-        let doomed = self.doom(&due).await?;
-        let data: Vec<DataId> = doomed.iter().flat_map(|(record, _)| data_of(record)).collect();
-        // Until no disk has had any: one may have moved to another that had been asked before.
-        while !data.is_empty() && self.disks.delete(&disks, &data).await? > 0 {}
-        self.metrics.swept.inc_by(data.len() as u64);
-        // A disk that is away and answers is coming back. When it looked for data that nobody needs, this was noted still.
-        let is_returning = |disk: &&DiskId| !disks.contains(disk) && !self.disks.is_silent(**disk);
-        for disk in view.disks.keys().filter(is_returning).filter(|_| !data.is_empty()) {
-            if let Err(error) = self.disks.delete(&[*disk], &data).await {
-                tracing::debug!(%disk, %error, "a disk that is away keeps dead data");
-            }
+        let mut is_more = is_more_released || due.len() == RECORDS_MAX;
+        self.delete(&self.retain(due).await?, &targets).await?;
+        if targets.is_all {
+            let missed = self.store.scan(keys::MISSED, RECORDS_MAX, None).await?.records;
+            self.delete(&missed, &targets).await?;
+            is_more |= missed.len() == RECORDS_MAX;
         }
-        let gone = doomed.iter().map(|(record, version)| {
-            let compares = vec![Compare { key: record.key.clone(), version: *version }];
-            let writes = vec![Write::Delete { key: record.key.clone() }];
-            self.commits.commit(Change { compares, writes, ..Change::default() })
+        Ok(is_more)
+    }
+
+    /// The disks to delete from; `None` while one of them is silent.
+    fn targets(&self) -> Option<Targets> {
+        let view = self.disks.cluster().view();
+        let disks: Vec<DiskId> = view.with_data().collect();
+        let is_all = view.disks.iter().all(|(disk, known)| {
+            matches!(known.record.state, DiskState::Used | DiskState::Draining)
+                && self.disks.takes_data(*disk)
         });
+        // A process that has just started knows none yet.
+        let all_answer = !disks.is_empty() && !disks.iter().any(|disk| self.disks.is_silent(*disk));
+        all_answer.then_some(Targets { disks, is_all })
+    }
+
+    /// Deletes the data of these records, and then the records.
+    async fn delete(&self, records: &[Record], targets: &Targets) -> Result<(), SweepError> {
+        let doomed = self.doom(records).await?;
+        let data: Vec<DataId> = doomed.iter().flat_map(|(record, _)| dead_of(record).ids()).collect();
+        // Until no disk has had any: one may have moved to another that had been asked before.
+        while !data.is_empty() && self.disks.delete(&targets.disks, &data).await? > 0 {}
+        self.metrics.swept.inc_by(data.len() as u64);
+        let folder = (!targets.is_all).then_some(keys::MISSED);
+        let gone =
+            doomed.iter().map(|(record, version)| self.commits.commit(removal(record, *version, folder)));
         try_join_all(gone).await?;
-        Ok(is_more_released || due.len() == RECORDS_MAX)
+        Ok(())
     }
 
     /// Writes the records again, so that no upload can claim their data any more. A record that was claimed meanwhile is left out.
@@ -160,15 +194,30 @@ fn late_s(dead: &[Record], now: u64) -> i64 {
 
 async fn compact(disk: &Disk) -> Result<(), WriteError> {
     while disk.compact().await? {}
+    for _ in 0..SUMMARIES_MAX {
+        let disk = disk.clone();
+        if !tokio::task::spawn_blocking(move || disk.summarize()).await.unwrap_or(false) {
+            break;
+        }
+    }
     Ok(())
 }
 
+/// The change that removes a record at a version, and puts it into another folder if one is given.
+fn removal(record: &Record, version: Version, folder: Option<&str>) -> Change {
+    let name = record.key.rsplit('/').next().unwrap_or_default();
+    let mut writes = vec![Write::Delete { key: record.key.clone() }];
+    writes.extend(
+        folder.map(|folder| Write::Put { key: [folder, name].concat(), value: record.value.clone() }),
+    );
+    Change { compares: vec![Compare { key: record.key.clone(), version }], writes, ..Change::default() }
+}
+
 /// The data that a record names.
-fn data_of(record: &Record) -> Vec<DataId> {
-    let data = record.decode().map(|dead: DeadRecord| dead.ids());
-    data.unwrap_or_else(|error| {
+fn dead_of(record: &Record) -> DeadRecord {
+    record.decode().unwrap_or_else(|error| {
         tracing::error!(error = %chain(&error), key = record.key, "a record among the dead cannot be read");
-        Vec::new()
+        DeadRecord::default()
     })
 }
 

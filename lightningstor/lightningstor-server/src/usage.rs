@@ -9,7 +9,11 @@ use metadata_store::{Commit, Compare, Entity, MetadataStore as _, StoreError, Ve
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::metadata::{FlareDbMetadataStore, head::Listed, keys};
+use crate::metadata::{
+    FlareDbMetadataStore,
+    head::{Head, Listed},
+    keys,
+};
 
 /// Buckets whose rows are kept in memory.
 const ROWS_MAX: usize = 10_000;
@@ -51,6 +55,14 @@ impl Usage {
             true => Self::default(),
             false => Self { objects: 1, bytes: i64::try_from(listed.bytes).unwrap_or(i64::MAX) },
         }
+    }
+
+    /// What a part of an upload takes, and in which bucket.
+    pub(crate) fn of_part(part: &Head) -> Option<(Uuid, Self)> {
+        Some((
+            Uuid::from_slice(&part.details.counted_in).ok()?,
+            Self { objects: 0, ..Self::of(&part.listed) },
+        ))
     }
 
     /// Whether there is room for a change where so much is left. What becomes less always has room.

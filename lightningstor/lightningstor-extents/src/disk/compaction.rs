@@ -7,12 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Disk, bytes, deleted};
+use super::{Disk, bytes};
 use crate::{
     BLOCK_BYTES_MAX, BlockId, ReadError, WriteError,
-    extent::Extent,
-    index::{Filled, Place},
+    extent::{self, Extent},
+    index::{Filled, Index, Place},
     record::{Header, Kind},
+    summary::{Entry, Summary},
     writer::Job,
 };
 
@@ -21,19 +22,24 @@ const DEAD_SHARE: u64 = 8;
 /// ...and than this part of an extent.
 const SMALL_SHARE: u32 = 32;
 
+/// Holes are punched into an extent once so many more of its pages are dead.
+const PUNCHED_PAGES_MIN: u32 = 16;
 /// Before an extent with a damaged block is looked at again. Until then, there may be a better one elsewhere.
 const STUCK: Duration = Duration::from_secs(3_600);
 
 impl Disk {
     /// Gives back the room of one extent, if more than an eighth of what lives on the disk is dead; whether it was so. What lives
-    /// in the extent is written again elsewhere first.
+    /// in the extent is written again elsewhere first. A disk that is short of space frees dead blocks where they lie, which needs no room.
     ///
     /// # Errors
     /// When the disk is full or broken. An extent with a damaged block stays for now, and others are given back.
     pub async fn compact(&self) -> Result<bool, WriteError> {
-        let Some(extent) = self.deadest() else { return Ok(false) };
-        let number = extent.number;
-        match self.give_back(extent).await {
+        let (number, freed) = match (self.unpunched(), self.deadest()) {
+            (Some(extent), _) => (extent.number, self.punch(extent).await),
+            (None, Some(extent)) => (extent.number, self.give_back(extent).await),
+            (None, None) => return Ok(false),
+        };
+        match freed {
             Ok(()) => Ok(true),
             Err(CompactError::Write(error)) => Err(error),
             Err(error) => {
@@ -41,6 +47,55 @@ impl Disk {
                 self.stuck().insert(number, Instant::now());
                 Ok(true)
             }
+        }
+    }
+
+    /// Writes the summary of one sealed extent that has none, so that the next start is quick; whether there was one. Blocks.
+    pub fn summarize(&self) -> bool {
+        let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut sealed = index.extents.values_mut().rev().skip(1);
+        let Some(filled) = sealed.find(|filled| !filled.is_summarized) else { return false };
+        filled.is_summarized = true;
+        let extent = filled.extent.clone();
+        drop(index);
+        if let Err(error) = Summary::scan(&extent).and_then(|summary| summary.store(&self.0.folder, &extent))
+        {
+            tracing::warn!(%error, extent = extent.number, "an extent has no summary; the next start reads all of it");
+        }
+        true
+    }
+
+    /// Takes an extent with newly dead blocks, if the disk is short of space.
+    fn unpunched(&self) -> Option<Extent> {
+        self.usage().ok().filter(|usage| usage.is_short)?;
+        let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
+        let filled =
+            index.extents.values_mut().find(|filled| filled.dead() >= filled.punched + PUNCHED_PAGES_MIN)?;
+        filled.punched = filled.dead();
+        Some(filled.extent.clone())
+    }
+
+    async fn punch(&self, extent: Extent) -> Result<(), CompactError> {
+        // From here on, the index knows every block of the extent.
+        self.ask(Job::Seal { extent: extent.number }).await?;
+        let (disk, sealed) = (self.clone(), extent.clone());
+        let punching = tokio::task::spawn_blocking(move || {
+            let mut is_supported = true;
+            sealed.visit(|at, header| {
+                let place = Place { extent: sealed.number, at, bytes: bytes(header) };
+                // Only what is known to be deleted or moved: the start may have missed a record that can be read now.
+                let is_dead =
+                    |index: &Index| index.is_buried(header.id) && index.place(header.id) != Some(place);
+                if is_supported && header.kind == Kind::Block && is_dead(&disk.index()) {
+                    is_supported = sealed.punch(at, header)?;
+                }
+                Ok(())
+            })?;
+            Ok::<_, io::Error>(is_supported)
+        });
+        match punching.await.map_err(|_died| WriteError::Closed)?? {
+            true => Ok(()),
+            false => self.give_back(extent).await,
         }
     }
 
@@ -78,7 +133,8 @@ impl Disk {
         if !ids.is_empty() {
             self.ask(Job::StayDeleted { ids }).await?;
         }
-        self.ask(Job::Remove { extent: stock.extent, dead: stock.records }).await?;
+        self.ask(Job::Remove { extent: stock.extent, dead: stock.records, is_damaged: stock.is_damaged })
+            .await?;
         Ok(())
     }
 
@@ -93,7 +149,7 @@ impl Disk {
     fn deadest(&self) -> Option<Extent> {
         let (stuck, index) = (self.stuck(), self.index());
         let small = u64::from(self.0.extent_room / SMALL_SHARE);
-        let dead = |filled: &Filled| u64::from(filled.end.saturating_sub(filled.live));
+        let dead = |filled: &Filled| u64::from(filled.dead());
         let (all, live) = index
             .extents
             .values()
@@ -110,20 +166,17 @@ impl Disk {
 
     /// What is in an extent.
     fn take_stock(&self, extent: &Extent) -> io::Result<Stock> {
-        let mut stock = Stock { extent: extent.number, ..Stock::default() };
-        extent.visit(|at, header| {
-            match header.kind {
-                Kind::Block => {
-                    let place = Place { extent: extent.number, at, bytes: bytes(header) };
-                    if self.index().place(header.id) == Some(place) {
-                        stock.live.push((header.id, place));
-                    }
-                    stock.records.push(header.id);
-                }
-                Kind::Deletion => stock.deleted.extend(deleted(extent, at, header)),
+        let Summary { entries, end, gaps } = Summary::scan(extent)?;
+        let is_damaged =
+            gaps > 0 || !extent::is_blank_from(&extent::path(&self.0.folder, extent.number), end)?;
+        let mut stock = Stock { extent: extent.number, is_damaged, ..Stock::default() };
+        for Entry { id, at, bytes } in entries {
+            let place = Place { extent: extent.number, at, bytes };
+            if self.index().place(id) == Some(place) {
+                stock.live.push((id, place));
             }
-            Ok(())
-        })?;
+            if bytes == 0 { &mut stock.deleted } else { &mut stock.records }.push(id);
+        }
         Ok(stock)
     }
 }
@@ -132,6 +185,8 @@ impl Disk {
 #[derive(Debug, Default)]
 struct Stock {
     extent: u32,
+    /// Some of its content is not recognized.
+    is_damaged: bool,
     live: Vec<(BlockId, Place)>,
     /// Blocks of all its records, dead or alive.
     records: Vec<BlockId>,

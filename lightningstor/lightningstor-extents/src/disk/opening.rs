@@ -8,12 +8,12 @@ use std::{
 
 use nix::fcntl::{Flock, FlockArg};
 
-use super::{bytes, deleted};
+use super::bytes;
 use crate::{
     BlockId, DiskId, OpenError,
     extent::{self, Extent},
     index::{Filled, Index, Place},
-    record::Kind,
+    summary::{Entry, Summary},
     writer::{UNSYNCED_MAX, sync_folder},
 };
 
@@ -47,22 +47,28 @@ pub(super) fn own_id(folder: &Path) -> io::Result<DiskId> {
 /// Reads what is on the disk, in the order in which it was written.
 pub(super) fn read(folder: &Path) -> Result<Index, OpenError> {
     let failed = |source| OpenError::Io { path: folder.to_owned(), source };
-    let mut numbers = Vec::new();
+    let (mut numbers, mut index) = (Vec::new(), Index::default());
     for entry in fs::read_dir(folder).map_err(failed)? {
-        numbers.extend(extent::number_of(&entry.map_err(failed)?.path()));
+        let path = entry.map_err(failed)?.path();
+        numbers.extend(extent::number_of(&path));
+        if path.extension().is_some_and(|extension| extension == "damaged") {
+            index.damaged_files.push(path);
+        }
     }
     numbers.sort_unstable();
-    let mut index = Index::default();
     for number in numbers {
         let path = extent::path(folder, number);
         let failed = |source| OpenError::Io { path: path.clone(), source };
         match Extent::open(folder, number)? {
-            Some(extent) => read_extent(&mut index, extent).map_err(failed)?,
-            None if extent::was_begun(&path).map_err(failed)? => {
-                tracing::error!(file = %path.display(), "an extent cannot be read; its file stays");
+            Some(extent) => read_extent(&mut index, folder, &extent).map_err(failed)?,
+            None if extent::is_blank_from(&path, 0).map_err(failed)? => {
+                tracing::warn!(file = %path.display(), "an extent has nothing but zeros, and is removed");
+                fs::remove_file(&path).map_err(failed)?;
             }
-            // Nothing in it was acknowledged.
-            None => fs::remove_file(&path).map_err(failed)?,
+            None => {
+                tracing::error!(file = %path.display(), "an extent cannot be read; its file stays");
+                index.damaged_files.push(path);
+            }
         }
     }
     Ok(index)
@@ -83,33 +89,30 @@ pub(super) fn unfinished(index: &Index) -> io::Result<Vec<BlockId>> {
     Ok(ids)
 }
 
-fn read_extent(index: &mut Index, extent: Extent) -> io::Result<()> {
-    let number = extent.number;
-    index.extents.insert(number, Filled { extent: extent.clone(), end: 1, live: 0 });
-    let (end, gaps) = extent.visit(|at, header| {
-        match header.kind {
+fn read_extent(index: &mut Index, folder: &Path, extent: &Extent) -> io::Result<()> {
+    let (number, stored) = (extent.number, Summary::load(folder, extent));
+    let is_summarized = stored.is_some();
+    let Summary { entries, end, gaps } = stored.map_or_else(|| Summary::scan(extent), Ok)?;
+    index.extents.insert(number, Filled { end, is_summarized, ..Filled::empty(extent.clone()) });
+    let is_unfinished =
+        |at| Ok::<_, io::Error>(extent.header(at)?.is_none_or(|header| extent.is_unfinished(at, &header)));
+    for record in entries.chunk_by(|one, next| one.at == next.at) {
+        match record[0] {
+            Entry { bytes: 0, .. } => {
+                index.note(number, record.len());
+                record.iter().for_each(|entry| index.delete(entry.id));
+            }
             // Where there is the block already, it was being written again.
-            Kind::Block if index.place(header.id).is_some() && extent.is_unfinished(at, header) => {
-                index.pass_over(header.id);
-            }
-            Kind::Block => index.put(header.id, Place { extent: number, at, bytes: bytes(header) }),
-            Kind::Deletion => {
-                let ids = deleted(&extent, at, header);
-                index.note(number, ids.len());
-                ids.into_iter().for_each(|id| index.delete(id));
-            }
+            Entry { id, at, .. } if index.place(id).is_some() && is_unfinished(at)? => index.pass_over(id),
+            Entry { id, at, bytes } => index.put(id, Place { extent: number, at, bytes }),
         }
-        Ok(())
-    })?;
+    }
     if gaps > 0 {
         tracing::error!(extent = number, gaps, "records of an extent are damaged");
     }
     // A process that was killed leaves the room that it had set aside. What cannot be read stays.
-    if extent.is_blank(end)? {
+    if !is_summarized && extent::is_blank_from(&extent::path(folder, number), end)? {
         extent.cut(end)?;
-    }
-    if let Some(filled) = index.extents.get_mut(&number) {
-        filled.end = end;
     }
     Ok(())
 }

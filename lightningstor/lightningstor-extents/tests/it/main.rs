@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod damage;
+
 use std::{collections::BTreeMap, fs, path::Path};
 
 use bytes::Bytes;
@@ -90,7 +92,7 @@ fn play(steps: Vec<Step>) {
                     gone.push(number);
                 }
                 Step::Delete(_) => {}
-                Step::Compact => while disk.compact().await.unwrap() {},
+                Step::Compact => while disk.compact().await.unwrap() || disk.summarize() {},
                 Step::Restart => {
                     drop(disk);
                     disk = open(folder.path());
@@ -265,10 +267,9 @@ async fn damaged_beginning_of_an_extent_costs_no_block() {
         let disk = open(folder.path());
         assert!((1..=3).all(|number| whole(&disk, id(number)).unwrap() == data(number, 50_000)), "byte {at}");
     }
-    // With the first record, all that tells what the others are is gone. Somebody may still want to look at them.
     let bytes = damage(&[0, 4_096]);
     let disk = open(folder.path());
-    assert!(!disk.has(id(1)));
+    assert_eq!(disk.blocks(None, 9), [id(2), id(3)]);
     disk.write(id(4), data(4, 10)).await.unwrap();
     assert_eq!(fs::read(&file).unwrap(), bytes);
 }
@@ -316,7 +317,7 @@ async fn damaged_block_keeps_no_other_extent_from_giving_its_room_back() {
 }
 
 #[tokio::test]
-async fn block_that_is_not_recognized_any_more_goes_with_its_extent() {
+async fn block_that_is_not_recognized_any_more_is_set_aside_with_its_extent() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     for number in 1..=3 {
@@ -325,8 +326,12 @@ async fn block_that_is_not_recognized_any_more_goes_with_its_extent() {
     disk.delete(vec![id(1)]).await.unwrap();
     // In the head of the second one.
     change_byte(folder.path(), 4_096 * 38 + 20);
-    assert!(disk.compact().await.unwrap());
+    while disk.compact().await.unwrap() {}
     assert_eq!([1, 2, 3].map(|number| disk.has(id(number))), [false, false, true]);
+    let aside = disk.damaged_files();
+    assert!(fs::metadata(&aside[0]).unwrap().len() > 450_000);
+    drop(disk);
+    assert_eq!(open(folder.path()).damaged_files(), aside);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use super::{allow, store_failed};
 use crate::{
     blocks::Blocks,
     cluster::{KnownDisk, View, what_to_do},
+    health,
     metadata::{
         keys,
         records::{DiskRecord, DiskState},
@@ -34,7 +35,7 @@ impl DisksApi {
     }
 }
 
-fn shown(view: &View, disk: DiskId, known: &KnownDisk) -> Disk {
+fn shown(blocks: &Blocks, view: &View, disk: DiskId, known: &KnownDisk) -> Disk {
     let slots = || view.map.groups().iter().flatten().flatten().filter(|slot| slot.disk == disk);
     let count = |slots: usize| u32::try_from(slots).unwrap_or(u32::MAX);
     let state = match known.record.state {
@@ -45,7 +46,11 @@ fn shown(view: &View, disk: DiskId, known: &KnownDisk) -> Disk {
         DiskState::Failed => State::Failed,
     };
     let failure = known.record.failure.as_ref().map(|why| format!("{why}; {}", what_to_do(disk)));
+    let usage = blocks.disks().usage(disk);
     Disk {
+        used_bytes: usage.as_ref().map(|usage| usage.used_bytes),
+        free_bytes: usage.map(|usage| usage.free_bytes),
+        warnings: health::warnings(blocks.disks(), disk),
         id: disk.to_string(),
         address: known.record.address.clone(),
         zone: known.record.zone.clone(),
@@ -65,7 +70,7 @@ impl Disks for DisksApi {
     ) -> Result<Response<ListDisksResponse>, Status> {
         allow(&request, Action::Read)?;
         let view = self.0.disks().cluster().view();
-        let disks = view.disks.iter().map(|(disk, known)| shown(&view, *disk, known)).collect();
+        let disks = view.disks.iter().map(|(disk, known)| shown(&self.0, &view, *disk, known)).collect();
         Ok(Response::new(ListDisksResponse { disks }))
     }
 
@@ -74,7 +79,7 @@ impl Disks for DisksApi {
         request: Request<DrainDiskRequest>,
     ) -> Result<Response<DrainDiskResponse>, Status> {
         allow(&request, Action::Admin)?;
-        let DrainDiskRequest { id, is_cancelled, is_gone } = request.into_inner();
+        let DrainDiskRequest { id, is_cancelled, is_gone, reduces_redundancy } = request.into_inner();
         let (disk, _) = self.known(&id)?;
         let state = match (is_cancelled, is_gone) {
             (false, false) => DiskState::Draining,
@@ -84,15 +89,17 @@ impl Disks for DisksApi {
                 return Err(Status::invalid_argument("is_cancelled and is_gone: at most one is accepted"));
             }
         };
-        if state == DiskState::Draining && !self.0.disks().cluster().view().can_empty(disk) {
+        if state == DiskState::Draining
+            && !self.0.disks().cluster().view().can_empty(disk, reduces_redundancy)
+        {
             return Err(Status::failed_precondition(
-                "too few other disks could take its data; add one first",
+                "too few other disks could take its data; add one first, or accept fewer copies with --reduce-redundancy",
             ));
         }
         // One that is away, or has failed, is used again when it is back.
         let change = |record: DiskRecord| match record.state {
             DiskState::Away | DiskState::Failed if !is_gone => Some(record),
-            _ => Some(DiskRecord { state, ..record }),
+            _ => Some(DiskRecord { state, reduces_redundancy, ..record }),
         };
         let changed = self.0.disks().cluster().change_disk(disk, change).await;
         changed.map_err(|error| store_failed(&error))?;
@@ -110,6 +117,9 @@ impl Disks for DisksApi {
         let mut slots = view.map.groups().iter().flatten().flatten();
         // Who fills a slot may still read what this disk has.
         let is_needed = slots.any(|slot| slot.disk == disk || slot.former == Some(disk));
+        // Without a successor, it has no slot long before the others have everything.
+        let has_data = self.0.disks().usage(disk).is_none_or(|usage| usage.used_bytes > 0);
+        let is_needed = is_needed || known.record.reduces_redundancy && has_data;
         let refusal = match known.record.state {
             DiskState::Draining | DiskState::Failed if !is_needed => None,
             DiskState::Away => None,

@@ -3,14 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
-use lightningstor_proto::v1::{ExamineRequest, ExamineResponse, doctor_server};
+use lightningstor_proto::v1::{
+    ExamineRequest, ExamineResponse, Orphan, ResolveOrphansRequest, doctor_server,
+};
 use photon_runtime::Action;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tonic::{Request, Response, Status};
 
 use super::{allow, store_failed};
 use crate::{
     doctor::{Doctor, Examined},
+    objects::Objects,
     pace::Pace,
 };
 
@@ -21,29 +24,50 @@ const TOLD_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct DoctorApi {
     doctor: Doctor,
+    objects: Objects,
     turn: Arc<Semaphore>,
 }
 
 impl DoctorApi {
-    pub(crate) fn new(doctor: Doctor) -> Self {
-        Self { doctor, turn: Arc::new(Semaphore::new(1)) }
+    pub(crate) fn new(doctor: Doctor, objects: Objects) -> Self {
+        Self { doctor, objects, turn: Arc::new(Semaphore::new(1)) }
+    }
+
+    fn take_turn(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let busy = |_taken| {
+            Status::resource_exhausted(
+                "this process is examining the data for somebody else; try again later",
+            )
+        };
+        Arc::clone(&self.turn).try_acquire_owned().map_err(busy)
     }
 }
 
 #[tonic::async_trait]
 impl doctor_server::Doctor for DoctorApi {
     type ExamineStream = BoxStream<'static, Result<ExamineResponse, Status>>;
+    type ResolveOrphansStream = BoxStream<'static, Result<Orphan, Status>>;
+
+    async fn resolve_orphans(
+        &self,
+        request: Request<ResolveOrphansRequest>,
+    ) -> Result<Response<Self::ResolveOrphansStream>, Status> {
+        allow(&request, Action::Admin)?;
+        let _turn = self.take_turn()?;
+        let orphans = self.doctor.orphans(self.objects.clone(), request.into_inner()).await;
+        let orphans = orphans.map_err(|error| store_failed(&error))?;
+        let resolved = futures::stream::unfold(orphans, |mut orphans| async move {
+            Some((Ok(orphans.next().await?), orphans))
+        });
+        Ok(Response::new(Box::pin(resolved)))
+    }
 
     async fn examine(
         &self,
         request: Request<ExamineRequest>,
     ) -> Result<Response<Self::ExamineStream>, Status> {
         allow(&request, Action::Admin)?;
-        let turn = Arc::clone(&self.turn).try_acquire_owned().map_err(|_taken| {
-            Status::resource_exhausted(
-                "this process is examining the data for somebody else; try again later",
-            )
-        })?;
+        let turn = self.take_turn()?;
         let ExamineRequest { read_bytes_per_s } = request.into_inner();
         let pace = (read_bytes_per_s > 0).then(|| Pace::new(read_bytes_per_s));
         let (telling, examined) = watch::channel(Examined::default());

@@ -10,13 +10,20 @@ use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use super::{Api, owned::Caller, refused, store_failed};
-use crate::commits::Refused;
+use crate::{commits::Refused, quotas::Quota};
 
 impl Api {
     /// What a project has and may have now.
     async fn held(&self, project: Project) -> Result<v1::Project, Status> {
         let held = self.objects.holdings.of(&project.id).await.map_err(|error| store_failed(&error))?;
+        let quotas = &self.objects.commits.project_quotas;
+        let read = tokio::try_join!(quotas.quota(&project.id), quotas.used(&project.id));
+        let ((_, quota), used) = read.map_err(|error| store_failed(&error))?;
         Ok(v1::Project {
+            bytes: used.bytes.try_into().unwrap_or(0),
+            objects: used.objects.try_into().unwrap_or(0),
+            quota: (quota != Quota::default())
+                .then_some(v1::Quota { bytes: quota.bytes, objects: quota.objects }),
             id: project.id,
             name: project.name,
             buckets: held.buckets.count,
@@ -49,10 +56,18 @@ impl Projects for Api {
         request: Request<LimitProjectRequest>,
     ) -> Result<Response<LimitProjectResponse>, Status> {
         let caller = Caller::admit(&request, Action::Admin)?;
-        let LimitProjectRequest { project, buckets_max, access_keys_max } = request.into_inner();
+        let LimitProjectRequest { project, buckets_max, access_keys_max, bytes_max, objects_max } =
+            request.into_inner();
         let project = self.project(&caller, &project).await?;
         let limited = self.objects.holdings.limit(&project.id, buckets_max, access_keys_max).await;
         limited.map_err(|error| refused(&error))?;
+        let quota = Quota { bytes: bytes_max, objects: objects_max };
+        self.objects
+            .commits
+            .project_quotas
+            .set(&project.id, quota)
+            .await
+            .map_err(|error| store_failed(&error))?;
         Ok(Response::new(LimitProjectResponse { project: Some(self.held(project).await?) }))
     }
 

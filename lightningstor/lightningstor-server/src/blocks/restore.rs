@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use crate::placement::Code;
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use lightningstor_extents::DiskId;
 
 use super::{BlockError, Blocks};
@@ -12,13 +12,26 @@ use crate::shards::ShardId;
 
 impl Blocks {
     /// A whole shard, for a disk that lacks it.
-    pub(crate) async fn whole_shard(&self, shard: ShardId, lacking: DiskId) -> Result<Bytes, BlockError> {
-        for disk in self.holders(shard).into_iter().filter(|disk| *disk != lacking) {
+    pub(crate) async fn whole_shard(
+        &self,
+        shard: ShardId,
+        lacking: Option<DiskId>,
+    ) -> Result<Bytes, BlockError> {
+        for disk in self.holders(shard).into_iter().filter(|disk| Some(*disk) != lacking) {
             if let Ok(data) = self.disks.read(disk, shard.on_disk(), 0..usize::MAX).await {
                 return Ok(data);
             }
         }
-        self.restore(shard, 0..usize::MAX, Some(lacking)).await
+        self.restore(shard, 0..usize::MAX, lacking).await
+    }
+
+    /// The whole block that a shard is of, with the zeros that fill up its last part.
+    pub(crate) async fn whole_block(&self, of: ShardId) -> Result<Bytes, BlockError> {
+        let parts = (0..).take(of.code.parts()).map(|shard| self.whole_shard(ShardId { shard, ..of }, None));
+        match try_join_all(parts).await {
+            Ok(parts) => Ok(parts.concat().into()),
+            Err(_) => self.whole_shard(of.as_copy(), None).await,
+        }
     }
 
     /// Makes a part of a shard that no holder has: of others, or of what any disk still has of it.
@@ -40,8 +53,10 @@ impl Blocks {
             return Ok(restored);
         }
         let mut everywhere = Vec::new();
-        for disk in self.disks.cluster().view().with_data().filter(|disk| Some(*disk) != lacking) {
-            everywhere.extend(others.iter().chain([&wanted]).map(|shard| (*shard, disk)));
+        for disk in self.disks.cluster().view().with_data() {
+            // The disk that lacks this shard may have another one from an earlier slot.
+            let itself = (Some(disk) != lacking).then_some(&wanted);
+            everywhere.extend(others.iter().chain(itself).map(|shard| (*shard, disk)));
         }
         let restored = self.gather(wanted, everywhere, &part).await?;
         restored.ok_or(BlockError::Lost { data: wanted.data, number: wanted.number })

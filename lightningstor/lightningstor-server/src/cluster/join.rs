@@ -17,7 +17,6 @@ use super::{Cluster, KnownDisk};
 use crate::{
     clock,
     disks::OwnDisk,
-    leftovers::Leftovers,
     metadata::{
         FlareDbMetadataStore, keys,
         records::{DiskRecord, DiskState},
@@ -40,7 +39,6 @@ pub(crate) struct OwnPlace {
 pub(crate) struct Joining {
     pub(crate) store: FlareDbMetadataStore,
     pub(crate) cluster: Cluster,
-    pub(crate) leftovers: Leftovers,
     pub(crate) disks: Vec<OwnDisk>,
     /// Why other disks of this process could not be opened.
     pub(crate) unopened: Vec<String>,
@@ -55,7 +53,7 @@ impl Joining {
     pub(crate) async fn run(self, condition: &Condition) {
         loop {
             match self.join().await {
-                Ok(missing) if missing.len() <= self.unopened.len() => {
+                Ok(missing) => {
                     if !self.cluster.view().is_placed() {
                         condition.not_ready("it is not known yet which disks get new data");
                     }
@@ -66,10 +64,6 @@ impl Joining {
                     self.until_news(&failed).await;
                     continue;
                 }
-                Ok(missing) => condition.not_ready(format!(
-                    "disk {} was here and is not any more; mount it and restart, or, if it is gone for good: photon storage disk remove {}",
-                    missing[0], missing[0]
-                )),
                 Err(error) => {
                     tracing::warn!(error = %chain(&error), "the disks are not in use yet");
                     condition.not_ready(chain(&error).to_string());
@@ -90,6 +84,9 @@ impl Joining {
     /// Says what has to be done about disks that have failed. The process is ready as long as any disk takes data.
     fn tell(&self, failed: &[(DiskId, String)], condition: &Condition) {
         let words = match (failed, &self.unopened[..]) {
+            ([(disk, why), ..], _) if why.is_empty() => format!(
+                "disk {disk} was here and is not any more; mount it and restart, or, if it is gone for good: photon storage disk remove {disk}"
+            ),
             ([(disk, why), ..], _) => format!("disk {disk} has failed: {why}; {}", what_to_do(*disk)),
             ([], [why, ..]) => format!("a disk cannot be opened: {why}; mend or replace it, and restart"),
             ([], []) => return condition.ok(),
@@ -157,7 +154,7 @@ impl Joining {
         }
     }
 
-    /// A disk that the cluster knows is here. Others may have deleted data while it was away.
+    /// A disk that the cluster knows is here. The sweeper deletes what was deleted while it was away.
     async fn come_back(&self, disk: &OwnDisk, record: &DiskRecord) -> Result<(), StoreError> {
         if let Some(failure) = disk.failure() {
             let failed = |record| Some(DiskRecord { failure: Some(failure.clone()), ..record });
@@ -165,18 +162,18 @@ impl Joining {
         }
         let mut state = record.state;
         if record.failure.is_some() || matches!(state, DiskState::Away | DiskState::Failed) {
-            let buried = self.leftovers.bury(disk).await?;
-            tracing::info!(disk = %disk.id(), buried, "a disk is back");
+            tracing::info!(disk = %disk.id(), "a disk is back");
             state = if state == DiskState::Draining { state } else { DiskState::Used };
         }
-        let record = self.record(disk, state, record.added_unix_ms);
+        let reduces_redundancy = record.reduces_redundancy && state == DiskState::Draining;
+        let record = DiskRecord { reduces_redundancy, ..self.record(disk, state, record.added_unix_ms) };
         self.cluster.change_disk(disk.id(), |_before| Some(record.clone())).await
     }
 
     fn record(&self, disk: &OwnDisk, state: DiskState, added_unix_ms: u64) -> DiskRecord {
         let bytes = disk.disk().usage().map_or(0, |usage| usage.size_bytes);
         let (address, zone) = (self.place.address.to_string(), self.place.zone.clone());
-        DiskRecord { address, zone, bytes, state, added_unix_ms, failure: None }
+        DiskRecord { address, zone, bytes, state, added_unix_ms, failure: None, reduces_redundancy: false }
     }
 }
 

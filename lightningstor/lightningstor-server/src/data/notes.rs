@@ -19,7 +19,7 @@ use super::put_dead;
 use crate::{
     clock,
     commits::{Change, Commits, Refused},
-    metadata::keys,
+    metadata::{keys, records::DeadRecord},
 };
 
 /// Data that is not claimed in this time belongs to nobody: an upload that was given up, or whose process has ended.
@@ -69,7 +69,7 @@ impl Notes {
         let new = || DataId(Uuid::now_v7().into_bytes());
         let (own, spares): (_, Vec<_>) = (new(), iter::repeat_with(new).take(spares).collect());
         let due_s = clock::unix_s() + UNCLAIMED_S;
-        let put = |data: &DataId| put_dead(&keys::dead(due_s, *data), &[*data]);
+        let put = |data: &DataId| put_dead(&keys::dead(due_s, *data), &pending(*data));
         let writes = iter::once(&own).chain(&spares).map(put).collect();
         let version = self.commits.commit(Change { writes, ..Change::default() }).await?;
         let note = |data| Note { data, key: keys::dead(due_s, data), version, made: Instant::now() };
@@ -86,7 +86,7 @@ impl Notes {
         note.claim(&mut change);
         // A commit may write a key only once.
         change.writes.retain(|_| key != note.key);
-        change.writes.push(put_dead(&key, &[note.data]));
+        change.writes.push(put_dead(&key, &pending(note.data)));
         let version = self.commits.commit(change).await?;
         *note = Note { data: note.data, key, version, made: Instant::now() };
         Ok(())
@@ -95,6 +95,10 @@ impl Notes {
     fn stock(&self) -> MutexGuard<'_, Stock> {
         self.stock.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn pending(data: DataId) -> DeadRecord {
+    DeadRecord { is_pending: true, ..DeadRecord::of(&[data], 0) }
 }
 
 impl Stock {

@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use lightningstor_extents::{BlockId, DataId, Disk, DiskId};
+use lightningstor_proto::v1::DiskUsage;
 use tokio::sync::Notify;
 
 use super::{DiskError, Listed, readers::Readers};
@@ -16,6 +17,8 @@ use crate::{metrics::DiskCounts, shards::group};
 
 /// Longest time that moving a block takes.
 const REMEMBERED: Duration = Duration::from_secs(600);
+/// Damaged files that are named.
+const DAMAGED_FILES_MAX: usize = 5;
 /// Blocks of one answer.
 const LISTED_MAX: usize = 10_000;
 /// Blocks that are looked at for one answer.
@@ -62,6 +65,22 @@ impl OwnDisk {
     /// Why nothing can be written to the disk any more; `None`: all is well.
     pub(crate) fn failure(&self) -> Option<String> {
         self.disk.failure().map(|error| error.to_string())
+    }
+
+    /// How full it is. What the file system does not say counts as zero.
+    pub(crate) fn usage(&self) -> DiskUsage {
+        let (usage, by_code) = (self.disk.usage().ok(), self.disk.class_bytes());
+        let damaged = self.disk.damaged_files().into_iter().take(DAMAGED_FILES_MAX);
+        DiskUsage {
+            disk_id: super::id_bytes(self.id()),
+            used_bytes: by_code.iter().sum(),
+            free_bytes: usage.map_or(0, |usage| usage.free_bytes),
+            is_full: usage.is_some_and(|usage| usage.is_full),
+            is_short: usage.is_some_and(|usage| usage.is_short),
+            two_and_one_bytes: by_code[1],
+            four_and_two_bytes: by_code[2],
+            damaged_files: damaged.map(|file| file.display().to_string()).collect(),
+        }
     }
 
     pub(crate) fn checks(&self) -> &Checks {
@@ -160,8 +179,8 @@ impl OwnDisk {
         Ok(count)
     }
 
-    /// Deletes blocks. A disk that has failed forgets them instead, so that nobody has to wait for it; once it is back, it looks for what
-    /// nobody needs.
+    /// Deletes blocks. A disk that has failed forgets them instead, so that nobody has to wait for it; once it is back, the sweeper
+    /// deletes them again.
     pub(crate) async fn remove(&self, blocks: Vec<BlockId>) -> Result<(), DiskError> {
         if self.disk.failure().is_some() {
             self.disk.forget(&blocks);

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lightningstor_proto::v1::{PingRequest, peers_client::PeersClient};
+use lightningstor_proto::v1::{DiskUsage, PingRequest, peers_client::PeersClient};
 use photon_dial::Dialer;
 use photon_runtime::Tls;
 use tonic::{Response, Status, transport::Channel};
@@ -40,6 +40,8 @@ struct Known {
     channel: Channel,
     /// Since when it does not answer.
     silent_since: Option<Instant>,
+    /// Its disks, as of its last answer to a ping; `None`: there was none yet.
+    disks: Option<Vec<DiskUsage>>,
 }
 
 /// Another process.
@@ -73,7 +75,10 @@ impl Peers {
                     let endpoint = self.0.dialer.endpoint(address);
                     let endpoint = endpoint.map_err(|error| DiskError::Failed(error.to_string()))?;
                     let channel = endpoint.connect_lazy();
-                    known.insert(Arc::clone(address), Known { channel: channel.clone(), silent_since: None });
+                    known.insert(
+                        Arc::clone(address),
+                        Known { channel: channel.clone(), silent_since: None, disks: None },
+                    );
                     channel
                 }
             }
@@ -88,7 +93,9 @@ impl Peers {
         let ping = peer.ask(async move |peer| peer.ping(PingRequest { is_acting }).await);
         match tokio::time::timeout(PING_TIMEOUT, ping).await {
             Ok(answer) => {
-                let told = Some(answer.ok()?.unix_ms).filter(|told| *told > 0);
+                let answer = answer.ok()?;
+                self.known().get_mut(address)?.disks = Some(answer.disks);
+                let told = Some(answer.unix_ms).filter(|told| *told > 0);
                 Some(told.map_or(0, |told| clock::unix_ms().saturating_sub(told)))
             }
             Err(_elapsed) => {
@@ -112,6 +119,11 @@ impl Peers {
     /// The time of the slowest clock. What is due by it is due for every process.
     pub(crate) fn earliest_unix_ms(&self) -> u64 {
         clock::unix_ms().saturating_sub(self.0.behind_ms.load(Ordering::Relaxed))
+    }
+
+    /// What the process at an address last said of its disks.
+    pub(super) fn disks(&self, address: &str) -> Option<Vec<DiskUsage>> {
+        self.known().get(address)?.disks.clone()
     }
 
     /// Whether it did not answer when it was last asked.

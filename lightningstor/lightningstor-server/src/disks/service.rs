@@ -51,7 +51,10 @@ impl Peers for PeersApi {
         if asked(request)?.is_acting {
             self.reached.notify_one();
         }
-        Ok(Response::new(PingResponse { unix_ms: clock::unix_ms() }))
+        Ok(Response::new(PingResponse {
+            unix_ms: clock::unix_ms(),
+            disks: self.disks.iter().map(OwnDisk::usage).collect(),
+        }))
     }
 
     async fn write_block(

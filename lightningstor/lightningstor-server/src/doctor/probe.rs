@@ -40,7 +40,7 @@ pub(super) struct Found {
     pub(super) is_lost: bool,
     /// Disks that do not have the shard that they should have.
     pub(super) lacking: Vec<Lack>,
-    /// There is no disk for one of its shards.
+    /// There is no disk for one of its shards, or none on a node of its own.
     pub(super) lacks_disks: bool,
 }
 
@@ -76,6 +76,20 @@ impl Probe {
 
     /// Looks for blocks, each of which is given as one of its shards.
     pub(super) async fn find(&mut self, blocks: &[ShardId]) -> Vec<Found> {
+        let mut found = self.find_as_coded(blocks).await;
+        // What is not whole as its head says may have been re-encoded.
+        let is_doubtful = |at: &usize| blocks[*at].code != Code::Copies && found[*at] != Found::default();
+        let doubtful: Vec<_> = (0..blocks.len()).filter(is_doubtful).collect();
+        let copies: Vec<_> = doubtful.iter().map(|at| blocks[*at].as_copy()).collect();
+        for (at, copy) in doubtful.into_iter().zip(self.find_as_coded(&copies).await) {
+            if !copy.is_lost {
+                found[at] = copy;
+            }
+        }
+        found
+    }
+
+    async fn find_as_coded(&mut self, blocks: &[ShardId]) -> Vec<Found> {
         let view = self.disks.cluster().view();
         let mut asked = Asked::new();
         for (at, block) in blocks.iter().enumerate() {
@@ -88,9 +102,11 @@ impl Probe {
             }
         }
         let there = self.ask(asked, blocks.len()).await;
-        let mut found = Vec::with_capacity(blocks.len());
+        let (mut found, nodes) = (Vec::with_capacity(blocks.len()), view.nodes());
         for (block, there) in blocks.iter().zip(there) {
-            found.push(judge(&view.map.groups()[block.group()], block.code, there, &self.silent));
+            let mut judged = judge(&view.map.groups()[block.group()], block.code, there, &self.silent);
+            judged.lacks_disks |= view.is_crowded(block.group(), block.code, nodes);
+            found.push(judged);
         }
         self.look_everywhere(&view, blocks, &mut found).await;
         found

@@ -83,7 +83,7 @@ impl Said {
         Some(match folder {
             "objects" | "versions" => Self::Object(head()?),
             "parts" => Self::Part(rest.split('/').next()?.parse().ok()?, head()?),
-            "dead" | "released" => {
+            "dead" | "released" | "retained" | "missed" => {
                 let dead: DeadRecord = metadata_store::decode(key, value).ok()?;
                 Self::Dead(dead.ids())
             }

@@ -164,8 +164,8 @@ impl AddAssign for LeftOver {
     }
 }
 
-/// Which of these pieces of data, in order, are still on the disks. Deletions that were under way are over by now.
-pub(super) async fn left_over(disks: &Disks, data: &[DataId]) -> LeftOver {
+/// Which of these pieces of data, in order, are still on the disks, and their bytes. Deletions that were under way are over by now.
+pub(super) async fn left_over(disks: &Disks, data: &[DataId]) -> (Vec<DataId>, u64) {
     let (mut is_there, mut bytes) = (vec![false; data.len()], 0);
     let with_data: Vec<_> = disks.cluster().view().with_data().collect();
     for disk in with_data {
@@ -182,5 +182,5 @@ pub(super) async fn left_over(disks: &Disks, data: &[DataId]) -> LeftOver {
         }
         bytes += shards * sizes.iter().sum::<u64>() / (sizes.len() as u64).max(1);
     }
-    LeftOver { data: is_there.iter().filter(|is_there| **is_there).count() as u64, bytes }
+    (data.iter().zip(is_there).filter_map(|(data, is_there)| is_there.then_some(*data)).collect(), bytes)
 }

@@ -52,7 +52,7 @@ async fn write(site: &Site, key: &str) -> DataId {
 
 /// Leaves data to the dead, as an upload does when it begins.
 async fn announce(site: &Site, data: DataId) {
-    let dead = DeadRecord { data: vec![Uuid::from_bytes(data.0)] };
+    let dead = DeadRecord::of(&[data], 0);
     put(site, keys::dead(u64::from(u32::MAX), data), metadata_store::encode(&dead).unwrap()).await;
 }
 

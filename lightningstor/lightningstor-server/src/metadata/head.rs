@@ -120,6 +120,9 @@ pub(crate) struct Details {
     /// Other objects may have the same data.
     #[prost(bool, tag = "6")]
     pub(crate) is_shared: bool,
+    /// Of a part: the id of the bucket in whose usage it is counted. Empty for parts of earlier releases.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub(crate) counted_in: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -245,12 +248,6 @@ impl Head {
     /// Parts on disks, with their ids.
     pub(crate) fn stored(&self) -> impl Iterator<Item = (DataId, &Stored)> {
         self.details.stored.iter().filter_map(|stored| Some((data_id(stored)?, stored)))
-    }
-
-    /// The data on disks of the head that this is the beginning of; `None`: it does not say so much.
-    pub(crate) fn data_of_beginning(beginning: &Bytes) -> Option<Vec<DataId>> {
-        let head = Self::decode(beginning).ok()?;
-        Some(head.stored().map(|(data, _)| data).collect())
     }
 }
 

@@ -17,6 +17,11 @@
 //! /lightningstor/shares/<first data id>       how many objects have the same data, where there are several
 //! /lightningstor/released/<first data id>/…   an object that had such data is gone
 //! /lightningstor/dead/<when>/<first data id> data on disks that nothing needs, or will if nobody claims it
+//! /lightningstor/retained/<revision>/…       data that died at that revision, and that a backup needs
+//! /lightningstor/missed/…                    deleted data that an absent disk may still have
+//! /lightningstor/backups/<name>              a backup's hold on deleted data
+//! /lightningstor/orphans                     written with each orphan that is recovered or discarded
+//! /lightningstor/project-quotas/<id>         how much all buckets of a project may hold
 //! ```
 //! Keys of objects are any text of up to 1,024 bytes, and stand here as they are: nothing splits or tidies them.
 
@@ -36,6 +41,9 @@ pub(crate) const PARTS: &str = "/lightningstor/parts/";
 pub(crate) const USAGE: &str = "/lightningstor/usage/";
 pub(crate) const RELEASED: &str = "/lightningstor/released/";
 pub(crate) const DEAD: &str = "/lightningstor/dead/";
+pub(crate) const RETAINED: &str = "/lightningstor/retained/";
+pub(crate) const MISSED: &str = "/lightningstor/missed/";
+pub(crate) const ORPHANS: &str = "/lightningstor/orphans";
 pub(crate) const ENDED_UPLOADS: &str = "/lightningstor/ended-uploads/";
 
 pub(crate) fn disk(id: DiskId) -> String {
@@ -63,6 +71,10 @@ pub(crate) fn bucket(name: &str) -> String {
 
 pub(crate) fn project(id: &str) -> String {
     format!("{PREFIX}projects/{id}")
+}
+
+pub(crate) fn project_quota(id: &str) -> String {
+    format!("{PREFIX}project-quotas/{id}")
 }
 
 /// The prefix of all objects of a bucket.

@@ -57,6 +57,9 @@ pub(crate) struct DiskRecord {
     /// Why nothing can be written to it, as its process reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<String>,
+    /// It is drained even where no other disk can take its place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) reduces_redundancy: bool,
 }
 
 /// The state of a disk.
@@ -274,12 +277,22 @@ impl Entity for ShareRecord {
 }
 
 /// Data on disks that is to be deleted: all that an object had, so that one write is enough, however many parts it came in.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeadRecord {
     pub(crate) data: Vec<Uuid>,
+    /// Its size, if that is known.
+    #[serde(default)]
+    pub(crate) bytes: u64,
+    /// An upload may still claim it. `photon restore` drops such records, because one may have done so after the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_pending: bool,
 }
 
 impl DeadRecord {
+    pub(crate) fn of(data: &[DataId], bytes: u64) -> Self {
+        Self { data: data.iter().map(|data| Uuid::from_bytes(data.0)).collect(), bytes, is_pending: false }
+    }
+
     pub(crate) fn ids(&self) -> Vec<DataId> {
         self.data.iter().map(|id| DataId(id.into_bytes())).collect()
     }

@@ -15,6 +15,7 @@ use crate::{
     metadata::{
         keys,
         records::{BucketRecord, Owner, Versioning},
+        replacing,
     },
 };
 
@@ -148,9 +149,10 @@ impl Objects {
             let record = Arc::make_mut(&mut bucket.record);
             change(record)?;
             let key = keys::bucket(&bucket.name);
+            let value = replacing(&self.store, &key, record).await?;
             let change = Change {
                 compares: vec![Compare { key: key.clone(), version: bucket.version }],
-                writes: vec![Write::Put { key, value: metadata_store::encode(record)? }],
+                writes: vec![Write::Put { key, value }],
                 ..Change::default()
             };
             if let Some(version) = self.commits.try_commit(change).await? {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{ATTEMPTS_MAX, ObjectError, Objects};
 use crate::{
     catalog::Bucket,
-    commits::Change,
+    commits::{Change, Refused},
     metadata::{keys, records::Versioning},
     quotas::{self, Books, Quota},
     usage::Usage,
@@ -36,6 +36,17 @@ impl Objects {
         Err(ObjectError::Contended)
     }
 
+    /// Commits a change of a bucket, within the quota of its project.
+    pub(super) async fn commit_in(&self, bucket: &Bucket, change: Change) -> Result<(), Refused> {
+        let (quotas, growth) = (&self.commits.project_quotas, change.usage_of(bucket.record.id));
+        Box::pin(quotas.check(&bucket.record, growth))
+            .await
+            .inspect_err(|_full| self.commits.lately_full.note(bucket.record.id))?;
+        self.commits.commit(change).await?;
+        quotas.count(&bucket.record.project, growth).await;
+        Ok(())
+    }
+
     /// Refuses an object before its data is sent, if its bucket was full lately and still has no room for it.
     pub(crate) async fn admit(&self, bucket: &Bucket, key: &str, bytes: u64) -> Result<(), ObjectError> {
         if !self.commits.lately_full.has(bucket.record.id) {
@@ -49,6 +60,7 @@ impl Objects {
             (_, Err(error)) => return Err(error),
         };
         change += Usage { objects: 1, bytes: i64::try_from(bytes).unwrap_or(i64::MAX) };
+        self.commits.project_quotas.check(&bucket.record, change).await?;
         let books = Books::read(&self.store, bucket.record.id).await?;
         let checked = books.check(bucket.record.id, &change);
         checked.map_err(|full| ObjectError::Full(bucket.name.clone(), full))

@@ -100,8 +100,8 @@ impl Objects {
             };
             let mut change = change;
             change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
-            let conflict = match self.commits.commit(change).await {
-                Ok(_) => return Ok(written),
+            let conflict = match self.commit_in(bucket, change).await {
+                Ok(()) => return Ok(written),
                 Err(Refused::Conflict(conflict)) => conflict,
                 Err(Refused::Full(full)) => {
                     // What it replaces may be larger than was known, or guessed.
@@ -301,6 +301,7 @@ fn is_at(path: &str, there: Option<&Known>) -> Compare {
 fn add(change: &mut Change, along: &Change) {
     change.compares.extend(along.compares.iter().cloned());
     change.writes.extend(along.writes.iter().cloned());
+    change.usage.extend(&along.usage);
 }
 
 impl Condition {

@@ -1,5 +1,7 @@
 //! Versions of objects beside a model of them: lists of what was written, the newest first.
 
+mod safety;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

@@ -22,7 +22,9 @@ use crate::{
         head::{ChecksumKind, Details, Head, Listed},
         keys,
         records::{EndedUploadRecord, UploadRecord},
+        replacing,
     },
+    usage::Usage,
 };
 
 /// Highest number of a part.
@@ -64,8 +66,10 @@ impl Upload {
     }
 
     /// The change that ends the upload.
-    fn end(&self, adopted: Vec<u16>, etag: Option<String>) -> Result<Change, StoreError> {
-        let ended = EndedUploadRecord { due_unix_s: clock::unix_s() + GRACE_S, adopted, etag };
+    pub(super) fn end(&self, adopted: Vec<u16>, etag: Option<String>) -> Result<Change, StoreError> {
+        // Nobody asks again for an aborted upload, and its parts count against quotas until they are swept.
+        let due_unix_s = if etag.is_some() { clock::unix_s() + GRACE_S } else { 0 };
+        let ended = EndedUploadRecord { due_unix_s, adopted, etag };
         let ended = Write::Put { key: keys::ended_upload(self.id), value: metadata_store::encode(&ended)? };
         let writes = vec![Write::Delete { key: self.path.clone() }, ended];
         Ok(Change { compares: vec![self.unchanged()], writes, ..Change::default() })
@@ -128,7 +132,8 @@ impl Objects {
         arrived: &Arrived,
     ) -> Result<Listed, ObjectError> {
         let path = keys::part(upload.id, number);
-        let head = Head::of(arrived, Details::default());
+        let counted_in = Bytes::copy_from_slice(bucket.record.id.as_bytes());
+        let head = Head::of(arrived, Details { counted_in, ..Details::default() });
         let mut there: Option<(Version, Head)> = None;
         for _ in 0..ATTEMPTS_MAX {
             let version = there.as_ref().map_or(Version::ABSENT, |(version, _)| *version);
@@ -138,14 +143,24 @@ impl Objects {
                 ..Change::default()
             };
             arrived.stored.iter().for_each(|kept| kept.claim(&mut change));
+            change.usage.extend(Usage::of_part(&head));
             if let Some((_, old)) = &there {
+                change.lose_part(old);
                 bury(old, &mut change);
-                let value = metadata_store::encode(&upload.record)?;
+                let value = replacing(&self.store, &upload.path, &upload.record).await?;
                 change.writes.push(Write::Put { key: upload.path.clone(), value });
             }
-            let conflict = match self.commits.commit(change).await {
-                Ok(_) => return Ok(head.listed),
+            let conflict = match self.commit_in(bucket, change).await {
+                Ok(()) => return Ok(head.listed),
                 Err(Refused::Conflict(conflict)) => conflict,
+                Err(Refused::Full(full)) => match self.there(&path).await? {
+                    // It replaces a part, which makes room.
+                    Some(old) if old.0 != version => {
+                        there = Some(old);
+                        continue;
+                    }
+                    _ => return Err(ObjectError::Full(bucket.name.clone(), full)),
+                },
                 Err(refused) => return Err(refused.into()),
             };
             for found in &conflict.found {

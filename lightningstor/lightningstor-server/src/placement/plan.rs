@@ -34,6 +34,8 @@ pub(crate) enum State {
     Used,
     /// It is being emptied, and has its shards until others have them.
     Draining,
+    /// The same, even where no other disk can take its slot.
+    Leaving,
     /// Its process has not answered for long.
     Away,
     /// Nothing can be written to it. It has its shards until others have them, but for those that it never got.
@@ -129,14 +131,16 @@ impl<D: Copy + Ord> Plan<D> {
                 let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
                 let new = match self.state(slot.disk) {
                     Some(State::Used) => Some(Slot { former, ..slot }),
-                    Some(State::Draining) if !is_settled => Some(Slot { former, ..slot }),
+                    Some(State::Draining | State::Leaving) if !is_settled => Some(Slot { former, ..slot }),
                     state => {
                         let better = self.best(number, place);
                         let has_all = state.is_some_and(State::is_read) && !slot.is_filling;
                         let former = if has_all { Some(slot.disk) } else { former };
                         let new = better.map(|(disk, _)| Slot { disk, is_filling: true, former });
+                        let is_used = |other: &Slot<D>| self.state(other.disk) == Some(State::Used);
+                        let leaves = state == Some(State::Leaving) && group.iter().flatten().any(is_used);
                         // Without a better one, a disk that may come back keeps its slot.
-                        new.or_else(|| state.map(|_| slot))
+                        new.or_else(|| state.filter(|_| !leaves).map(|_| slot))
                     }
                 };
                 self.put(number, place, new);
@@ -158,8 +162,20 @@ impl<D: Copy + Ord> Plan<D> {
                     let is_filling =
                         group.iter().flatten().any(|slot| !slot.is_filling || slot.former.is_some());
                     self.put(number, place, Some(Slot { disk, is_filling, former: None }));
+                } else if group[place].is_none() && place < FIRST_SLOTS {
+                    self.promote(number, place);
                 }
             }
+        }
+    }
+
+    /// Fills one of the first slots with the disk of a later one. After disks have left, copies have nowhere else to go.
+    fn promote(&mut self, number: usize, place: usize) {
+        let group = self.map.groups()[number];
+        let mut later = (FIRST_SLOTS..SLOTS).rev().filter_map(|later| Some((later, group[later]?.disk)));
+        if let Some((later, disk)) = later.find(|(_, disk)| self.state(*disk) == Some(State::Used)) {
+            self.put(number, later, None);
+            self.put(number, place, Some(Slot { disk, is_filling: true, former: None }));
         }
     }
 

@@ -1,17 +1,18 @@
 //! Disks that are lost, damaged, new or emptied, or hang, all in one process.
 
-use std::{fs, iter::repeat_with, sync::Arc, time::Duration};
+use std::{fs, iter::repeat_with, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use lightningstor_extents::{BlockId, DataId};
 use metadata_store::MetadataStore as _;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Repair;
 use crate::{
-    blocks::Block,
+    blocks::{Block, BlockError},
     metadata::{
         keys,
         records::{DiskRecord, DiskState},
@@ -19,7 +20,7 @@ use crate::{
     pace::Pace,
     placement::{Code, GROUPS},
     shards::ShardId,
-    site::Site,
+    site::{Site, wait_for},
 };
 
 /// Writes so many blocks, each so much longer than the one before.
@@ -68,7 +69,8 @@ async fn two_lost_disks_are_made_again_from_the_others() {
 
 /// Has a disk fail: it finds no place for anything new, and not for want of room.
 async fn fail(site: &Site, disk: usize) {
-    fs::remove_dir_all(site.folder.path().join(format!("disk-{disk}"))).unwrap();
+    let folder = site.folder.path().join(format!("disk-{disk}"));
+    fs::rename(&folder, folder.with_extension("lost")).unwrap();
     let (disk, mut written) = (site.disks()[disk].disk(), Vec::new());
     loop {
         let block = BlockId { data: DataId(Uuid::now_v7().into_bytes()), index: 0 };
@@ -131,7 +133,7 @@ async fn nobody_waits_for_disks_that_hang_if_another_has_the_data() {
 async fn mended_disk_comes_back_like_one_that_was_away() {
     let site = Site::new(1, Code::Copies).await;
     site.settled().await;
-    let deleted = site.write(20_000).await.0.data;
+    let unrecorded = [site.write(20_000).await];
     let failed = |record| Some(DiskRecord { failure: Some("it is broken".to_owned()), ..record });
     site.blocks.disks().cluster().change_disk(site.id(0), failed).await.unwrap();
     site.until(|view| view.disks.values().all(|known| known.record.state == DiskState::Failed)).await;
@@ -139,7 +141,8 @@ async fn mended_disk_comes_back_like_one_that_was_away() {
     site.until(|view| view.disks.values().all(|known| known.record.state == DiskState::Used)).await;
     assert!(!site.blocks.disks().cluster().view().has_failed(site.id(0)));
     let dead = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
-    assert!(dead.iter().any(|record| record.key.ends_with(&deleted.to_string())), "{dead:?}");
+    assert!(dead.is_empty(), "a missing record is no reason to delete: {dead:?}");
+    site.check(&unrecorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +209,7 @@ async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
 async fn data_moves_to_new_disks_and_leaves_the_old_one() {
     let site = Site::new(1, Code::FourAndTwo).await;
     site.settled().await;
-    assert!(!site.blocks.disks().cluster().view().can_empty(site.id(0)), "there is no other disk");
+    assert!(!site.blocks.disks().cluster().view().can_empty(site.id(0), false), "there is no other disk");
     let written = written(&site, 20, 7_919).await;
     assert!(written.iter().all(|(block, _)| block.code == Code::Copies));
     // Three copies of what was one, as soon as there are disks for them.
@@ -214,13 +217,13 @@ async fn data_moves_to_new_disks_and_leaves_the_old_one() {
     site.settled().await;
     assert_eq!(shards(&site, &written), 20 * 3);
     let view = site.blocks.disks().cluster().view();
-    assert!(view.can_empty(site.id(0)), "four others can take its data");
+    assert!(view.can_empty(site.id(0), false), "four others can take its data");
     put_state(&site, 0, DiskState::Draining).await;
     site.settled().await;
     assert_eq!(shards(&site, &written), 20 * 3);
     site.check(&written).await;
     let old = site.disks()[0].disk().clone();
-    crate::site::wait_for("the old disk is empty", || old.blocks(None, 1).is_empty()).await;
+    wait_for("the old disk is empty", || old.blocks(None, 1).is_empty()).await;
     site.check(&written).await;
 }
 
@@ -247,12 +250,80 @@ async fn damaged_blocks_are_never_served_and_made_anew() {
     let disk = site.disks()[1].clone();
     let blocks = disk.disk().blocks(None, usize::MAX);
     assert_eq!(blocks.len(), 1_000);
-    crate::site::wait_for("all blocks are as they were", || {
+    wait_for("all blocks are as they were", || {
         blocks.iter().all(|block| disk.disk().read(*block, 0..usize::MAX).is_ok())
     })
     .await;
     site.check(&written).await;
     let counts = disk.counts();
-    crate::site::wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= 1_000)
+    wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= 1_000).await;
+}
+
+fn new_block(code: Code, bytes: usize) -> (Block, Bytes) {
+    let data = DataId(Uuid::now_v7().into_bytes());
+    (Block { data, number: 0, code, bytes }, (0..251).cycle().take(bytes).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_that_began_as_four_and_two_goes_on_in_copies() {
+    let site = Site::new(6, Code::FourAndTwo).await;
+    site.settled().await;
+    let (block, sent) = new_block(site.blocks.code(), 30_001);
+    fail(&site, 1).await;
+    fail(&site, 4).await;
+    site.blocks.write(block, &sent).await.unwrap();
+    assert_eq!(site.blocks.read(block, 7_000..30_001).await.unwrap(), sent[7_000..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_with_a_full_disk_refuses_data_that_would_have_one_copy() {
+    let site = Site::with_full(2, Code::Copies, 1).await;
+    site.settled().await;
+    let (block, sent) = new_block(Code::Copies, 9_000);
+    assert!(matches!(site.blocks.write(block, &sent).await, Err(BlockError::Full)));
+    assert!(crate::health::warnings(site.blocks.disks(), site.id(1))[0].starts_with("is full"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disks_leave_down_to_one_and_shards_become_copies_on_the_way() {
+    let site = Site::new(6, Code::FourAndTwo).await;
+    site.settled().await;
+    let written = written(&site, 20, 79).await;
+    for leaving in [0..3, 3..5] {
+        for disk in leaving.clone() {
+            let leave =
+                |record| Some(DiskRecord { state: DiskState::Draining, reduces_redundancy: true, ..record });
+            site.blocks.disks().cluster().change_disk(site.id(disk), leave).await.unwrap();
+        }
+        let (left, staying) = site.disks().split_at(leaving.end);
+        wait_for("the disks are empty", || left.iter().all(|disk| disk.usage().used_bytes == 0)).await;
+        wait_for("the others have a copy each", || {
+            staying
+                .iter()
+                .all(|disk| disk.usage().four_and_two_bytes == 0 && disk.disk().blocks(None, 99).len() == 20)
+        })
         .await;
+        site.check(&written).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_anywhere_in_an_extent_costs_nothing_with_redundancy() {
+    for (seed, (disks, code)) in (0..6).zip([(2, Code::Copies), (3, Code::TwoAndOne)].into_iter().cycle()) {
+        let (site, mut random) = (Site::new(disks, code).await, StdRng::seed_from_u64(seed));
+        site.settled().await;
+        let written = written(&site, 20, 997).await;
+        let file = fs::File::options()
+            .write(true)
+            .open(site.disks()[0].disk().folder().join("00000001.extent"))
+            .unwrap();
+        let at = if seed == 0 { 0 } else { random.random_range(0..200_000) };
+        match seed % 3 {
+            0 => file.write_all_at(&vec![0; 20_000], at).unwrap(),
+            1 => file.write_all_at(&random.random::<[u8; 9_000]>(), at).unwrap(),
+            _ => file.set_len(at).unwrap(),
+        }
+        site.check(&written).await;
+        site.restart(disks, code).await.check(&written).await;
+    }
 }

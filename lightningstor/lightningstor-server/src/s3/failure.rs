@@ -48,6 +48,9 @@ pub(super) fn of_key(error: KeyError) -> S3Error {
 
 /// It did not happen, or may have: either way the client may ask again.
 fn of_store(error: &StoreError) -> S3Error {
+    if matches!(error, StoreError::NoSpace { .. }) {
+        return no_space(error);
+    }
     match error.is_passing() {
         true => {
             tracing::warn!(error = %chain(error), "the metadata store does not answer");
@@ -58,6 +61,14 @@ fn of_store(error: &StoreError) -> S3Error {
         }
         false => internal(error),
     }
+}
+
+fn no_space(error: &(dyn std::error::Error + 'static)) -> S3Error {
+    tracing::warn!(error = %chain(error), "the storage is full");
+    S3Error::with_message(
+        S3ErrorCode::ServiceUnavailable,
+        "the storage is full: delete objects, or ask an operator for more space",
+    )
 }
 
 /// AWS has no quotas of this kind, and so no code for it. With this status, clients do not try again.
@@ -116,6 +127,7 @@ impl<E: std::error::Error + Send + Sync + 'static> From<ArrivalError<E>> for S3E
             // What was wrong with it is known to whoever has checked it.
             ArrivalError::Sender(_) => Self::new(S3ErrorCode::IncompleteBody),
             ArrivalError::Refused(refused) => ObjectError::Refused(refused).into(),
+            ArrivalError::Kept(error @ BlockError::Full) => no_space(&error),
             ArrivalError::Kept(error) => {
                 tracing::error!(error = %chain(&error), "data cannot be kept");
                 Self::with_message(S3ErrorCode::ServiceUnavailable, "the data cannot be kept at the moment")

@@ -2,7 +2,7 @@
 
 use metadata_store::{Compare, MetadataStore as _, Scan, Version, Write};
 
-use super::{RECORDS_MAX, SweepError, Sweeper, data_of};
+use super::{RECORDS_MAX, SweepError, Sweeper, dead_of};
 use crate::{
     commits::Change,
     data::bury_data,
@@ -17,7 +17,8 @@ impl Sweeper {
         let (notes, mut counted) = (self.store.page(&scan, None).await?.records, 0);
         let is_full = notes.len() == RECORDS_MAX;
         for note in notes {
-            let data = data_of(&note);
+            let dead = dead_of(&note);
+            let data = dead.ids();
             let Some(first) = data.first() else { continue };
             let key = keys::share(*first);
             let known = self.store.get(&key, Version::ABSENT).await?;
@@ -37,7 +38,7 @@ impl Sweeper {
                 change.writes.push(Write::Put { key, value });
             } else {
                 change.writes.push(Write::Delete { key });
-                bury_data(&data, &mut change);
+                bury_data(&dead, &mut change);
             }
             // If somebody has copied the object meanwhile, the next sweep counts again.
             if self.commits.try_commit(change).await?.is_some() {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
+use photon_records::BackupHolds;
 use uuid::Uuid;
 
 use super::*;
@@ -9,7 +10,7 @@ use crate::{
     blocks::Block,
     clock,
     cluster::Cluster,
-    data::bury,
+    data::{bury, bury_data},
     digests::Digests,
     disks::Peers,
     metadata::{
@@ -29,6 +30,7 @@ fn sweeper(site: &Site, disks: Disks, grace_s: u64) -> Sweeper {
         disks,
         acting: watch::channel(true).1,
         grace_s,
+        retention: Retention::new(10),
         metrics: SweepMetrics::default(),
     }
 }
@@ -61,25 +63,34 @@ async fn all_data_of_a_dead_object_goes_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disk_that_is_coming_back_does_not_keep_what_is_swept_meanwhile() {
+async fn disk_that_comes_back_loses_what_was_swept_meanwhile_but_not_what_has_no_record() {
     let site = Site::new(2, Code::Copies).await;
     site.settled().await;
     let data = site.write(20_000).await.0.data;
+    let unknown = site.write(20_000).await;
     let away = |record| Some(DiskRecord { state: DiskState::Away, ..record });
     site.blocks.disks().cluster().change_disk(site.id(1), away).await.unwrap();
     site.until(|view| view.used().count() == 1).await;
-    let value = metadata_store::encode(&DeadRecord { data: vec![Uuid::from_bytes(data.0)] }).unwrap();
+    let value = metadata_store::encode(&DeadRecord::of(&[data], 0)).unwrap();
     let writes = vec![Write::Put { key: keys::dead(0, data), value }];
     site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
     let sweeper = sweeper(&site, site.blocks.disks().clone(), GRACE_S);
     sweeper.sweep().await.unwrap();
+    site.reached.notify_one();
+    site.until(|view| view.used().count() == 2).await;
+    sweeper.sweep().await.unwrap();
     assert!(site.disks().iter().all(|disk| disk.disk().blocks_of(data).is_empty()));
+    for folder in [keys::DEAD, keys::MISSED] {
+        assert_eq!(site.store.scan(folder, 0, None).await.unwrap().records, []);
+    }
+    site.check(&[unknown]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_data_waits_until_its_disks_are_known() {
     let site = Site::new(1, Code::Copies).await;
-    let record = metadata_store::encode(&DeadRecord { data: vec![Uuid::nil()] }).unwrap();
+    let record =
+        metadata_store::encode(&DeadRecord { data: vec![Uuid::nil()], ..DeadRecord::default() }).unwrap();
     let writes = vec![Write::Put { key: keys::dead(0, DataId([0; 16])), value: record }];
     site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
     let disks = Disks::new(site.disks().to_vec(), Cluster::new(site.store.clone()), Peers::new(None));
@@ -94,7 +105,7 @@ async fn clock_that_is_ahead_of_the_others_deletes_nothing_too_soon() {
     let site = Site::new(1, Code::Copies).await;
     site.settled().await;
     let data = site.write(20_000).await.0.data;
-    let value = metadata_store::encode(&DeadRecord { data: vec![Uuid::from_bytes(data.0)] }).unwrap();
+    let value = metadata_store::encode(&DeadRecord::of(&[data], 0)).unwrap();
     // By its own clock, which is two days behind, another process has just begun to write it.
     let writes = vec![Write::Put { key: keys::dead(clock::unix_s() - 24 * 3_600, data), value }];
     site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
@@ -113,7 +124,7 @@ async fn sweep_goes_on_until_all_that_had_shared_data_are_counted() {
     let site = Site::new(1, Code::Copies).await;
     site.settled().await;
     let data = DataId([7; 16]);
-    let value = metadata_store::encode(&DeadRecord { data: vec![Uuid::from_bytes(data.0)] }).unwrap();
+    let value = metadata_store::encode(&DeadRecord::of(&[data], 0)).unwrap();
     let share = metadata_store::encode(&ShareRecord { holders: 1_000 }).unwrap();
     let gone = (0..=RECORDS_MAX as u64)
         .map(|note| Write::Put { key: keys::released(data, note), value: value.clone() });
@@ -152,4 +163,36 @@ async fn data_that_objects_share_goes_with_the_last_of_them() {
     let blocks = || site.disks()[0].disk().blocks(None, 10);
     assert_eq!(blocks(), []);
     assert_eq!(site.store.scan("/lightningstor/shares/", 0, None).await.unwrap().records, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_data_stays_while_a_backup_needs_it_and_the_oldest_backup_gives_way_first() {
+    let site = Site::new(1, Code::Copies).await;
+    site.settled().await;
+    let (holds, sweeper) =
+        (BackupHolds::new(&site.store, keys::PREFIX), sweeper(&site, site.blocks.disks().clone(), 0));
+    let mut data = Vec::new();
+    // The second one alone is over any budget.
+    for (bytes, then) in [(1, "monday"), (1 << 60, "tuesday"), (1, "wednesday")] {
+        let id = site.write(9_000).await.0.data;
+        let mut change = Change::default();
+        bury_data(&DeadRecord::of(&[id], bytes), &mut change);
+        site.commits.commit(change).await.unwrap();
+        holds.create(then, "/backups", clock::unix_ms()).await.unwrap();
+        data.push(id);
+    }
+    let there =
+        || data.iter().map(|data| !site.disks()[0].disk().blocks_of(*data).is_empty()).collect::<Vec<_>>();
+    sweeper.sweep_all().await;
+    assert_eq!(there(), [false, true, true]);
+    for _ in 0..4 {
+        sweeper.sweep_all().await;
+    }
+    assert_eq!(there(), [false, false, true]);
+    let incomplete: Vec<_> = holds.list().await.unwrap().0.iter().map(|hold| hold.is_incomplete).collect();
+    assert_eq!(incomplete, [true, false, false]);
+    holds.remove("tuesday").await.unwrap();
+    sweeper.sweep_all().await;
+    assert_eq!(there(), [false; 3]);
+    assert_eq!(site.store.scan(keys::RETAINED, 0, None).await.unwrap().records, []);
 }

@@ -1,6 +1,6 @@
 //! Deletes what is left of uploads that have ended.
 
-use metadata_store::{MetadataStore as _, Scan, StoreError, Write};
+use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Write};
 use uuid::Uuid;
 
 use super::{RECORDS_MAX, SweepError, Sweeper};
@@ -34,9 +34,18 @@ impl Sweeper {
         for part in &page.records {
             let is_adopted = keys::part_number(&part.key).is_some_and(|number| adopted.contains(&number));
             if !is_adopted {
-                bury(&Head::decode(&part.value).map_err(StoreError::from)?, &mut change);
+                let head = Head::decode(&part.value).map_err(StoreError::from)?;
+                bury(&head, &mut change);
+                change.lose_part(&head);
             }
+            change.compares.push(Compare { key: part.key.clone(), version: part.version });
             change.writes.push(Write::Delete { key: part.key.clone() });
+        }
+        // A deleted bucket has no rows, and gets none.
+        if let Some((bucket, _)) = change.usage.first()
+            && self.store.scan(&keys::usage(*bucket), 1, None).await?.records.is_empty()
+        {
+            change.usage.clear();
         }
         if !change.writes.is_empty() {
             self.commits.commit(change).await?;

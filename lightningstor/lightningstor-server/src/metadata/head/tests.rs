@@ -26,8 +26,11 @@ fn head_is_read_back_and_its_beginning_is_enough_for_a_listing() {
     assert_eq!(Head::decode(&value).as_ref(), Ok(&head));
     assert_eq!(Listed::decode_from(&value[..LISTED_BYTES_MAX.min(value.len())]), Ok(head.listed.clone()));
     assert!(head.listed.encoded_len() < LISTED_BYTES_MAX - 2);
-    assert_eq!(Head::data_of_beginning(&value), Some(vec![DataId([1; 16])]));
-    assert_eq!(Head::data_of_beginning(&value.slice(..40)), None);
+    assert_eq!(
+        Head::decode(&value).unwrap().stored().map(|(data, _)| data).collect::<Vec<_>>(),
+        [DataId([1; 16])]
+    );
+    assert_eq!(Head::decode(&value.slice(..40)), Err(Unreadable));
     assert_eq!(head.listed.etag(), format!("{}-10000", "ff".repeat(16)));
 }
 

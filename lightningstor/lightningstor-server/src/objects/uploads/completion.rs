@@ -11,6 +11,7 @@ use super::{AT_ONCE, ATTEMPTS_MAX, Upload};
 use crate::{
     catalog::Bucket,
     clock,
+    commits::Change,
     digests::{Sum, combine},
     metadata::{
         head::{ChecksumKind, Details, Head, HeaderField, Listed},
@@ -54,14 +55,16 @@ impl Objects {
                 Err(ObjectError::NoUpload) => return Ok((self.completed(id, &wanted.parts).await?, None)),
                 upload => upload?,
             };
-            let mut head = self.assemble(&upload, &wanted.parts).await?;
+            let mut counted = Change::default();
+            let mut head = self.assemble(&upload, &wanted.parts, &mut counted).await?;
             wanted.check(&head)?;
             let etag = head.listed.etag();
             let adopted = wanted.parts.iter().map(|part| part.number).collect();
-            let along = upload.end(adopted, Some(etag.clone()))?;
+            let along = Change { usage: counted.usage, ..upload.end(adopted, Some(etag.clone()))? };
             let new = New { head: &head, along: &along, was_begun: true };
             match self.replace(&mut bucket.clone(), key, Some(new), condition).await {
                 Ok(listed) => {
+                    self.data.write_manifest(bucket, key, &head, id).await;
                     head.listed = listed.unwrap_or(head.listed);
                     return Ok((etag, Some(head)));
                 }
@@ -85,8 +88,13 @@ impl Objects {
         ended.etag.filter(is_same).ok_or(ObjectError::NoUpload)
     }
 
-    /// The head of an object of these parts.
-    async fn assemble(&self, upload: &Upload, wanted: &[WantedPart]) -> Result<Head, ObjectError> {
+    /// The head of an object of these parts, which `counted` takes out of the usage.
+    async fn assemble(
+        &self,
+        upload: &Upload,
+        wanted: &[WantedPart],
+        counted: &mut Change,
+    ) -> Result<Head, ObjectError> {
         if wanted.is_empty() || !wanted.is_sorted_by(|one, two| one.number < two.number) {
             return Err(ObjectError::PartOrder);
         }
@@ -99,6 +107,7 @@ impl Objects {
             let found = parts.binary_search_by_key(&part.number, |(number, _)| *number).ok();
             let head = found.and_then(|at| parts.get(at)).map(|(_, head)| Arc::clone(head));
             let head = head.filter(|head| part.is(head)).ok_or(ObjectError::WrongPart(part.number))?;
+            counted.lose_part(&head);
             let is_last = heads.len() + 1 == wanted.len();
             // The data of all others is on disks, or they are too small.
             heads.push(if is_last { head } else { Arc::new(head.without_data()) });

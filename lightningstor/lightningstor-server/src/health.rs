@@ -1,0 +1,64 @@
+//! What operators are told about disks that are full or damaged, and about data with less redundancy than it should have.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use lightningstor_extents::DiskId;
+use photon_runtime::health::Condition;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{disks::Disks, metadata::records::DiskState, repair::Recoding};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What needs attention about a disk, and what to do.
+pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
+    let Some(usage) = disks.usage(disk) else { return Vec::new() };
+    let full = usage
+        .is_full
+        .then(|| "is full, so new data is refused or degraded; delete objects, or add a disk".to_owned());
+    let damaged = usage.damaged_files.iter().map(|file| {
+        format!(
+            "has a damaged file set aside; if `photon storage doctor --data` finds nothing lost: rm {file}"
+        )
+    });
+    full.into_iter().chain(damaged).collect()
+}
+
+/// Keeps the remark of this process in `photon status` up to date. None of this makes it unready.
+pub(crate) async fn report(disks: Disks, condition: Condition, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        match remarks(&disks).join("; ") {
+            remarks if remarks.is_empty() => condition.ok(),
+            remarks => condition.ok_with(remarks),
+        }
+        stop.run_until_cancelled(sleep(INTERVAL)).await;
+    }
+}
+
+fn remarks(disks: &Disks) -> Vec<String> {
+    let (view, recoding, mut remarks) = (disks.cluster().view(), Recoding::of(disks), Vec::new());
+    let slots = || view.map.groups().iter().flatten().flatten();
+    for own in disks.own() {
+        let disk = own.id();
+        remarks.extend(warnings(disks, disk).into_iter().map(|warning| format!("disk {disk} {warning}")));
+        if slots().any(|slot| slot.disk == disk && slot.is_filling && slot.former.is_none()) {
+            remarks.push(format!("degraded: disk {disk} is still being filled"));
+        }
+    }
+    if disks.own().iter().any(|own| recoding.bytes_on(&own.usage()) > 0) {
+        let next = if recoding.has_room {
+            "is being re-encoded"
+        } else {
+            "cannot be re-encoded yet: add space, or upgrade all nodes"
+        };
+        remarks.push(format!("degraded: erasure-coded data has too few nodes, and {next}"));
+    }
+    let absent = view.disks.iter().filter(|(disk, known)| {
+        (known.record.state == DiskState::Away || disks.is_silent(**disk))
+            && slots().any(|slot| slot.disk == **disk)
+    });
+    let absent: BTreeSet<_> = absent.map(|(_, known)| &known.address).collect();
+    remarks.extend(absent.into_iter().map(|address| format!("degraded: disks at {address} are unavailable")));
+    remarks
+}
