@@ -5,17 +5,22 @@
 //! elsewhere, so a machine that does not know yet that it has lost one gets to none of its copies.
 
 mod files;
+mod retention;
 mod ways;
 
 use std::{collections::BTreeSet, io, net::IpAddr, sync::Arc};
 
+use metadata_store::Version;
 use photon_runtime::errors::chain;
 use tokio::sync::Mutex;
 use tonic::Status;
 use uuid::Uuid;
 
 use self::files::Files;
-pub(crate) use self::ways::{Ways, hex};
+pub(crate) use self::{
+    retention::Released,
+    ways::{Ways, hex},
+};
 use crate::{
     editor::{EditError, Editor, Stored},
     hypervisor::{Disk, Hypervisor},
@@ -64,8 +69,12 @@ impl Copies {
     /// Lets a machine write to the copy of a volume, and nobody else any more. Returns at which port.
     pub(crate) async fn open(&self, writer: &Writer) -> Result<u16, Status> {
         let _alone = self.turn.lock().await;
-        let size_bytes = self.admit(writer).await?;
+        let (size_bytes, version) = self.admit(writer).await?;
         self.hypervisor.end_export(writer.volume).await?;
+        if writer.is_new {
+            self.files.dispose(writer.volume).await?;
+            self.files.volumes.begin_copy(writer.volume, version.0)?;
+        }
         let disk = self.ready(writer, size_bytes).await.map_err(|error| {
             Status::unavailable(format!("the copy cannot be made ready: {}", chain(&error)))
         })?;
@@ -84,13 +93,21 @@ impl Copies {
         self.files.discard(volume, self.hypervisor.end_export(volume)).await
     }
 
-    /// The volumes that have files here, and of which nobody knows why, beside those that are `known`.
+    /// Lists for operators the volumes that have files here, and of which nobody knows why, beside those that are `known`.
     pub(crate) async fn unknown(&self, known: &BTreeSet<Uuid>) -> Result<BTreeSet<Uuid>, Status> {
-        self.files.unknown(known).await
+        let unknown = self.files.unknown(known).await?;
+        self.files.publish(&unknown).await?;
+        Ok(unknown)
     }
 
-    /// Makes sure that somebody may write to a copy, by what the store says now. Returns how large that is.
-    async fn admit(&self, writer: &Writer) -> Result<u64, Status> {
+    /// Restores or deletes files that were kept for backups.
+    pub(crate) async fn review_trash(&self, released: &mut Released) -> Result<(), Status> {
+        let _alone = self.turn.lock().await;
+        self.files.review_trash(self.files.volumes.space()?, released).await
+    }
+
+    /// Makes sure that somebody may write to a copy, by what the store says now. Returns how large that is, and the version of its record.
+    async fn admit(&self, writer: &Writer) -> Result<(u64, Version), Status> {
         let Writer { volume, instance, epoch, machine, is_new, .. } = writer;
         let Files { machine: own, editor, .. } = &self.files;
         let home = editor.home(*instance).await.map_err(EditError::from)?;
@@ -112,16 +129,14 @@ impl Copies {
         match (record.copies.contains(&**own), is_new) {
             (true, true) => Err(Status::failed_precondition("the copy counts, and would be lost")),
             (false, false) => Err(Status::failed_precondition("the copy does not have everything")),
-            (true, false) | (false, true) => Ok(record.size_bytes),
+            (true, false) | (false, true) => Ok((record.size_bytes, stored.version)),
         }
     }
 
     /// The file of a copy. It has all data in itself, whatever the volume is made of.
     async fn ready(&self, writer: &Writer, size_bytes: u64) -> Result<Disk, VolumeError> {
         let volumes = &self.files.volumes;
-        if writer.is_new {
-            volumes.delete(writer.volume).await?;
-        } else if !volumes.has(writer.volume)? {
+        if !writer.is_new && !volumes.has(writer.volume)? {
             return Err(io::Error::from(io::ErrorKind::NotFound).into());
         }
         volumes.ready(writer.volume, size_bytes, None).await

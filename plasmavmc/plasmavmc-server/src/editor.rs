@@ -15,6 +15,7 @@ mod instances;
 mod key_pairs;
 mod machines;
 mod moves;
+mod orphans;
 mod power;
 mod projects;
 mod read;
@@ -42,6 +43,7 @@ pub(crate) use self::{
     key_pairs::{CreateKeyPair, DeleteKeyPair},
     machines::{CordonMachine, RemoveMachine},
     moves::{ArriveInstance, MoveInstance},
+    orphans::{AdoptVolume, DiscardVolume},
     power::{PowerOrder, SetPower},
     projects::{CloseProject, LimitProject},
     recovery::{EndLease, RecoverInstance, Recovery, SettleLease},
@@ -75,6 +77,8 @@ pub(crate) struct Stored<E> {
 /// Why something was not changed, or not found.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
+    #[error("volume {volume} is no orphan on node {machine}; see: photon vm orphan list")]
+    NoOrphan { volume: Uuid, machine: String },
     #[error(transparent)]
     Invalid(#[from] Invalid),
     #[error("there is no {} {} in the project", kind.word(), quoted(named))]

@@ -11,6 +11,7 @@ mod copies;
 mod crew;
 pub(crate) mod figures;
 mod guests;
+mod host_shutdown;
 mod job;
 mod lease;
 mod past;
@@ -43,6 +44,7 @@ use self::{
     crew::Crew,
     figures::Figures,
     guests::Guests,
+    host_shutdown::HostShutdown,
     job::Tools,
     lease::Lease,
     past::Diary,
@@ -135,6 +137,7 @@ impl Keeper {
             guests: keeper.guests.clone(),
             templates,
             lease: Lease::default(),
+            host_shutdown: HostShutdown::new(data_dir),
             leaving: CancellationToken::new(),
         };
         context.tasks.spawn_critical("keeper", keep(Arc::new(tools), host, plans, context.clone()));
@@ -249,6 +252,10 @@ fn accompany(tools: &Arc<Tools>, host: HostRecord, (sweeper, nursery): (Sweeper,
     let leaving = tools.leaving.clone();
     others.spawn(async move {
         leaving.run_until_cancelled(nursery.run()).await;
+    });
+    let own = Arc::clone(tools);
+    others.spawn(async move {
+        own.leaving.run_until_cancelled(own.host_shutdown.poll()).await;
     });
     let (leaving, rescuer) = (tools.leaving.clone(), Rescuer::new(Arc::clone(tools)));
     others.spawn(async move {

@@ -14,7 +14,10 @@ use std::{
 use metadata_store::{Commit, MetadataStore as _, Page, StoreError, Version, Write, decode, encode};
 use photon_records::{Machine, unix_ms};
 use photon_runtime::errors::chain;
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout_at},
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -30,6 +33,8 @@ const GATHERING: Duration = Duration::from_millis(100);
 const RECORDS_MAX: usize = 500;
 /// After the store has not taken them.
 const RETRY: Duration = Duration::from_millis(500);
+/// Between two comparisons with the stored reports.
+const REREAD: Duration = Duration::from_secs(10);
 
 /// What is to be written of instances; `None`: nothing is to be left.
 type News = BTreeMap<Uuid, Option<GuestRecord>>;
@@ -107,6 +112,7 @@ impl Reports {
         leaving: &CancellationToken,
     ) -> Result<(), StoreError> {
         let mut written = written(machine, store).await?;
+        let reread_at = Instant::now() + REREAD;
         loop {
             let batch = batch(&self.news(), &written, unix_ms());
             if !batch.is_empty() {
@@ -115,7 +121,9 @@ impl Reports {
                 continue;
             }
             self.news().retain(|id, guest| guest.is_some() || written.contains_key(id));
-            if leaving.run_until_cancelled(self.wait()).await.is_none() {
+            // The caller begins anew with what is stored: a restore may have brought old reports back.
+            if !matches!(leaving.run_until_cancelled(timeout_at(reread_at, self.wait())).await, Some(Ok(())))
+            {
                 return Ok(());
             }
         }

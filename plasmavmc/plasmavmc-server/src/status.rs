@@ -34,7 +34,7 @@ impl Standing {
     /// By what its machine says of it, if it says anything, and if the machine is there.
     pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_there: bool) -> Self {
         let machine = &record.machine;
-        let Some(GuestRecord { generation, state, reason, percent, since_unix_ms }) = guest else {
+        let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms }) = guest else {
             let reason = match (is_there, record.is_going) {
                 (true, _) => format!("machine {machine} is about to begin"),
                 (false, false) => format!("machine {machine} is away; it begins when it is back"),
@@ -44,7 +44,8 @@ impl Standing {
             let since_unix_ms = record.changed_unix_ms;
             return Self { state, reason, since_unix_ms, generation: 0, has_failed: false, percent: 0 };
         };
-        let has_failed = state == GuestState::Failed;
+        let has_failed = state == GuestState::Failed || refusal.is_some();
+        let reason = refusal.unwrap_or(reason);
         let known = Self { state: shown(state), reason, since_unix_ms, generation, has_failed, percent };
         match (record.is_going, is_there) {
             (true, true) => Self { state: State::Deleting, ..known },

@@ -10,6 +10,7 @@
 
 mod begun;
 mod files;
+mod trash;
 
 use std::{
     collections::BTreeSet,
@@ -23,6 +24,7 @@ use photon_runtime::WholeFile;
 use uuid::Uuid;
 
 use self::files::{change, create, is_qcow2, is_unknown, name, open, remove};
+pub(crate) use self::trash::Trashed;
 use crate::{
     hypervisor::{Disk, Format},
     images::{
@@ -164,6 +166,19 @@ impl Volumes {
         }
     }
 
+    /// How large a volume is for its guest.
+    pub(crate) async fn size_bytes(&self, id: Uuid) -> Result<u64, VolumeError> {
+        Ok(open(self.path(id)).await?.1.disk_bytes)
+    }
+
+    /// Whether a volume has a snapshot. A guest may be using it.
+    pub(crate) async fn has_snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<bool, VolumeError> {
+        if !self.has(id)? {
+            return Ok(false);
+        }
+        Ok(files::snapshots(&open(self.path(id)).await?.0).await?.contains(&snapshot.to_string()))
+    }
+
     /// Keeps how a volume is now, under the snapshot's id.
     ///
     /// # Errors
@@ -195,10 +210,12 @@ impl Volumes {
     /// It may be there still.
     pub(crate) async fn delete(&self, id: Uuid) -> Result<(), VolumeError> {
         let (path, link, note, folder) = (self.path(id), self.link(id), self.note(id), self.folder());
+        let copied = self.copy_note(id);
         let deleted = apart(move || {
             remove(&path)?;
             remove(&link)?;
             remove(&note)?;
+            remove(&copied)?;
             File::open(folder)?.sync_all()
         });
         Ok(deleted.await?)
@@ -282,10 +299,11 @@ impl Volumes {
 /// # Errors
 /// What the disk says.
 pub(crate) fn bases(data_dir: &Path) -> io::Result<BTreeSet<Uuid>> {
-    match files::bases(&data_dir.join("volumes")) {
+    let under = |folder| match files::bases(&data_dir.join(folder)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
         bases => bases,
-    }
+    };
+    Ok(&under("volumes")? | &under("volumes/trash")?)
 }
 
 #[cfg(test)]

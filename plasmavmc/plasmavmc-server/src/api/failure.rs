@@ -20,7 +20,9 @@ impl From<EditError> for Status {
             | EditError::Ambiguous { .. }
             | EditError::OtherRequest { .. }
             | EditError::TooMuch => Code::InvalidArgument,
-            EditError::Missing { .. } | EditError::NoMachine { .. } => Code::NotFound,
+            EditError::Missing { .. } | EditError::NoMachine { .. } | EditError::NoOrphan { .. } => {
+                Code::NotFound
+            }
             EditError::Exists { .. } => Code::AlreadyExists,
             EditError::InUse { .. }
             | EditError::MachineInUse { .. }

@@ -1,17 +1,25 @@
 //! The machines that instances are at.
 
+use photon_records::read;
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
-    CordonMachineRequest, CordonMachineResponse, ListMachinesRequest, ListMachinesResponse,
-    RemoveMachineRequest, RemoveMachineResponse, machines_server::Machines,
+    AdoptVolumeRequest, CordonMachineRequest, CordonMachineResponse, DiscardVolumeRequest,
+    DiscardVolumeResponse, ListMachinesRequest, ListMachinesResponse, ListOrphanVolumesRequest,
+    ListOrphanVolumesResponse, OrphanVolume, RemoveMachineRequest, RemoveMachineResponse, Volume,
+    machines_server::Machines,
 };
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
 
 use super::{Api, caller::Caller, wire};
 use crate::{
     deletions,
-    editor::{CordonMachine, EditError, RemoveMachine},
+    editor::{AdoptVolume, CordonMachine, DiscardVolume, EditError, RemoveMachine},
     hosts::Host,
+    metadata::{
+        keys::{self, Kind},
+        records::OrphansRecord,
+    },
 };
 
 /// Machines belong to no project.
@@ -55,4 +63,68 @@ impl Machines for Api {
         while !self.editor.edit(NO_PROJECT, &author, &change).await?.0 {}
         Ok(Response::new(RemoveMachineResponse {}))
     }
+
+    async fn list_orphan_volumes(
+        &self,
+        request: Request<ListOrphanVolumesRequest>,
+    ) -> Result<Response<ListOrphanVolumesResponse>, Status> {
+        Caller::admit_operator(&request, Action::Read)?;
+        Ok(Response::new(ListOrphanVolumesResponse { orphans: self.orphans().await? }))
+    }
+
+    async fn adopt_volume(&self, request: Request<AdoptVolumeRequest>) -> Result<Response<Volume>, Status> {
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        let AdoptVolumeRequest { id, machine, project, name } = request.into_inner();
+        let id = volume_id(&id)?;
+        let project = match self.editor.home(id).await.map_err(EditError::from)? {
+            Some(home) => home,
+            None => self.project(&caller, &project).await?,
+        };
+        self.editor
+            .edit(&project, &caller.author(), &AdoptVolume { id, machine: &machine, name: &name })
+            .await?;
+        Ok(Response::new(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)))
+    }
+
+    async fn discard_volume(
+        &self,
+        request: Request<DiscardVolumeRequest>,
+    ) -> Result<Response<DiscardVolumeResponse>, Status> {
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        let DiscardVolumeRequest { id, machine } = request.into_inner();
+        self.editor
+            .edit(NO_PROJECT, &caller.author(), &DiscardVolume { id: volume_id(&id)?, machine: &machine })
+            .await?;
+        Ok(Response::new(DiscardVolumeResponse {}))
+    }
+}
+
+impl Api {
+    async fn orphans(&self) -> Result<Vec<OrphanVolume>, EditError> {
+        let mut orphans = Vec::new();
+        for machine in self.editor.hosts().all().await?.keys() {
+            let (_, found) = read::<OrphansRecord>(self.editor.store(), &keys::orphans(machine))
+                .await?
+                .unwrap_or_default();
+            for (id, size_bytes) in found.volumes {
+                let record = match self.editor.home(id).await? {
+                    Some(project) => Some(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)),
+                    None => None,
+                };
+                orphans.push(OrphanVolume {
+                    id: id.to_string(),
+                    machine: machine.clone(),
+                    size_bytes,
+                    record,
+                });
+            }
+        }
+        Ok(orphans)
+    }
+}
+
+fn volume_id(text: &str) -> Result<Uuid, Status> {
+    text.parse().map_err(|_malformed| {
+        Status::invalid_argument("id: accepted is the id of a volume; see: photon vm orphan list")
+    })
 }

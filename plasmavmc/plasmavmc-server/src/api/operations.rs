@@ -34,6 +34,8 @@ impl Api {
         stored: Stored<InstanceRecord>,
     ) -> Result<Response<v1::Operation>, Status> {
         let sight = self.guests.sight().await.map_err(EditError::from)?;
+        // A deletion removes the instance's report, which the cache may not have seen yet.
+        let sight = if stored.record.is_going { sight.without_reports() } else { sight };
         let operation = Operation { instance: stored.id, generation: stored.record.generation };
         let order = Order::last(&stored.record);
         Ok(Response::new(shown(operation, Some(&order), stored, &sight)))

@@ -53,14 +53,14 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 52, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 55, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
         let stranger = Token::generate();
         assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
-            "ListMachines" => Code::PermissionDenied,
+            "ListMachines" | "ListOrphanVolumes" => Code::PermissionDenied,
             "GetProject" => Code::Ok,
             list if list.starts_with("List") => Code::Ok,
             // They name nothing.
@@ -81,7 +81,8 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
-            | "OpenCopy" | "CloseCopy" | "DescribeGuest" => Code::PermissionDenied,
+            | "ListOrphanVolumes" | "AdoptVolume" | "DiscardVolume" | "OpenCopy" | "CloseCopy"
+            | "DescribeGuest" => Code::PermissionDenied,
             // They are known by their ids alone.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,
             // It names its project in a message within the first one.

@@ -7,7 +7,6 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use metadata_store::{Commit, Compare, MetadataStore as _, StoreError, Version, Write};
 use photon_records::read;
-use photon_runtime::errors::chain;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -15,10 +14,13 @@ use crate::{
     editor::{EditError, Editor},
     metadata::{
         keys::{self, Kind},
-        records::{DeletionRecord, VolumeRecord},
+        records::{DeletionRecord, OrphansRecord, VolumeRecord},
     },
-    volumes::{VolumeError, Volumes},
+    volumes::Volumes,
 };
+
+/// Orphans that are listed.
+const ORPHANS_MAX: usize = 1_000;
 
 /// What is here of volumes. Clones are of the same.
 #[derive(Debug, Clone)]
@@ -35,13 +37,17 @@ impl Files {
         volume: Uuid,
         close: impl Future<Output = io::Result<()>> + Send,
     ) -> Result<(), Status> {
-        let Some(version) = self.order(volume).await.map_err(EditError::from)? else { return Ok(()) };
+        let Some((version, order)) = self.order(volume).await.map_err(EditError::from)? else {
+            return Ok(());
+        };
+        let is_meant = order.copied_since.is_none_or(|since| self.volumes.is_copied_since(volume, since));
         // It may have come back since.
         if !self.is_wanted(volume).await? {
             close.await?;
-            let failed = |error: VolumeError| Status::unavailable(chain(&error).to_string());
-            self.volumes.delete(volume).await.map_err(failed)?;
-            tracing::info!(%volume, "the files of a volume are deleted");
+            if is_meant {
+                self.dispose(volume).await?;
+                tracing::info!(%volume, "the files of a volume are deleted");
+            }
         }
         let key = keys::deletion(&self.machine, volume);
         let (compares, writes) = (vec![Compare { key: key.clone(), version }], vec![Write::Delete { key }]);
@@ -62,11 +68,23 @@ impl Files {
         Ok(unknown)
     }
 
-    /// The version of the order to delete a volume here, if there is one.
-    async fn order(&self, volume: Uuid) -> Result<Option<Version>, StoreError> {
-        let key = keys::deletion(&self.machine, volume);
-        let found = read::<DeletionRecord>(self.editor.store(), &key).await?;
-        Ok(found.map(|(version, _)| version))
+    /// The order to delete a volume here, if there is one.
+    async fn order(&self, volume: Uuid) -> Result<Option<(Version, DeletionRecord)>, StoreError> {
+        read(self.editor.store(), &keys::deletion(&self.machine, volume)).await
+    }
+
+    /// Tells operators which volumes are orphans here.
+    pub(super) async fn publish(&self, unknown: &BTreeSet<Uuid>) -> Result<(), EditError> {
+        let (key, store, mut orphans) =
+            (keys::orphans(&self.machine), self.editor.store(), OrphansRecord::default());
+        for id in unknown.iter().take(ORPHANS_MAX) {
+            orphans.volumes.insert(*id, self.volumes.size_bytes(*id).await.unwrap_or(0));
+        }
+        let (version, before) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
+        if before != orphans {
+            store.compare_and_set(&key, version, metadata_store::encode(&orphans)?).await?;
+        }
+        Ok(())
     }
 
     /// Whether the store says that a volume, or a copy of it, is here or is to be.

@@ -108,7 +108,15 @@ impl Draft<'_, '_> {
         &mut self,
         record: VolumeRecord,
     ) -> Result<(Uuid, VolumeRecord), EditError> {
-        let (id, record) = (Uuid::now_v7(), VolumeRecord { stamp: self.stamp(), ..record });
+        self.add_volume_as(Uuid::now_v7(), record).await
+    }
+
+    pub(super) async fn add_volume_as(
+        &mut self,
+        id: Uuid,
+        record: VolumeRecord,
+    ) -> Result<(Uuid, VolumeRecord), EditError> {
+        let record = VolumeRecord { stamp: self.stamp(), ..record };
         self.held.gain(Quota::Volumes, 1)?;
         self.held.gain(Quota::VolumeGib, gib(record.size_bytes))?;
         self.rename(Kind::Volume, id, "", &record.name).await?;
@@ -142,9 +150,18 @@ impl Draft<'_, '_> {
 
     /// Has a machine delete the files of a volume, unless that is there again by then. No machine does so by itself.
     pub(super) async fn order_deletion(&mut self, id: Uuid, machine: &str) -> Result<(), EditError> {
+        self.put_deletion(id, machine, &DeletionRecord { copied_since: None }).await
+    }
+
+    pub(super) async fn put_deletion(
+        &mut self,
+        id: Uuid,
+        machine: &str,
+        order: &DeletionRecord,
+    ) -> Result<(), EditError> {
         // The orders of a machine that was removed have gone with it.
         if self.records.look::<HostRecord>(&keys::host(machine)).await?.is_some() {
-            self.records.put_along(keys::deletion(machine, id), &DeletionRecord {})?;
+            self.records.put_along(keys::deletion(machine, id), order)?;
         }
         Ok(())
     }

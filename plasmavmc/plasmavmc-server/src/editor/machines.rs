@@ -70,7 +70,7 @@ impl Change for RemoveMachine {
             false => draft.records.keep(reserved, version),
         }
         draft.records.delete(keys::host(machine), host);
-        for key in [keys::cordon(machine), keys::machine(machine)] {
+        for key in [keys::cordon(machine), keys::machine(machine), keys::orphans(machine)] {
             draft.records.delete_along(key);
         }
         Ok(true)

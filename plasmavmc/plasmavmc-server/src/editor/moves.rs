@@ -13,7 +13,7 @@ use crate::{
     holdings::gib,
     metadata::{
         keys::Kind,
-        records::{GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
+        records::{DeletionRecord, GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
     spec,
 };
@@ -115,7 +115,7 @@ impl Change for ArriveInstance<'_> {
 
 impl Draft<'_, '_> {
     /// Tells the group of an instance where that is from now on. The others go by where it will be, or two that move would come to one place.
-    async fn tell_group(
+    pub(super) async fn tell_group(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
         machine: &str,
@@ -145,7 +145,8 @@ impl Draft<'_, '_> {
             }
             if let Some(twin) = &before.twin {
                 free.entry(twin.clone()).or_default().push(volume);
-                self.order_deletion(volume, twin).await?;
+                let copied_since = (!before.copies.contains(twin)).then_some(version.0);
+                self.put_deletion(volume, twin, &DeletionRecord { copied_since }).await?;
             }
             let (twin, copies) = (destination.cloned(), BTreeSet::new());
             self.replace((Kind::Volume, volume), version, &VolumeRecord { twin, copies, ..before })?;

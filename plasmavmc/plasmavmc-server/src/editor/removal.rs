@@ -33,6 +33,8 @@ impl Change for DeleteInstance {
             return Ok(record);
         }
         expect(self.expected, version)?;
+        // Its report is outdated now. And a full database takes only commits that delete something.
+        draft.records.delete_along(keys::guest(&record.machine, self.id));
         draft.order(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
     }
 }

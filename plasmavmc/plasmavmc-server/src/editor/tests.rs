@@ -58,7 +58,14 @@ impl Cloud {
 
     /// A machine says what an instance does since this generation.
     async fn guest(&self, machine: &str, id: Uuid, (generation, state): (u64, GuestState)) {
-        let guest = GuestRecord { generation, state, reason: String::new(), percent: 0, since_unix_ms: 0 };
+        let guest = GuestRecord {
+            refusal: None,
+            generation,
+            state,
+            reason: String::new(),
+            percent: 0,
+            since_unix_ms: 0,
+        };
         let writes = vec![Write::Put { key: keys::guest(machine, id), value: encode(&guest).unwrap() }];
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
     }

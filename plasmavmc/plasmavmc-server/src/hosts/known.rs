@@ -72,11 +72,11 @@ impl Known {
 
     /// Takes over all records under a prefix, as one revision has them.
     pub(super) fn list(&mut self, prefix: &str, revision: Version, records: &[Record]) {
-        let listed: BTreeSet<&str> = records.iter().map(|record| record.key.as_str()).collect();
+        // After a restore, records have lower versions than the known ones. Only what was learned behind the listing stays.
         let names = self.hosts.keys().chain(self.cordons.keys()).chain(self.reserved.keys());
         let known: BTreeSet<String> = names.map(|name| format!("{prefix}{name}")).collect();
-        for gone in known.iter().filter(|key| !listed.contains(key.as_str())) {
-            self.take(gone, revision, None);
+        for key in &known {
+            self.take(key, revision, None);
         }
         for Record { key, value, version } in records {
             self.take(key, *version, Some(value));

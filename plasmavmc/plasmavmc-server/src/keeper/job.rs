@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::{
     figures::Tally,
     guests::Guests,
+    host_shutdown::HostShutdown,
     lease::Lease,
     past::Diary,
     setbacks::Failure,
@@ -55,6 +56,7 @@ pub(super) struct Tools {
     pub(super) guests: Guests,
     pub(super) templates: Templates,
     pub(super) lease: Lease,
+    pub(super) host_shutdown: HostShutdown,
     /// The process gives its guests up, and they go on.
     pub(super) leaving: CancellationToken,
 }
@@ -106,6 +108,7 @@ impl<'a> Job<'a> {
             Step::EndSnapshot(id) => self.end_snapshot(id).await,
             Step::DropSnapshot(id) => self.drop_snapshot(id).await,
             Step::ForgetSnapshot(id) => self.forget_snapshot(id).await,
+            Step::CheckRestore(snapshot) => self.check_restore(snapshot).await,
             Step::Restore(snapshot) => self.restore(snapshot).await,
             Step::Arrive => self.arrive().await,
             Step::DeletePorts => self.delete_ports().await,

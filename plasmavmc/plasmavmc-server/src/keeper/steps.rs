@@ -69,6 +69,8 @@ pub(super) enum Step {
     /// Take a snapshot out of the disks.
     DropSnapshot(Uuid),
     ForgetSnapshot(Uuid),
+    /// Find out whether all disks have the snapshot that they are to go back to. If not, the order is dropped.
+    CheckRestore(Uuid),
     /// Take the disks back to a snapshot.
     Restore(Uuid),
     /// Say that it is at its destination.
@@ -109,6 +111,11 @@ pub(super) fn next(instance: Option<&Instance>, there: &There, now: Instant) -> 
     }
     let Some(instance) = instance else { return leave(there) };
     let record = instance.record();
+    let is_checked = record.restore.is_some_and(|restore| there.checked_restore == Some(restore.count));
+    let is_ending = record.is_going || there.run.as_ref().is_some_and(|run| run.epoch != record.epoch);
+    if let Some(snapshot) = restore(instance, there).filter(|_| !is_checked && !is_ending) {
+        return one(Step::CheckRestore(snapshot));
+    }
     match &there.run {
         Some(run) if record.is_going || run.epoch != record.epoch => one(Step::SwitchOff),
         None if record.is_going => delete(instance, there),

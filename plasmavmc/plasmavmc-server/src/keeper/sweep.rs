@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::{job::Tools, setbacks::Failure};
 use crate::{
+    copies::Released,
     deletions,
     metadata::{
         FlareDbMetadataStore,
@@ -26,6 +27,8 @@ use crate::{
 /// Between two looks at everything. A port without an instance may be as old.
 const SWEEP_EVERY: Duration = Duration::from_millis(SWEEP_EVERY_MS);
 const SWEEP_EVERY_MS: u64 = 600 * 1_000;
+/// Between two looks at the trash, and for orphans.
+const REVIEW_EVERY: Duration = Duration::from_secs(5);
 /// So long after its order, others finish a deletion whose machine is dead. One that only starts again is back by then.
 const DELETED_WITHIN_MS: u64 = 3_600 * 1_000;
 /// So many looks after an image was used the last time, it goes.
@@ -59,10 +62,16 @@ impl Sweeper {
         drop(self.plans.wait_for(|plan| plan.version > Version::ABSENT).await);
         let mut ticks = interval(SWEEP_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut ordered = BTreeSet::new();
+        let (mut ordered, mut released, mut reviews) =
+            (BTreeSet::new(), Released::new(), interval(REVIEW_EVERY));
+        reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_time = tokio::select! {
                 _ = ticks.tick() => true,
+                _ = reviews.tick() => {
+                    self.review(&mut released).await;
+                    false
+                }
                 changed = self.plans.changed() => match changed {
                     Ok(()) => false,
                     Err(_ending) => return,
@@ -77,8 +86,6 @@ impl Sweeper {
             }
             ordered.clone_from(&plan.deletions);
             if is_time {
-                let unknown = self.unknown(&plan).await;
-                self.note("unknown volumes", unknown);
                 self.note("instances", self.instances(&plan).await);
                 self.note("ports", self.ports().await);
                 self.note("instances of dead machines", self.deletions().await);
@@ -86,6 +93,14 @@ impl Sweeper {
                 self.note("images", images);
             }
         }
+    }
+
+    /// Looks after the trash, and for orphans.
+    async fn review(&mut self, released: &mut Released) {
+        self.note("trash", self.tools.copies.review_trash(released).await.map_err(Failure::from));
+        let plan = Arc::clone(&self.plans.borrow());
+        let unknown = self.unknown(&plan).await;
+        self.note("unknown volumes", unknown);
     }
 
     fn note(&self, what: &str, swept: Result<(), Failure>) {
@@ -103,7 +118,7 @@ impl Sweeper {
         let known = plan.volumes.keys().copied().collect();
         let unknown = self.tools.copies.unknown(&known).await?;
         for id in unknown.difference(&self.unknown) {
-            tracing::warn!(volume = %id, "a volume has files here, but no record, and nobody has ordered to delete them; they stay until you do");
+            tracing::warn!(volume = %id, "a volume has files here, but no record, and nobody has ordered to delete them; see `photon vm orphan list`");
         }
         self.tools.tally.found_unknown(unknown.len());
         self.unknown = unknown;

@@ -48,6 +48,10 @@ pub(super) struct There {
     /// What was done to leave nothing behind.
     pub(super) done: BTreeSet<Step>,
     pub(super) crash: Option<Crash>,
+    /// The count of the restore whose snapshot all disks are known to have.
+    pub(super) checked_restore: Option<u64>,
+    /// The generation whose order was dropped, and why.
+    pub(super) refusal: Option<(u64, String)>,
     pub(super) past: Past,
 }
 
@@ -126,6 +130,7 @@ impl There {
         *generation = record.generation.min(*generation);
         *restores = record.restore.map_or(0, |restore| restore.count).min(*restores);
         *rests_at = None;
+        (self.checked_restore, self.refusal) = (None, None);
         if let Some(run) = &mut self.run {
             (run.epoch, run.restarts) = (record.epoch, record.restarts);
         }
@@ -195,6 +200,12 @@ impl There {
                     run.is_leased &= is_leased;
                 }
             }
+            Made::Snapshot(Err(why)) if matches!(step, Step::CheckRestore(_)) => {
+                if let Some(record) = instance.map(Instance::record) {
+                    self.past.restores = record.restore.map_or(0, |restore| restore.count);
+                    self.refusal = Some((record.generation, why));
+                }
+            }
             Made::Snapshot(outcome) => {
                 if let Step::TakeSnapshot(id) = step {
                     self.snapshots.insert(id, Mark::Taken(outcome));
@@ -227,6 +238,9 @@ impl There {
             Step::EndSnapshot(id) => drop(self.snapshots.insert(id, Mark::Told)),
             Step::DropSnapshot(id) => drop(self.snapshots.insert(id, Mark::Dropped)),
             Step::ForgetSnapshot(id) => drop(self.snapshots.insert(id, Mark::Forgotten)),
+            Step::CheckRestore(_) => {
+                self.checked_restore = instance.and_then(|instance| Some(instance.record().restore?.count))
+            }
             Step::Restore(_) => {
                 let restore = instance.and_then(|instance| instance.record().restore);
                 self.past.restores = restore.map_or(self.past.restores, |restore| restore.count);

@@ -50,7 +50,9 @@ pub(super) fn settled(instance: &Instance, there: &There) -> GuestRecord {
         }
         (None, _) => (GuestState::Off, String::new()),
     };
-    told(record.generation, state, reason)
+    let refusal =
+        there.refusal.clone().filter(|(generation, _)| *generation == record.generation).map(|(_, why)| why);
+    GuestRecord { refusal, ..told(record.generation, state, reason) }
 }
 
 /// Something does not work.
@@ -64,7 +66,7 @@ pub(super) fn failed(instance: &Instance, there: &There, setbacks: &Setbacks, no
 }
 
 fn told(generation: u64, state: GuestState, reason: String) -> GuestRecord {
-    GuestRecord { generation, state, reason, percent: 0, since_unix_ms: 0 }
+    GuestRecord { refusal: None, generation, state, reason, percent: 0, since_unix_ms: 0 }
 }
 
 /// What it does while it is not as it is wanted.
@@ -120,7 +122,7 @@ fn phrase(step: Step) -> Option<&'static str> {
         Step::Arrive => "it is being moved",
         Step::TakeSnapshot(_) => "a snapshot is being taken",
         Step::DropSnapshot(_) => "a snapshot is being deleted",
-        Step::Restore(_) => "its disks are being taken back to a snapshot",
+        Step::CheckRestore(_) | Step::Restore(_) => "its disks are being taken back to a snapshot",
         Step::DeletePorts | Step::LeaveDisk(_) | Step::ForgetGuest | Step::ForgetInstance => {
             "what it had is being deleted"
         }

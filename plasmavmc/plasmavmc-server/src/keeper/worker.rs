@@ -77,6 +77,10 @@ impl Worker {
         while !self.tools.leaving.is_cancelled() {
             self.notice().await;
             self.look_at_copies().await;
+            if self.tools.host_shutdown.is_requested() {
+                self.shut_down().await;
+                continue;
+            }
             if !self.is_certain().await {
                 self.wait(Some(ASK_EVERY)).await;
                 continue;
@@ -113,6 +117,20 @@ impl Worker {
         let now = Instant::now();
         self.there.end(ending, wanted, now);
         self.tools.tally.ended(&self.there, now);
+    }
+
+    /// Asks the guest once more to switch itself off for its host, and starts none.
+    async fn shut_down(&mut self) {
+        // Otherwise the next process would think that the guest wants to stay off.
+        self.there.past.runs = false;
+        if self.instance.is_some() {
+            self.write_down().await;
+        }
+        if let (Some(run), Some(instance)) = (&self.there.run, &self.instance) {
+            let urgent = self.there.copies.urgent(instance, run);
+            self.work(if urgent.is_empty() { vec![Step::PressPowerButton] } else { urgent }).await;
+        }
+        self.wait(Some(LOOK_OFTEN)).await;
     }
 
     /// Finds out what is wanted. What the copy of the records does not have, or cannot have yet, the store itself has to say.
@@ -245,6 +263,7 @@ impl Worker {
             () = tools.leaving.cancelled() => false,
             Ok(()) = wishes.changed() => false,
             () = ended => false,
+            () = tools.host_shutdown.changed() => false,
             () = torn => false,
             () = over => true,
         }

@@ -190,6 +190,11 @@ pub(crate) fn place(key: &str) -> Option<Place> {
     }
 }
 
+/// The volumes on a node that no record knows to be there.
+pub(crate) fn orphans(machine: &str) -> String {
+    format!("{PREFIX}orphans/{machine}")
+}
+
 /// The project in the key of something that a project has.
 pub(crate) fn project_of(key: &str) -> &str {
     key.rsplit('/').nth(1).unwrap_or_default()

@@ -418,7 +418,23 @@ impl Entity for LeaseRecord {
 
 /// A machine is to delete the files of a volume, and then this. Its key says it all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeletionRecord {}
+pub(crate) struct DeletionRecord {
+    /// Only a copy may go that was begun at this version of the volume's record, or later. Any other file may be the only one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copied_since: Option<u64>,
+}
+
+/// The volumes that have files on a node, although no record says so.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OrphansRecord {
+    /// With their sizes.
+    pub(crate) volumes: BTreeMap<Uuid, u64>,
+}
+
+impl Entity for OrphansRecord {
+    const KIND: &'static str = "Orphans";
+    const SCHEMA: u32 = 1;
+}
 
 impl Entity for DeletionRecord {
     const KIND: &'static str = "Deletion";
@@ -428,6 +444,9 @@ impl Entity for DeletionRecord {
 /// What a machine makes of an instance. Only that machine writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestRecord {
+    /// Why the last order was dropped, which left the instance as it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) refusal: Option<String>,
     /// What it has made real, or has given up.
     pub(crate) generation: u64,
     pub(crate) state: GuestState,

@@ -10,7 +10,7 @@ use crate::metadata::{NAMESPACE, records::GuestState};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn guest(generation: u64, state: GuestState) -> GuestRecord {
-    GuestRecord { generation, state, reason: String::new(), percent: 0, since_unix_ms: 0 }
+    GuestRecord { refusal: None, generation, state, reason: String::new(), percent: 0, since_unix_ms: 0 }
 }
 
 #[test]

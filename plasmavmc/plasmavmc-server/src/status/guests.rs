@@ -66,6 +66,11 @@ impl Guests {
 }
 
 impl Sight {
+    /// The same, as if no node had reported on its instances.
+    pub(crate) fn without_reports(self) -> Self {
+        Self { guests: Arc::default(), ..self }
+    }
+
     /// What an instance does.
     pub(crate) fn standing(&self, id: Uuid, record: &InstanceRecord) -> Standing {
         let guest = self.guests.entity::<GuestRecord>(&keys::guest(&record.machine, id));

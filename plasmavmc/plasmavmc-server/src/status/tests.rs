@@ -42,7 +42,14 @@ fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
 }
 
 fn guest(generation: u64, state: GuestState) -> Option<GuestRecord> {
-    Some(GuestRecord { generation, state, reason: "so".to_owned(), percent: 7, since_unix_ms: 5 })
+    Some(GuestRecord {
+        refusal: None,
+        generation,
+        state,
+        reason: "so".to_owned(),
+        percent: 7,
+        since_unix_ms: 5,
+    })
 }
 
 #[test]

@@ -40,7 +40,23 @@ impl Volumes {
     /// # Errors
     /// What the disk says.
     pub(crate) fn end(&self, id: Uuid) -> io::Result<()> {
+        remove(&self.copy_note(id))?;
         remove(&self.note(id))
+    }
+
+    /// Notes at which version of its record the copy of a volume is begun here.
+    pub(crate) fn begin_copy(&self, id: Uuid, version: u64) -> io::Result<()> {
+        std::fs::write(self.copy_note(id), version.to_string())
+    }
+
+    /// Whether the file is a copy that was begun at this version or later, and that no guest has run on.
+    pub(crate) fn is_copied_since(&self, id: Uuid, version: u64) -> bool {
+        std::fs::read_to_string(self.copy_note(id))
+            .is_ok_and(|noted| noted.parse().is_ok_and(|noted: u64| noted >= version))
+    }
+
+    pub(super) fn copy_note(&self, id: Uuid) -> PathBuf {
+        self.folder().join(format!("{id}.copied"))
     }
 
     pub(super) fn note(&self, id: Uuid) -> PathBuf {

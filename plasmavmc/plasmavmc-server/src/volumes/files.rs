@@ -10,6 +10,7 @@ use std::{
 };
 
 use photon_runtime::WholeFile;
+use rustix::fs::{MemfdFlags, memfd_create};
 use uuid::Uuid;
 
 use super::VolumeError;
@@ -118,4 +119,12 @@ pub(super) fn name(whole: WholeFile, path: &Path, link: &Path, target: Option<&P
         symlink(target, link)?;
     }
     whole.finish()
+}
+
+/// The table of a volume's snapshots, as `qemu-img` prints it.
+pub(super) async fn snapshots(file: &File) -> Result<String, VolumeError> {
+    let mut printed = File::from(memfd_create("snapshots", MemfdFlags::CLOEXEC).map_err(io::Error::from)?);
+    run(&["snapshot", "-l", "-U", &stdin_as("qcow2")], Some(file), Some(&printed)).await?;
+    io::Seek::rewind(&mut printed)?;
+    Ok(io::read_to_string(printed)?)
 }

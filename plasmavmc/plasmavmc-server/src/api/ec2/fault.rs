@@ -113,7 +113,8 @@ fn known(error: &EditError) -> Option<Code> {
         EditError::Invalid(_)
         | EditError::Ambiguous { .. }
         | EditError::TooMuch
-        | EditError::NoMachine { .. } => Code::InvalidParameterValue,
+        | EditError::NoMachine { .. }
+        | EditError::NoOrphan { .. } => Code::InvalidParameterValue,
         EditError::Missing { kind, .. } => missing(*kind),
         EditError::Exists { kind: Kind::KeyPair, .. } => Code::KeyPairExists,
         EditError::Exists { .. } => Code::InvalidParameterValue,

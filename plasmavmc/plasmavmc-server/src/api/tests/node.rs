@@ -165,7 +165,7 @@ impl Node {
     /// The machine says what it makes of an instance.
     pub(super) async fn tell(&self, instance: &str, (generation, state): (u64, GuestState), reason: &str) {
         let (reason, percent) = (reason.to_owned(), 40);
-        let guest = GuestRecord { generation, state, reason, percent, since_unix_ms: 5 };
+        let guest = GuestRecord { refusal: None, generation, state, reason, percent, since_unix_ms: 5 };
         self.put(keys::guest(MACHINE, instance.parse().unwrap()), &guest).await;
     }
 

@@ -24,8 +24,9 @@ impl Job<'_> {
         let volume = instance.volumes.get(&id).ok_or_else(gone)?;
         match &volume.machine {
             Some(known) if known == machine => {
+                volumes.undelete(id)?;
                 if volumes.has_lost(id)? {
-                    let why = "should be here, and is not; the file system that has it may not be mounted";
+                    let why = "should be here, and is not; the file system that has it may not be mounted. After a restore, see `photon vm orphan list`";
                     return Err(Failure::lasting(format!("the data of volume {id} {why}")));
                 }
             }

@@ -78,6 +78,18 @@ impl Job<'_> {
         Ok(Made::Done)
     }
 
+    /// Whether every disk has a snapshot, before the guest or any of them is touched.
+    pub(super) async fn check_restore(self, snapshot: Uuid) -> Result<Made, Failure> {
+        for id in self.instance()?.record().disks.iter().map(|disk| disk.volume) {
+            if !self.tools.volumes.has_snapshot(id, snapshot).await? {
+                return Ok(Made::Snapshot(Err(format!(
+                    "volume {id} has no snapshot {snapshot}; nothing was changed"
+                ))));
+            }
+        }
+        Ok(Made::Done)
+    }
+
     /// Takes all disks back to a snapshot. No guest runs.
     pub(super) async fn restore(self, snapshot: Uuid) -> Result<Made, Failure> {
         let (instance, tools) = (self.instance()?, self.tools);

@@ -132,13 +132,14 @@ fn disks_go_back_while_the_guest_is_off_and_only_once() {
     let mut there = running(now);
     let steps = play_on(&mut there, Some(&instance), &mut now);
     let expected = [
+        Step::CheckRestore(SNAPSHOT),
         Step::SwitchOff,
         Step::Restore(SNAPSHOT),
         Step::Disk(DISK),
         Step::DropSnapshot(SNAPSHOT),
         Step::ForgetSnapshot(SNAPSHOT),
     ];
-    assert_eq!(steps[..5], expected);
+    assert_eq!(steps[..6], expected);
     assert!(there.run.is_some() && play_on(&mut there, Some(&instance), &mut now).is_empty());
 }
 
@@ -242,4 +243,24 @@ fn instance_leaves_when_all_of_its_data_is_elsewhere_as_well() {
         play(&mut there, step, Some(&moving), now);
     }
     assert!(matches!(next(&there), Next::Wait(_)), "it is another machine's from now on");
+}
+
+#[test]
+fn restore_of_a_snapshot_that_a_disk_lacks_is_dropped_and_the_guest_keeps_running() {
+    let mut now = Instant::now();
+    let mut record = examples::instance(&[DISK], &[PORT]);
+    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT });
+    let (instance, mut there) =
+        (planned(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]), running(now));
+    there.after(
+        Step::CheckRestore(SNAPSHOT),
+        Made::Snapshot(Err("lacking".to_owned())),
+        Some(&instance),
+        now,
+    );
+    assert_eq!(
+        play_on(&mut there, Some(&instance), &mut now),
+        [Step::DropSnapshot(SNAPSHOT), Step::ForgetSnapshot(SNAPSHOT)]
+    );
+    assert_eq!(there.refusal, Some((record.generation, "lacking".to_owned())));
 }
