@@ -1,6 +1,7 @@
 //! One connection of a client: its requests, one after the other, and who answers each.
 
 mod ending;
+mod login;
 mod streams;
 mod tls;
 mod way;
@@ -16,6 +17,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
+use self::login::Login;
 use self::way::Told;
 use super::{
     Desk,
@@ -63,6 +65,7 @@ pub(crate) struct Client {
     inside: Inside,
     /// For whom the client has proved what it has to prove: [`Tls::audience`](crate::tls::Tls::audience).
     secured_for: Option<Uuid>,
+    login: Login,
     /// At the listener, and in the process. A request of HTTP/2 is in the place of its connection.
     _places: Option<[Place; 2]>,
 }
@@ -141,6 +144,7 @@ impl Client {
             desk,
             inside,
             secured_for: None,
+            login: Login::default(),
             _places: Some(places),
         }
     }
@@ -241,10 +245,14 @@ impl Client {
         };
         self.desk.retries.earn();
         let session = route.session(self.address, request.headers());
-        let chosen = route.choose(self.address, session, &[]);
+        self.login.observe(request);
+        let mut pinned = session;
+        pinned.member = self.login.member().or(session.member);
+        let chosen = route.choose(self.address, pinned, &[]);
         let mut trial = Trial { session, ..Trial::new(route, request) };
         let Some(member) = chosen else { return Ok(trial) };
-        if let Some(mut line) = self.desk.at_hand(&member, self.address, trial.is_idempotent)
+        let shared = || self.desk.at_hand(&member, self.address, trial.is_idempotent);
+        if let Some(mut line) = self.login.take(&member).or_else(shared)
             && upload.begin(request, buffer, &self.forwarded, &mut line).is_ok()
         {
             trial.errand = Some(trial.given_to(member, line, upload, true));
@@ -416,7 +424,10 @@ impl Client {
         let (has_arrived, has_passed) = (upload.has_arrived(), upload.has_passed());
         upload.finish(&mut self.line.input);
         if download.keeps_member && has_passed && other.is_sent() && other.input.is_empty() {
-            self.desk.keep(&member, self.address, other);
+            match self.login.has_begun() && !member.target.is_http2 {
+                true => self.login.keep(&member, other),
+                false => self.desk.keep(&member, self.address, other),
+            }
         } else if other.is_silent() {
             // Who ends a connection first has its port blocked for a minute, and there are only so many.
             other.break_off();

@@ -18,7 +18,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Client, HEAD_TIME_MAX, LINGER_TIME, Next};
+use super::{Client, HEAD_TIME_MAX, LINGER_TIME, Login, Next};
 use crate::{
     handling::{Guest, Identity},
     metadata::{handling::Passed, tls::CertificateHeader},
@@ -101,6 +101,7 @@ impl Client {
             desk,
             inside,
             secured_for,
+            login: _,
             _places,
         } = self;
         let (budget, patience) = (Rc::new(Budget::of_client()), patience(&inside));
@@ -181,6 +182,7 @@ impl Origin {
             desk: Rc::clone(&self.desk),
             inside: self.inside.beside(),
             secured_for: self.secured_for,
+            login: Login::default(),
             _places: None,
         }
     }

@@ -70,3 +70,25 @@ fn application_s_cookie_begins_a_session() {
     ask(&site, &first, &format!("SID=31d4; {known}"), &last());
     ask(&site, &second, &known, &last());
 }
+
+#[test]
+fn member_connection_with_a_login_serves_only_its_client_and_ends_with_it() {
+    for header in ["Authorization: NTLM abc", "authorization: negotiate abc"] {
+        let member = Member::new();
+        let site = Site::new(&[&member]);
+        let mut user = site.client();
+        user.send(format!("GET /login HTTP/1.1\r\nHost: a\r\n{header}\r\n\r\n"));
+        let mut logged_in = member.accept();
+        logged_in.head();
+        logged_in.send(OK);
+        user.head();
+        // A stranger needs a connection of its own.
+        ask(&site, &member, "a=b", OK);
+        user.send("GET /mail HTTP/1.1\r\nHost: a\r\n\r\n");
+        assert!(logged_in.head().starts_with("GET /mail "));
+        logged_in.send(OK);
+        user.head();
+        drop(user);
+        logged_in.expect_end();
+    }
+}
