@@ -8,8 +8,8 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    cluster, context, dns, image, lb, migrate, net, node, output::Output, pki, project, status, storage,
-    token, vm,
+    backup, cluster, context, dns, image, lb, migrate, net, node, output::Output, pki, project, restore,
+    status, storage, token, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -196,7 +196,13 @@ enum Verb {
     Project(project::Verb),
     /// List, drain, remove and promote the machines of the cloud.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
-    Node(node::Verb),
+    Node(node::Command),
+    /// Back up the cloud's metadata and keys, now or on a schedule.
+    #[command(after_help = backup::EXAMPLES)]
+    Backup(Box<backup::Backup>),
+    /// Take the cloud back to a backup, or rebuild it on a new host.
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(Box<restore::Restore>),
     /// Manage the tokens of people who work in projects, and of new machines.
     #[command(subcommand, after_help = TOKEN_EXAMPLES)]
     Token(token::Verb),
@@ -249,7 +255,12 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Verb::Project(verb) => {
             block_on(project::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Node(verb) => block_on(node::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Verb::Backup(backup) => block_on(backup::run(*backup, servers, cli.output)),
+        Verb::Restore(restore) => block_on(restore::run(*restore, servers)),
+        Verb::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
+        Verb::Node(node::Command::Online(verb)) => {
+            block_on(node::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
         Verb::Token(verb) => block_on(token::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Migrate(verb) => {
             block_on(migrate::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))

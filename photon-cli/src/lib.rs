@@ -6,6 +6,7 @@
 //!
 //! Start at [`cli`] for the verbs; each service has a module of its own.
 
+mod backup;
 mod cli;
 mod cluster;
 mod connect;
@@ -19,6 +20,7 @@ mod net;
 mod node;
 mod pki;
 mod project;
+mod restore;
 mod service;
 mod status;
 mod storage;

@@ -20,6 +20,15 @@ use crate::{
     project,
 };
 
+/// Verbs that need a working cloud, and the one that does not.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    #[command(flatten)]
+    Online(Verb),
+    /// After most voters are lost for good: make this stopped node the only voter, with all that it has stored.
+    Recover(crate::restore::Recover),
+}
+
 /// Verbs on machines.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {

@@ -8,12 +8,13 @@ mod doctor;
 mod import;
 mod key;
 mod object;
+mod orphan;
 mod own;
 mod policy;
 mod progress;
 mod quota;
 mod size;
-mod upload;
+pub(crate) mod upload;
 mod usage;
 
 use anyhow::Result;
@@ -23,7 +24,7 @@ use photon_runtime::{operator::Misuse, output::Output};
 
 use crate::connect::LightningStor;
 
-pub(crate) use self::{progress::Progress, size::parse_size};
+pub(crate) use self::{import::secrets, progress::Progress, size::parse_size};
 
 const BUCKET_EXAMPLES: &str = "Examples:
   photon storage bucket create backups
@@ -85,6 +86,9 @@ pub(crate) enum Verb {
     Usage,
     /// Check that no data is lost or left over. Exits with 1 if something is wrong.
     Doctor(doctor::Doctor),
+    /// Data on disks without a record, such as objects that are newer than a restored backup: list, recover, discard.
+    #[command(subcommand)]
+    Orphan(orphan::Verb),
 }
 
 /// Carries out a verb on object storage.
@@ -101,6 +105,7 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
         Verb::Import(import) => import::run(import, &client, context, output).await,
         Verb::Policy(verb) => policy::run(verb, &client, context).await,
         Verb::Quota(verb) => quota::run(verb, &client).await,
+        Verb::Orphan(verb) => orphan::run(verb, &client, output).await,
         Verb::Usage => usage::run(&client, output).await,
         Verb::Doctor(verb) => doctor::run(&verb, &client, output, timeout_s).await,
     }
@@ -112,7 +117,7 @@ fn known(id: &str, name: String) -> String {
 }
 
 /// A client of S3 that says what to type where it does not trust the server.
-fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
+pub(crate) fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
     let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
     Ok(s3.advising("compare the CA: --ca FILE, or photon context show"))
 }

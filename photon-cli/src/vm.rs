@@ -14,6 +14,7 @@ mod launch;
 pub(crate) mod machine;
 mod moves;
 mod operation;
+mod orphan;
 mod power;
 mod snapshot;
 mod template;
@@ -151,6 +152,9 @@ enum Verb {
     /// Machines that instances are at: list, cordon, drain, uncordon, remove. Only for operators.
     #[command(subcommand, after_help = MACHINE_EXAMPLES)]
     Machine(machine::MachineVerb),
+    /// Volumes that lie where no record expects them, as after a restore: list, adopt, discard. Only for operators.
+    #[command(subcommand)]
+    Orphan(orphan::Verb),
 }
 
 /// What every verb works with.
@@ -180,6 +184,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         Verb::Volume(verb) => volume::run(verb, &session).await,
         Verb::Key(verb) => key::run(verb, &session).await,
         Verb::Group(verb) => group::run(verb, &session).await,
+        Verb::Orphan(verb) => orphan::run(verb, &session).await,
         Verb::Machine(verb) => machine::run(verb, &session).await,
     }
 }

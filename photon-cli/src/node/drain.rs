@@ -31,7 +31,12 @@ pub(super) async fn run(Meant { machine, context, timeout_s, .. }: &Meant<'_>, c
     }
     let storage = LightningStor::of(context, *timeout_s)?;
     for id in disks(machine, &storage).await? {
-        disk::run(DiskVerb::Drain { id, no_wait: false, cancel }, &storage, Output::Table).await?;
+        disk::run(
+            DiskVerb::Drain { id, no_wait: false, cancel, reduce_redundancy: false },
+            &storage,
+            Output::Table,
+        )
+        .await?;
     }
     let name = &machine.name;
     match cancel {

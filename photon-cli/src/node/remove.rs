@@ -74,7 +74,7 @@ async fn forget(Meant { machine, context, timeout_s, .. }: &Meant<'_>) {
 /// Has the other disks restore at once what those of a machine had. One may have the last copy of something, so only a person forgets it.
 async fn give_up_disks(machine: &Machine, storage: &LightningStor) -> Result<()> {
     for id in drain::disks(machine, storage).await? {
-        let request = DrainDiskRequest { id: id.clone(), is_cancelled: false, is_gone: true };
+        let request = DrainDiskRequest { id: id.clone(), is_gone: true, ..DrainDiskRequest::default() };
         storage.disks().drain_disk(storage.request(request)).await?;
         remark(&format!(
             "the other disks restore what its disk had; then type: photon storage disk remove {id}"

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use self::{machines::OfMachines, networks::OfNetworks};
+use crate::storage::parse_size;
 use crate::{
     connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
     context::Context,
@@ -31,6 +32,12 @@ pub(crate) struct Limit {
     /// Most access keys.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     access_keys: Option<u64>,
+    /// Most data in all its buckets together, such as 500G, or `unlimited`.
+    #[arg(long, value_name = "SIZE", group = "limits", value_parser = |text: &str| unlimited_or(text, parse_size))]
+    storage: Option<u64>,
+    /// Most objects in all its buckets together, or `unlimited`.
+    #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| unlimited_or(text, str::parse))]
+    objects: Option<u64>,
     /// Most load balancers.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     load_balancers: Option<u64>,
@@ -59,6 +66,10 @@ struct StockRow {
     kind: String,
     count: u64,
     most: u64,
+}
+
+fn unlimited_or<E>(text: &str, parse: fn(&str) -> Result<u64, E>) -> Result<u64, E> {
+    if text.eq_ignore_ascii_case("unlimited") { Ok(u64::MAX) } else { parse(text) }
 }
 
 impl Row for StockRow {
@@ -93,10 +104,13 @@ impl Shown {
     }
 
     fn add_storage(&mut self, project: lightningstor::Project) {
-        let stocks = [
+        let mut stocks = vec![
             ("buckets", project.buckets, project.buckets_max),
             ("access keys", project.access_keys, project.access_keys_max),
         ];
+        let quota = project.quota.unwrap_or_default();
+        stocks.extend(quota.bytes.map(|most| ("storage bytes", project.bytes, most)));
+        stocks.extend(quota.objects.map(|most| ("objects", project.objects, most)));
         self.add(project.id, project.name, project.is_closed, &stocks);
     }
 
@@ -188,6 +202,8 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         project,
         buckets,
         access_keys,
+        storage: bytes_max,
+        objects: objects_max,
         load_balancers,
         listeners,
         pools,
@@ -197,12 +213,14 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         of_machines,
     } = limit;
     let failed = || format!("the limits of project {project} were not changed");
-    if buckets.or(access_keys).is_some() {
+    if buckets.or(access_keys).or(bytes_max).or(objects_max).is_some() {
         let storage = LightningStor::of(context, timeout_s)?;
         let request = lightningstor::LimitProjectRequest {
             project: project.clone(),
             buckets_max: buckets,
             access_keys_max: access_keys,
+            bytes_max,
+            objects_max,
         };
         storage.projects().limit_project(storage.request(request)).await.with_context(failed)?;
     }

@@ -4,7 +4,7 @@ use std::{io::IsTerminal as _, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, ListDisksRequest, RemoveDiskRequest};
 use photon_runtime::{
     operator::{Alone, confirm},
@@ -34,6 +34,9 @@ pub(crate) enum DiskVerb {
         /// Use the disk again instead.
         #[arg(long)]
         cancel: bool,
+        /// Drain it even if the remaining disks then keep fewer copies.
+        #[arg(long, conflicts_with = "cancel")]
+        reduce_redundancy: bool,
     },
     /// Forget a disk that is empty after `drain`, or gone for good.
     Remove {
@@ -55,6 +58,9 @@ struct DiskRow {
     slots: u32,
     filling_slots: u32,
     failure: String,
+    used_bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    warnings: Vec<String>,
 }
 
 impl From<Disk> for DiskRow {
@@ -66,16 +72,41 @@ impl From<Disk> for DiskRow {
             DiskState::Failed => "failed",
             DiskState::Unspecified => "unknown",
         };
-        let Disk { id, address, zone, bytes, slots, filling_slots, failure, .. } = disk;
-        Self { id, address, zone, bytes, state, slots, filling_slots, failure }
+        let Disk {
+            id,
+            address,
+            zone,
+            bytes,
+            slots,
+            filling_slots,
+            failure,
+            used_bytes,
+            free_bytes,
+            warnings,
+            ..
+        } = disk;
+        Self {
+            id,
+            address,
+            zone,
+            bytes,
+            state,
+            slots,
+            filling_slots,
+            failure,
+            used_bytes,
+            free_bytes,
+            warnings,
+        }
     }
 }
 
 impl Row for DiskRow {
     const COLUMNS: &'static [&'static str] =
-        &["DISK", "ADDRESS", "ZONE", "GIB", "STATE", "SHARE", "FILLING", "PROBLEM"];
+        &["DISK", "ADDRESS", "ZONE", "GIB", "STATE", "SHARE", "FILLING", "USED", "FREE", "PROBLEM"];
 
     fn cells(&self) -> Vec<String> {
+        let size = |bytes: Option<u64>| bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default();
         vec![
             self.id.clone(),
             self.address.clone(),
@@ -84,7 +115,9 @@ impl Row for DiskRow {
             self.state.to_owned(),
             self.slots.to_string(),
             self.filling_slots.to_string(),
-            self.failure.clone(),
+            size(self.used_bytes),
+            size(self.free_bytes),
+            if self.failure.is_empty() { self.warnings.join("; ") } else { self.failure.clone() },
         ]
     }
 }
@@ -99,8 +132,14 @@ pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) 
             let rows: Vec<_> = disks(client).await?.into_iter().map(DiskRow::from).collect();
             Ok(output.rows(&rows)?)
         }
-        DiskVerb::Drain { id, no_wait, cancel } => {
-            let drained = drain(client, &id, cancel).await;
+        DiskVerb::Drain { id, no_wait, cancel, reduce_redundancy } => {
+            let request = DrainDiskRequest {
+                id: id.clone(),
+                is_cancelled: cancel,
+                is_gone: false,
+                reduces_redundancy: reduce_redundancy,
+            };
+            let drained = drain(client, request.clone()).await;
             drained.with_context(|| format!("nothing was changed about disk {id}"))?;
             if cancel {
                 return Ok(line(&format!("disk {id} is used"))?);
@@ -108,7 +147,7 @@ pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) 
             if no_wait {
                 return Ok(line(&format!("disk {id} is being drained"))?);
             }
-            until_empty(client, &id).await?;
+            until_empty(client, &request).await?;
             Ok(line(&format!("disk {id} is empty; to forget it: photon storage disk remove {id}"))?)
         }
         DiskVerb::Remove { id, yes } => {
@@ -121,8 +160,7 @@ pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) 
     }
 }
 
-async fn drain(client: &LightningStor, id: &str, is_cancelled: bool) -> Result<(), Status> {
-    let request = DrainDiskRequest { id: id.to_owned(), is_cancelled, is_gone: false };
+async fn drain(client: &LightningStor, request: DrainDiskRequest) -> Result<(), Status> {
     client.disks().drain_disk(client.request(request)).await.map(drop)
 }
 
@@ -133,18 +171,21 @@ pub(crate) async fn disks(client: &LightningStor) -> Result<Vec<Disk>> {
 }
 
 /// Waits until other disks have all that a disk has.
-async fn until_empty(client: &LightningStor, id: &str) -> Result<()> {
+async fn until_empty(client: &LightningStor, request: &DrainDiskRequest) -> Result<()> {
+    let id = request.id.as_str();
     let mut bar: Option<ProgressBar> = None;
     loop {
         let disks = disks(client).await?;
         let left = disks.iter().find(|disk| disk.id == id).map_or(0, |disk| disk.slots);
         let filling: u32 = disks.iter().map(|disk| disk.filling_slots).sum();
-        if left + filling == 0 {
+        let has_data = request.reduces_redundancy
+            && disks.iter().any(|disk| disk.id == id && disk.used_bytes != Some(0));
+        if left + filling == 0 && !has_data {
             return Ok(());
         }
         if filling == 0 {
             // Whether there is a place for everything is known only when nothing else moves.
-            drain(client, id, false).await.with_context(|| format!("disk {id} is not empty"))?;
+            drain(client, request.clone()).await.with_context(|| format!("disk {id} is not empty"))?;
         }
         if std::io::stderr().is_terminal() {
             let bar = bar.get_or_insert_with(|| {

@@ -87,23 +87,26 @@ struct Incomplete {
     all: usize,
 }
 
+/// The secret key of another S3 and its session token, from a file or else from the environment.
+pub(crate) fn secrets(file: Option<&std::path::Path>) -> Result<(String, Option<String>), Misuse> {
+    Ok(match file {
+        Some(file) => {
+            // Its name is not told: somebody may have given the secret itself.
+            let text = fs::read_to_string(file)
+                .map_err(|error| Misuse(format!("the file of --secret-key-file cannot be read: {error}")))?;
+            (text.trim().to_owned(), None)
+        }
+        None => {
+            let words =
+                format!("the secret of the access key is missing; --secret-key-file FILE, or set {SECRET}");
+            (given(SECRET).ok_or(Misuse(words))?, given(SESSION))
+        }
+    })
+}
+
 impl Import {
     fn source(&self) -> Result<S3, Misuse> {
-        let (secret_key, session_token) = match &self.secret_key_file {
-            Some(file) => {
-                // Its name is not told: somebody may have given the secret itself.
-                let text = fs::read_to_string(file).map_err(|error| {
-                    Misuse(format!("the file of --secret-key-file cannot be read: {error}"))
-                })?;
-                (text.trim().to_owned(), None)
-            }
-            None => {
-                let words = format!(
-                    "the secret of the access key is missing; --secret-key-file FILE, or set {SECRET}"
-                );
-                (given(SECRET).ok_or(Misuse(words))?, given(SESSION))
-            }
-        };
+        let (secret_key, session_token) = secrets(self.secret_key_file.as_deref())?;
         let account = Account {
             endpoint: self.from.clone(),
             region: self.region.clone(),

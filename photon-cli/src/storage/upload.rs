@@ -22,7 +22,7 @@ const PARTS_AT_ONCE: usize = 4;
 const READ_BYTES: usize = 256 << 10;
 
 /// Data that can be opened as often as it has to be sent.
-pub(super) enum Piece<'a> {
+pub(crate) enum Piece<'a> {
     /// A part of a file, or all of it.
     File { path: &'a Path, range: Range<u64> },
     /// A part of an object elsewhere, as long as that has this ETag.
@@ -65,12 +65,12 @@ async fn next(mut file: Take<File>) -> io::Result<Option<(Bytes, Take<File>)>> {
 }
 
 /// How many bytes a part has of something that is so long.
-pub(super) fn part_bytes(bytes: u64) -> u64 {
+pub(crate) fn part_bytes(bytes: u64) -> u64 {
     bytes.div_ceil(PARTS_MAX).max(PART_BYTES)
 }
 
 /// The parts of something; of nothing, there is one.
-pub(super) fn ranges(bytes: u64, part_bytes: u64) -> impl Iterator<Item = Range<u64>> {
+pub(crate) fn ranges(bytes: u64, part_bytes: u64) -> impl Iterator<Item = Range<u64>> {
     let count = bytes.div_ceil(part_bytes).max(1);
     (0..count).map(move |part| part * part_bytes..bytes.min((part + 1) * part_bytes))
 }
@@ -98,7 +98,7 @@ pub(super) async fn in_one(
 ///
 /// # Errors
 /// Any. The parts that are there go when the key of the own cloud does.
-pub(super) async fn in_parts(
+pub(crate) async fn in_parts(
     s3: &S3,
     at: At<'_>,
     headers: HeaderMap,

@@ -254,6 +254,8 @@ fn help_shows_examples() {
           image        Manage images, which virtual machines are made of
           project      Manage projects: each has its own buckets, load balancers, networks and machines
           node         List, drain, remove and promote the machines of the cloud
+          backup       Back up the cloud's metadata and keys, now or on a schedule
+          restore      Take the cloud back to a backup, or rebuild it on a new host
           token        Manage the tokens of people who work in projects, and of new machines
           migrate      Move services' records from ChainFire to FlareDB while they work
           context      Say where the cloud is and who you are there, once for all commands

@@ -91,6 +91,14 @@ impl Papers {
         files.iter().try_for_each(|File { name, contents }| self.write(name, contents))
     }
 
+    /// What all voters have in common, and so what a cloud can be rebuilt with.
+    ///
+    /// # Errors
+    /// When this is no voter, or a file cannot be read.
+    pub fn cloud_keys(&self) -> Result<Vec<File>, PapersError> {
+        Ok([self.shared()?, self.for_voters()?].concat())
+    }
+
     /// Who is in the cloud, as this machine has heard last; nobody before it has heard anything.
     ///
     /// # Errors
@@ -121,7 +129,10 @@ impl Papers {
     }
 
     /// The keys of all certificates here, also of those that people have issued.
-    pub(crate) fn keys(&self) -> Result<MachineKeys, PapersError> {
+    ///
+    /// # Errors
+    /// When the folder cannot be read.
+    pub fn keys(&self) -> Result<MachineKeys, PapersError> {
         Ok(self.certificates()?.into_iter().map(|(name, it)| (name, it.key_sha256)).collect())
     }
 

@@ -71,7 +71,12 @@ impl Binaries {
     /// # Errors
     /// When it does not end well, with what it has said.
     pub(crate) fn run<A: AsRef<OsStr>>(&self, name: &str, arguments: &[A]) -> Result<String> {
-        let ran = Command::new(self.path(name)).args(arguments).output();
+        self.output(name, Command::new(self.path(name)).args(arguments))
+    }
+
+    /// The same for a command that is ready to run.
+    pub(crate) fn output(&self, name: &str, command: &mut Command) -> Result<String> {
+        let ran = command.output();
         let ran = ran.with_context(|| format!("{} cannot be started", self.path(name).display()))?;
         if !ran.status.success() {
             bail!("{}", String::from_utf8_lossy(&ran.stderr).trim());

@@ -3,13 +3,14 @@
 //! What was written last is kept beside the data. A file that differs from it has been changed by somebody, and stays as it is.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use photon_runtime::WholeFile;
 
 /// Only the owner reads the file.
 pub(crate) const SECRET: u32 = 0o600;
@@ -57,8 +58,9 @@ impl Configs {
         );
         if verdict == Verdict::Written {
             fs::create_dir_all(&self.kept).with_context(|| cannot_write(&self.kept))?;
-            write(&kept, text, SECRET)?;
+            // In this order, an interruption does not look like an edit.
             write(file, text, mode)?;
+            write(&kept, text, SECRET)?;
         }
         Ok(verdict == Verdict::Written)
     }
@@ -85,14 +87,26 @@ fn read(file: &Path) -> Result<Option<String>> {
     }
 }
 
-/// Writes a whole file, which has this mode from its first byte on.
+/// Replaces a file whole and durably, or not at all. One that is right already is left alone, so a full disk does not matter.
 pub(crate) fn write(file: &Path, text: &str, mode: u32) -> Result<()> {
-    let opened = File::options().write(true).create(true).truncate(true).mode(mode).open(file);
-    let written = opened.and_then(|mut opened| {
-        opened.set_permissions(Permissions::from_mode(mode))?;
-        opened.write_all(text.as_bytes())
+    let permissions = Permissions::from_mode(mode);
+    if fs::read(file).is_ok_and(|found| found == text.as_bytes()) {
+        return fs::set_permissions(file, permissions).with_context(|| cannot_write(file));
+    }
+    let target = fs::canonicalize(file).unwrap_or_else(|_missing| file.to_owned());
+    let written = WholeFile::create(&target).and_then(|whole| {
+        whole.file()?.write_all(text.as_bytes())?;
+        whole.file()?.set_permissions(permissions)?;
+        whole.finish()
     });
     written.with_context(|| cannot_write(file))
+}
+
+/// Makes a folder, or one that is there, its owner's alone.
+pub(crate) fn private_folder(folder: &Path) -> Result<()> {
+    let made =
+        fs::create_dir_all(folder).and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)));
+    made.with_context(|| cannot_write(folder))
 }
 
 fn cannot_write(file: &Path) -> String {

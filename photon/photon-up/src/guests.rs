@@ -1,48 +1,63 @@
-//! Ends virtual machines, which go on when PlasmaVMC's process ends. The next one starts those again that were to run.
+//! Shuts a node's guests down before the node stops. PlasmaVMC presses their power buttons, and its next process starts them again.
 
-use std::{fs, path::Path};
-
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::{Duration, Instant},
 };
 
-/// Ends every process that has its working folder below this one: that is where each virtual machine has its own. No other one has.
-pub(crate) fn switch_off(folder: &Path) {
-    // The kernel knows folders by their real names.
-    let (Ok(folder), Ok(processes)) = (fs::canonicalize(folder), fs::read_dir("/proc")) else { return };
-    for process in processes.flatten() {
-        let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
-        let place = fs::read_link(process.path().join("cwd"));
-        if let Some(pid) = pid
-            && place.is_ok_and(|place| is_of_guest(&folder, &place))
-        {
-            // It may have ended with another one.
-            kill(Pid::from_raw(pid), Signal::SIGKILL).ok();
+use photon_runtime::output::remark;
+use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
+
+/// How long guests may take to switch themselves off.
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long PlasmaVMC may take to notice the request.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The request, as a file in PlasmaVMC's data folder, and the name that PlasmaVMC gives it.
+const REQUESTED: &str = "stop-guests";
+const NOTICED: &str = "stopping-guests";
+
+/// Asks the guests of this data folder to switch themselves off, and kills those that have not when the time is up or `is_forced`.
+pub(crate) fn shut_down(data_dir: &Path, mut is_forced: impl FnMut() -> bool) {
+    let (request, started) = (data_dir.join(REQUESTED), Instant::now());
+    let is_requested = File::create(&request).is_ok();
+    // The others only boot to become templates.
+    let is_instance = |id: &Path| data_dir.join("instances").join(id).with_extension("json").exists();
+    let running = || guards(data_dir).into_iter().filter(|(id, _)| is_instance(id)).count();
+    if is_requested && running() > 0 {
+        remark(&format!(
+            "shutting down {} instances, for up to {SHUTDOWN_TIMEOUT:?}; Ctrl-C powers them off at once",
+            running()
+        ));
+    }
+    let timeout = || if request.exists() { NOTICE_TIMEOUT } else { SHUTDOWN_TIMEOUT };
+    while is_requested && running() > 0 && started.elapsed() < timeout() && !is_forced() {
+        sleep(POLL_INTERVAL);
+    }
+    power_off(data_dir);
+}
+
+/// Kills all guests.
+pub(crate) fn power_off(data_dir: &Path) {
+    for (id, guard) in guards(data_dir) {
+        if kill_process(guard, Signal::KILL).is_ok() {
+            remark(&format!("instance {} did not shut down, and was powered off", id.display()));
         }
     }
 }
 
-/// Whether a folder is that of a virtual machine in the data of a cloud: `plasmavmc/guests/<id>`.
-fn is_of_guest(cloud: &Path, place: &Path) -> bool {
-    place.strip_prefix(cloud).is_ok_and(|place| place.starts_with("plasmavmc/guests"))
+/// Lets PlasmaVMC start its guests again.
+pub(crate) fn resume(data_dir: &Path) {
+    [REQUESTED, NOTICED].into_iter().for_each(|name| drop(fs::remove_file(data_dir.join(name))));
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nobody_else_is_ended_than_guests_of_this_cloud() {
-        let is_ended = |place: &str| is_of_guest(Path::new("/home/ada/.photon"), Path::new(place));
-        assert!(is_ended("/home/ada/.photon/plasmavmc/guests/0198c0de"));
-        for other in [
-            "/home/ada/.photon",
-            "/home/ada/.photon/plasmavmc",
-            "/home/ada/.photon-2/plasmavmc/guests/1",
-            "/",
-        ] {
-            assert!(!is_ended(other), "{other}");
-        }
-    }
+/// Each running guest's id, and its parent process, which holds a lock in the guest's folder.
+fn guards(data_dir: &Path) -> Vec<(PathBuf, Pid)> {
+    let guard = |folder: fs::DirEntry| {
+        let lock = File::open(folder.path().join("guard")).ok()?;
+        Some((folder.file_name().into(), fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??.pid?))
+    };
+    fs::read_dir(data_dir.join("guests")).into_iter().flatten().flatten().filter_map(guard).collect()
 }

@@ -21,13 +21,13 @@ use nix::{
 use crate::{
     binaries::Servers,
     ends,
-    files::{PLAIN, write},
+    files::{PLAIN, private_folder, write},
     layout::{Layout, Process},
     place::Place,
     screen,
     site::Site,
     starting::Wait,
-    units::{self, PROMOTION, TARGET, USER},
+    units::{self, BACKUPS, GUESTS, PROMOTION, TARGET, USER},
 };
 
 /// Where an administrator's units are.
@@ -64,6 +64,9 @@ pub(crate) fn run(
         write(&unit_file(&process.name), &text, PLAIN)?;
     }
     write(&Path::new(UNITS).join(TARGET), units::target(), PLAIN)?;
+    for (name, text) in units::maintenance(place, &site.layout, &site.binaries) {
+        write(&Path::new(UNITS).join(name), &text, PLAIN)?;
+    }
     let is_worker = site.layout.agent.is_some();
     if is_worker {
         for (name, text) in units::promotion(place, &site.binaries) {
@@ -75,19 +78,21 @@ pub(crate) fn run(
     }
     run_command("systemctl", &["daemon-reload"])?;
     let (first, last) = processes.split_at(processes.len() - site.layout.hosts.len());
-    if !start(first, || site.add_database(), signals)? {
+    let has_run = site.has_run();
+    if !start(first, has_run, || site.add_database(), signals)? {
         return Ok(());
     }
     site.prepare_hosts()?;
-    if !start(last, || Ok(()), signals)? {
+    if !start(last, has_run, || Ok(()), signals)? {
         return Ok(());
     }
-    run_command("systemctl", &["enable", "--quiet", "--now", TARGET])?;
+    run_command("systemctl", &["enable", "--quiet", "--now", TARGET, GUESTS, BACKUPS])?;
     if is_worker {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION])?;
     }
-    let end =
-        format!("`systemctl stop {TARGET}` stops everything, and `journalctl -u flashdns` shows a log.");
+    let end = format!(
+        "`systemctl stop photon-guests {TARGET}` stops everything, and `journalctl -u flashdns` shows a log."
+    );
     Ok(screen::show(&site, started.elapsed(), &end)?)
 }
 
@@ -168,6 +173,13 @@ fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
         if !units::is_root(process.binary) {
             own(&folder, USER)?;
         }
+        for disk in layout.data_folders(&process.name).1.iter().filter(|disk| disk.exists()) {
+            // A broken disk is for its service to report.
+            let extents = disk.join("extents");
+            if let Err(error) = private_folder(&extents).and_then(|()| own(&extents, USER)) {
+                photon_runtime::output::remark(&format!("{error:#}"));
+            }
+        }
     }
     fs::create_dir_all(ends::folder(&layout.folder))?;
     // They read what is there, and put nothing in its place.
@@ -190,6 +202,7 @@ fn own(path: &Path, user: &str) -> Result<()> {
 /// Has systemd start processes, does what they need to be ready, and waits until they are; false when the person stopped it before.
 fn start(
     processes: &[Process],
+    is_tolerant: bool,
     prepare: impl FnOnce() -> Result<()>,
     signals: &Receiver<Signal>,
 ) -> Result<bool> {
@@ -200,8 +213,9 @@ fn start(
     run_command("systemctl", &[&["restart"], &names[..]].concat())?;
     prepare()?;
     // systemd goes on trying, whatever is said here.
-    let wait = Wait { log: "`journalctl -u` with this name shows its log", is_for_others: false };
-    wait.until_ready(processes, signals, || Ok(()))
+    let wait =
+        Wait { log: "`journalctl -u` with this name shows its log", is_for_others: false, is_tolerant };
+    wait.until_ready(processes, signals, || Ok(Vec::new()))
 }
 
 /// Stops and removes a unit, if it is there.

@@ -77,7 +77,7 @@ fn own_address(token: &JoinToken) -> Result<IpAddr> {
 }
 
 /// Finds out whether the processes could listen where they will.
-fn check_ports(listens: &[SocketAddr]) -> Result<()> {
+pub(crate) fn check_ports(listens: &[SocketAddr]) -> Result<()> {
     for address in listens {
         match TcpListener::bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {

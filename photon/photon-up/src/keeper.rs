@@ -66,19 +66,12 @@ impl Keeper {
         Ok(())
     }
 
-    /// Says which process has ended, if one has. While the cloud starts, nothing is started again: what stops it is to be seen.
+    /// Says which process has ended, if one has. At the first start, nothing is started again: what stops it is to be seen.
     ///
     /// # Errors
     /// With the last words of that process.
     pub(crate) fn all_run(&mut self) -> Result<()> {
-        for kept in &mut self.kept {
-            if let State::Up(process) = &mut kept.state
-                && let Some(status) = process.ended()?
-            {
-                bail!("{} ended ({status}). Its last words:\n{}", kept.planned.name, process.last_words());
-            }
-        }
-        Ok(())
+        self.kept.iter_mut().try_for_each(Kept::ensure_running)
     }
 
     /// Ends a process, and keeps it no longer.
@@ -119,28 +112,62 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Ends all. They are asked first, so that they drain at the same time.
+    /// While a cloud starts that has run before: restarts what has exited, and returns the names. Only a store's exit is an error.
+    pub(crate) fn crashed(&mut self) -> Result<Vec<String>> {
+        for kept in &mut self.kept {
+            match kept.is_store() {
+                true => kept.ensure_running()?,
+                false => kept.look(&self.binaries, &self.cloud)?,
+            }
+        }
+        let down = self.kept.iter().filter(|kept| !matches!(kept.state, State::Up(_)));
+        Ok(down.map(|kept| kept.planned.name.clone()).collect())
+    }
+
+    /// Drains the services, and then the stores, which their last requests need.
     ///
     /// # Errors
     /// When one does not end in time; it is killed.
     pub(crate) fn end(self) -> Result<()> {
-        let mut running = Vec::new();
-        for kept in self.kept {
-            if let State::Up(mut process) = kept.state
-                && process.ended()?.is_none()
-            {
-                process.ask_to_end()?;
-                running.push((kept.planned.name, process));
-            }
-        }
-        for (name, mut process) in running {
-            process.terminate().with_context(|| format!("{name} did not end; it is killed"))?;
-        }
-        Ok(())
+        let (stores, services) = self.kept.into_iter().partition(Kept::is_store);
+        let (services, stores) = (drain(services), drain(stores));
+        services.and(stores)
     }
 }
 
+/// Has processes drain at the same time, and waits for all of them.
+fn drain(all: Vec<Kept>) -> Result<()> {
+    let (mut running, mut outcome) = (Vec::new(), Ok(()));
+    for kept in all {
+        if let State::Up(mut process) = kept.state
+            && process.ended()?.is_none()
+        {
+            process.ask_to_end()?;
+            running.push((kept.planned.name, process));
+        }
+    }
+    for (name, mut process) in running {
+        let drained =
+            process.wait_for_drain().map(drop).with_context(|| format!("{name} did not end; it is killed"));
+        outcome = outcome.and(drained);
+    }
+    outcome
+}
+
 impl Kept {
+    fn is_store(&self) -> bool {
+        matches!(self.planned.binary, "flaredb" | "chainfire")
+    }
+
+    fn ensure_running(&mut self) -> Result<()> {
+        if let State::Up(process) = &mut self.state
+            && let Some(status) = process.ended()?
+        {
+            bail!("{} ended ({status}). Its last words:\n{}", self.planned.name, process.last_words());
+        }
+        Ok(())
+    }
+
     /// Starts the process again if it is time to.
     fn look(&mut self, binaries: &Binaries, cloud: &Path) -> Result<()> {
         match &mut self.state {

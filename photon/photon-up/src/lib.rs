@@ -1,7 +1,7 @@
 //! `photon up`: the whole cloud on this machine, or this machine's part of one, from nothing to a table of endpoints.
 //!
 //! [`layout`] says what a cloud is made of, [`run`] makes that and keeps it running: by itself, in front of a person, or by systemd. The
-//! processes are children of this one and end with it, and virtual machines as if somebody had pulled the plug; those that systemd runs stay. What
+//! processes are children of this one and end with it, after the guests were shut down; those that systemd runs stay. What
 //! stays in any case is the folder of the cloud, and the next `up` goes on with it.
 //!
 //! # Invariants
@@ -9,6 +9,7 @@
 //!   here that they are not told by it.
 //! - What a person has written is never overwritten.
 
+pub mod admin;
 mod binaries;
 pub mod ends;
 mod files;
@@ -24,6 +25,8 @@ mod plan;
 pub mod process;
 mod promotion;
 mod readiness;
+pub mod recovery;
+pub mod schedule;
 mod screen;
 mod signals;
 mod site;
@@ -72,6 +75,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     // From here on there is something to end.
     let (signals, started) = (signals::listen()?, Instant::now());
     let place = Place::find(options.data.as_deref())?;
+    recovery::ensure_finished(&place)?;
     let photon = env::current_exe().context("this program does not know where it is")?;
     if options.install {
         // Before this machine joins anything.
@@ -92,10 +96,14 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
             return Ok(());
         }
         screen::show(&site, started.elapsed(), "Ctrl-C stops everything.")?;
+        schedule::start(&place, &site)?;
         promotion::watch(&mut site, &mut keeper, &signals)
     });
+    let (instances, _) = site.layout.data_folders("plasmavmc");
+    guests::shut_down(&instances, || signals.try_recv() == Ok(Signal::SIGINT));
     let ended = keeper.end();
-    guests::switch_off(&site.layout.folder);
+    // One may have been starting.
+    guests::power_off(&instances);
     // Why it stopped matters more than how.
     outcome?;
     ended
@@ -108,11 +116,14 @@ fn start(site: &Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result
     first.iter().try_for_each(|process| keeper.add(process))?;
     site.add_database()?;
     let log = format!("its log is in {}", site.layout.logs().display());
-    let wait = Wait { log: &log, is_for_others: !site.layout.voters.is_empty() };
-    if !wait.until_ready(first, signals, || keeper.all_run())? {
+    let wait = Wait { log: &log, is_for_others: !site.layout.voters.is_empty(), is_tolerant: site.has_run() };
+    let crashed = |keeper: &mut Keeper| {
+        if wait.is_tolerant { keeper.crashed() } else { keeper.all_run().map(|()| Vec::new()) }
+    };
+    if !wait.until_ready(first, signals, || crashed(keeper))? {
         return Ok(false);
     }
     site.prepare_hosts()?;
     last.iter().try_for_each(|process| keeper.add(process))?;
-    wait.until_ready(last, signals, || keeper.all_run())
+    wait.until_ready(last, signals, || crashed(keeper))
 }

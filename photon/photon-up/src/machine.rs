@@ -84,9 +84,7 @@ impl Machine {
         fs::create_dir_all(&place.data).with_context(|| {
             format!("{} cannot be made; --data chooses another folder", place.data.display())
         })?;
-        let new = file.with_extension("new");
-        write(&new, &serde_json::to_string_pretty(self)?, PLAIN)?;
-        fs::rename(&new, &file).with_context(|| format!("{} cannot be written", file.display()))
+        write(&file, &serde_json::to_string_pretty(self)?, PLAIN)
     }
 
     /// Its part of the cloud, made of what it would run alone.

@@ -24,6 +24,12 @@ impl Place {
         self.data.join("pki")
     }
 
+    /// The arguments by which `photon` finds this place.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let is_in_one_folder = self.configs.starts_with(&self.data);
+        if is_in_one_folder { vec!["--data".to_owned(), self.data.display().to_string()] } else { Vec::new() }
+    }
+
     /// What is in that folder.
     pub(crate) fn papers(&self) -> Papers {
         Papers::new(self.pki())

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::unistd::geteuid;
 
 use crate::{
+    files::{PLAIN, write},
     layout::{Balancer, Database, Dns, FIRST_USER, Host, Layout, Member, Net, QEMU, Storage},
     machine::Machine,
     place::Place,
@@ -27,8 +28,7 @@ pub(crate) fn plan(place: &Place, wanted: Option<u16>) -> Result<Layout> {
         );
     }
     let nodes = kept.or(wanted).unwrap_or(1);
-    fs::write(&file, format!("{nodes}\n"))
-        .with_context(|| format!("{} cannot be written", file.display()))?;
+    write(&file, &format!("{nodes}\n"), PLAIN)?;
     // Interfaces and programs in the kernel are root's.
     let is_root = geteuid().is_root();
     let alone = layout(place, nodes, is_root, is_root && on_path(QEMU));
@@ -40,6 +40,11 @@ pub(crate) fn plan(place: &Place, wanted: Option<u16>) -> Result<Layout> {
 
 fn kept(file: &Path) -> Result<Option<u16>> {
     match fs::read_to_string(file) {
+        // Earlier releases left it empty when the disk was full.
+        Ok(text) if text.is_empty() => {
+            let folders = (1..).take_while(|node| file.with_file_name(format!("flaredb-{node}")).exists());
+            Ok(folders.last())
+        }
         Ok(text) => {
             Ok(Some(text.trim().parse::<u16>().with_context(|| format!("{} is damaged", file.display()))?))
         }
@@ -108,5 +113,13 @@ mod tests {
         assert_eq!(nodes(Some(3)).unwrap(), 3);
         assert_eq!(nodes(None).unwrap(), 3);
         assert!(nodes(Some(1)).unwrap_err().to_string().contains("a cloud of 3 nodes"));
+    }
+
+    #[test]
+    fn count_that_a_full_disk_has_emptied_is_taken_from_the_data_folders() {
+        let folder = tempfile::tempdir().unwrap();
+        (1..=3).for_each(|node| fs::create_dir(folder.path().join(format!("flaredb-{node}"))).unwrap());
+        fs::write(folder.path().join("nodes"), "").unwrap();
+        assert_eq!(kept(&folder.path().join("nodes")).unwrap(), Some(3));
     }
 }

@@ -90,6 +90,11 @@ impl Process {
             return Ok(status);
         }
         self.ask_to_end()?;
+        self.wait_for_drain()
+    }
+
+    /// Waits for a process that was asked to end. A second signal would abort its drain.
+    pub(crate) fn wait_for_drain(&mut self) -> Result<ExitStatus> {
         let started = Instant::now();
         while started.elapsed() < DRAIN_AT_MOST {
             if let Some(status) = self.ended()? {

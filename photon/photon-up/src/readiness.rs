@@ -17,6 +17,11 @@ pub(crate) fn is_ready(port: u16) -> bool {
     ask(port).is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
+/// Whether the process answers at all.
+pub(crate) fn answers(port: u16) -> bool {
+    ask(port).is_ok()
+}
+
 /// What it says of why it is not.
 pub(crate) fn reason(port: u16) -> String {
     match ask(port) {

@@ -8,14 +8,19 @@ use std::{
 
 use photon_runtime::output::line;
 
-use crate::{layout::Layout, site::Site};
+use crate::{layout::Layout, readiness, site::Site};
 
 /// Prints the endpoints and commands to try; `end` says how the cloud is stopped.
 ///
 /// # Errors
 /// When stdout cannot be written.
 pub(crate) fn show(site: &Site, took: Duration, end: &str) -> io::Result<()> {
-    line(&text(&site.layout, &shortest(&site.binaries.photon()), took, end))
+    line(&text(&site.layout, &shortest(&site.binaries.photon()), took, end))?;
+    let mut unready =
+        site.layout.processes().into_iter().filter(|process| !readiness::is_ready(process.admin_port));
+    unready.try_for_each(|process| {
+        line(&format!("Warning: {} is not ready; see `photon status`.", process.name))
+    })
 }
 
 fn text(layout: &Layout, photon: &Path, took: Duration, end: &str) -> String {
@@ -73,11 +78,11 @@ fn commands(layout: &Layout, photon: &str) -> Vec<String> {
         lines.push(format!("dig @127.0.0.1 -p {} www.example.org", dns.dns_port));
     }
     if !layout.storage.is_empty() {
-        lines.push(format!("{photon} storage key create >> ~/.aws/config"));
+        lines.push(format!("(umask 077; mkdir -p ~/.aws; {photon} storage key create >> ~/.aws/config)"));
         lines.push("aws --profile photon s3 mb s3://first-bucket".to_owned());
     }
     if !layout.balancers.is_empty() {
-        lines.push("python3 -m http.server 8000 &".to_owned());
+        lines.push("python3 -m http.server 8000 --bind 127.0.0.1 --directory \"$(mktemp -d)\" &".to_owned());
         lines.push(format!("{photon} lb create web --listen 8080 --member 127.0.0.1:8000"));
         lines.push("curl http://127.0.0.1:8080/".to_owned());
     }
@@ -170,5 +175,14 @@ mod tests {
         let (without_qemu, whole) = (shown(true, false), shown(true, true));
         assert!(without_qemu.contains("net plug") && without_qemu.contains("apt-get install qemu"));
         assert!(whole.contains("vm console first") && !whole.contains("do not run"));
+    }
+
+    #[test]
+    fn examples_publish_no_files_and_keep_the_key_private() {
+        let place = Place { data: "/cloud".into(), configs: "/cloud/config".into() };
+        let commands = commands(&plan::layout(&place, 1, true, true), "photon");
+        let with = |word| commands.iter().find(|command| command.contains(word)).unwrap();
+        assert!(with("http.server").contains("--bind 127.0.0.1 --directory \"$(mktemp -d)\""));
+        assert!(with("key create").starts_with("(umask 077; mkdir -p ~/.aws; "));
     }
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM, one after the other, so that they end the cloud in good order and not this process at once.
+//! Ctrl-C, a closed terminal and SIGTERM, one after the other, so that they end the cloud in good order and not this process at once.
 
 use std::{
     sync::mpsc::{Receiver, sync_channel},
@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 use nix::sys::signal::{SigSet, Signal};
 
-/// Takes SIGINT and SIGTERM away from every thread, and hands them over one by one. It comes before any other thread is started.
+/// Takes these signals away from every thread, and hands them over one by one. It comes before any other thread is started.
 ///
 /// # Errors
 /// When there is no thread for them.
@@ -16,6 +16,10 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGINT);
     set.add(Signal::SIGTERM);
+    // Under `nohup`, a closed terminal stops nothing.
+    if !is_ignored(Signal::SIGHUP) {
+        set.add(Signal::SIGHUP);
+    }
     set.thread_block()?;
     let (sender, receiver) = sync_channel(4);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
@@ -26,4 +30,11 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
         }
     })?;
     Ok(receiver)
+}
+
+fn is_ignored(signal: Signal) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }

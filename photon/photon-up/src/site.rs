@@ -11,7 +11,7 @@ use photon_runtime::output::remark;
 
 use crate::{
     binaries::{Binaries, Servers},
-    files::{Configs, PLAIN, SECRET},
+    files::{Configs, PLAIN, SECRET, private_folder},
     layout::{AGENT, Layout},
     membership,
     place::Place,
@@ -53,6 +53,11 @@ impl Site {
         Ok(site)
     }
 
+    /// Whether this node was completely set up by an earlier start.
+    pub(crate) fn has_run(&self) -> bool {
+        self.layout.config("plasmavmc").exists()
+    }
+
     /// Whether the cloud wants this machine to be a voter, and its processes are still those of a worker.
     pub(crate) fn is_promoted(&self) -> bool {
         self.layout.agent.is_some() && self.place.papers().authority_key().exists()
@@ -76,6 +81,13 @@ impl Site {
             self.place.papers().name_own_keys(name, self.layout.address)?;
         }
         self.layout.make_folders().context("a folder of the configuration cannot be made")?;
+        private_folder(&self.layout.logs())?;
+        for process in self.layout.processes() {
+            // A broken disk is for its service to report.
+            if let Err(error) = private_folder(&self.layout.folder.join(process.name)) {
+                remark(&format!("{error:#}"));
+            }
+        }
         self.make_gossip_keys()?;
         self.write(self.layout.configs(), PLAIN)?;
         // Of a machine that was only let in, nobody is an operator.

@@ -25,29 +25,37 @@ pub(crate) struct Wait<'a> {
     pub(crate) log: &'a str,
     /// They need other machines, which may start at any time: it is only told that they are not ready.
     pub(crate) is_for_others: bool,
+    /// The cloud has run before: a process that is not ready is reported, and the others go on without it.
+    pub(crate) is_tolerant: bool,
 }
 
 impl Wait<'_> {
-    /// Whether all are ready; false when the person stopped it before. `all_run` says why it is no use to wait longer.
+    /// Whether all are ready; false when the person stopped it before. `crashed` names those that it is no use to wait for.
     ///
     /// # Errors
-    /// When one is not ready in time, or `all_run` fails.
+    /// When one is not ready in time, or `crashed` fails.
     pub(crate) fn until_ready(
         self,
         processes: &[Process],
         signals: &Receiver<Signal>,
-        mut all_run: impl FnMut() -> Result<()>,
+        mut crashed: impl FnMut() -> Result<Vec<String>>,
     ) -> Result<bool> {
         let (bar, mut since) = (bar(processes.len()), Instant::now());
         let mut waiting: Vec<&Process> = processes.iter().collect();
         loop {
-            all_run()?;
-            waiting.retain(|process| !readiness::is_ready(process.admin_port));
+            let crashed = crashed()?;
+            waiting.retain(|process| {
+                !crashed.contains(&process.name) && !readiness::is_ready(process.admin_port)
+            });
             bar.set_position(u64::try_from(processes.len() - waiting.len())?);
             let Some(slowest) = waiting.first() else { break };
             if since.elapsed() > READY_WITHIN {
                 let (name, reason) = (&slowest.name, readiness::reason(slowest.admin_port));
                 let words = format!("{name} is not ready after {READY_WITHIN:?}: {reason}; {}", self.log);
+                if self.is_tolerant {
+                    remark(&format!("{words}. The other services keep running"));
+                    break;
+                }
                 ensure!(self.is_for_others, words);
                 remark(&format!("{words}. Waiting for the other machines"));
                 since = Instant::now();
@@ -58,7 +66,7 @@ impl Wait<'_> {
         }
         bar.finish_and_clear();
         // A process of another cloud on the same port would have answered in its place.
-        all_run()?;
+        crashed()?;
         Ok(true)
     }
 }

@@ -9,7 +9,10 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 
-use crate::ends::{self, Ends};
+use crate::{
+    ends::{self, Ends},
+    guests,
+};
 
 /// Something that systemd tells of a process.
 #[derive(Clone, Debug, Args)]
@@ -30,6 +33,10 @@ enum Event {
     Starts,
     /// The process has ended.
     Ended,
+    /// The host shuts down. FILE is the data folder of PlasmaVMC.
+    StopGuests,
+    /// It does not after all.
+    ResumeGuests,
 }
 
 impl UnitEvent {
@@ -45,6 +52,14 @@ impl UnitEvent {
                 Ok(())
             }
             Event::Ended => self.note(),
+            Event::StopGuests => {
+                guests::shut_down(&self.file, || false);
+                Ok(())
+            }
+            Event::ResumeGuests => {
+                guests::resume(&self.file);
+                Ok(())
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     binaries::Binaries,
-    ends,
+    ends, guests,
     layout::{self, Layout},
     place::Place,
 };
@@ -16,6 +16,10 @@ use crate::{
 pub(crate) const TARGET: &str = "photon.target";
 /// What notices that a machine is to become a voter.
 pub(crate) const PROMOTION: &str = "photon-promote.path";
+/// What shuts guests down with their host.
+pub(crate) const GUESTS: &str = "photon-guests.service";
+/// What takes scheduled backups.
+pub(crate) const BACKUPS: &str = "photon-backup.timer";
 /// As whom the processes run that need not be root.
 pub(crate) const USER: &str = "photon";
 
@@ -166,9 +170,21 @@ pub(crate) fn of_cloud(process: &layout::Process, layout: &Layout, binaries: &Bi
     let photon = binaries.path("photon").display().to_string();
     let ends = ends::file(&layout.folder, &process.name).display().to_string();
     let writes = writes(process, layout).map(|folder| folder.display().to_string());
+    let (own, disks) = layout.data_folders(&process.name);
+    let configured =
+        disks.into_iter().chain([own]).filter(|folder| *folder != layout.folder.join(&process.name));
+    // With the dash, a disk that is not mounted does not keep the process from starting.
+    let writes = writes.chain(configured.map(|folder| quoted(&format!("-{}", folder.display()))));
+    // Units stop in the reverse order, and the last requests need the stores.
+    let is_store = |process: &layout::Process| matches!(process.binary, "flaredb" | "chainfire");
+    let after = if is_store(process) {
+        String::new()
+    } else {
+        after(layout.processes().into_iter().filter(is_store))
+    };
     let unit = Unit {
         service: process.binary,
-        unit: format!("PartOf={TARGET}\n"),
+        unit: format!("PartOf={TARGET}\n{after}"),
         lines: format!(
             "# Notes how it has ended, and has the next one wait. Its folder is root's.\n\
              ExecStartPre=+-{photon} unit starts {ends}\n\
@@ -198,8 +214,7 @@ pub(crate) fn promotion(place: &Place, binaries: &Binaries) -> [(&'static str, S
     let about = "[Unit]\nDescription=PhotonCloud, makes this machine a voter when the cloud asks for that\n";
     let key = place.papers().authority_key();
     let path = format!("{about}\n[Path]\nPathExists={}\n\n[Install]\nWantedBy={TARGET}\n", key.display());
-    let is_in_one_folder = place.configs.starts_with(&place.data);
-    let data = if is_in_one_folder { format!(" --data {}", place.data.display()) } else { String::new() };
+    let data = data_option(place);
     let service = format!(
         "{about}StartLimitIntervalSec=0\n\n[Service]\nType=oneshot\n\
          # For its home, where the operator's context is written.\nUser=root\n\
@@ -207,6 +222,48 @@ pub(crate) fn promotion(place: &Place, binaries: &Binaries) -> [(&'static str, S
         binaries.path("photon").display()
     );
     [(PROMOTION, path), ("photon-promote.service", service)]
+}
+
+/// Names and texts of the units that shut guests down and take backups. The first is no part of the target: guests outlive its restart.
+pub(crate) fn maintenance(
+    place: &Place,
+    layout: &Layout,
+    binaries: &Binaries,
+) -> [(&'static str, String); 3] {
+    let photon = binaries.path("photon").display().to_string();
+    let instances = quoted(&layout.data_folders("plasmavmc").0.display().to_string());
+    let guests = format!(
+        "[Unit]\nDescription=PhotonCloud, shuts instances down before their host\n{}\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
+         ExecStart={photon} unit resume-guests {instances}\nExecStop={photon} unit stop-guests {instances}\nTimeoutStopSec={}\n\n\
+         [Install]\nWantedBy={TARGET}\n",
+        after(layout.processes().into_iter()),
+        2 * guests::SHUTDOWN_TIMEOUT.as_secs(),
+    );
+    let about = "[Unit]\nDescription=PhotonCloud, takes a backup when one is due\n";
+    let timer =
+        format!("{about}PartOf={TARGET}\n\n[Timer]\nOnCalendar=*:0/5\n\n[Install]\nWantedBy={TARGET}\n");
+    let backup = format!(
+        "{about}ConditionPathExists={}\n\n[Service]\nType=oneshot\nExecStart={photon} backup run-schedule{}\n",
+        place.data.join(crate::schedule::FILE).display(),
+        data_option(place),
+    );
+    [(GUESTS, guests), (BACKUPS, timer), ("photon-backup.service", backup)]
+}
+
+fn after(processes: impl Iterator<Item = layout::Process>) -> String {
+    format!(
+        "After={}\n",
+        processes.map(|process| format!("{}.service", process.name)).collect::<Vec<_>>().join(" ")
+    )
+}
+
+fn data_option(place: &Place) -> String {
+    place.arguments().iter().flat_map(|word| [" ", word]).collect()
+}
+
+/// Any text as one word of a unit (systemd.syntax(7)).
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('%', "%%"))
 }
 
 /// The unit that stands for the whole cloud.

@@ -29,6 +29,7 @@ mod patroni;
 mod power_cuts;
 mod prefixes;
 mod programs;
+mod recovery;
 mod refusals;
 mod registry;
 mod released;

@@ -17,6 +17,7 @@ pub const ROOT: &str = "root";
 
 /// External programs, or files by their absolute path, with their Debian packages.
 pub const PROGRAMS: &[(&str, &str)] = &[
+    ("age", "age"),
     ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
     ("/usr/lib/postgresql", "postgresql"),
     ("bird", "bird2"),

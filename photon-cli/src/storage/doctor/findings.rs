@@ -33,6 +33,10 @@ pub(super) fn wrong(findings: &Findings) -> Vec<String> {
         let count = HumanCount(findings.weakened_objects);
         wrong.push(format!("{count} would bear fewer losses than they should"));
     }
+    let warned = findings.disks.iter().filter(|disk| !disk.warnings.is_empty()).count() as u64;
+    if warned > 0 {
+        wrong.push(counted(warned, "disk is full or damaged", "disks are full or damaged"));
+    }
     if silent > 0 {
         wrong.push(counted(silent, "disk does not answer", "disks do not answer"));
     }
@@ -62,14 +66,14 @@ pub(super) fn rows(findings: &Findings) -> Vec<Finding> {
         let objects = counted(findings.weakened_objects, "object", "objects");
         rows.push(finding(
             "all disks",
-            format!("are too few to keep {objects} as safely as before"),
-            "add some",
+            format!("keep {objects} on too few nodes or disks"),
+            "wait while `photon status` shows data being filled or re-encoded; otherwise add disks",
         ));
     }
     if findings.left_over_data > 0 {
         let data = counted(findings.left_over_data, "piece of data", "pieces of data");
-        let found = format!("{data} that nothing needs, {}", HumanBytes(findings.left_over_bytes));
-        rows.push(finding("all disks", found, "nothing: they only take room"));
+        let found = format!("{data} without a record, {}", HumanBytes(findings.left_over_bytes));
+        rows.push(finding("all disks", found, "recover or discard them: photon storage orphan list"));
     }
     if findings.old_uploads > 0 {
         let uploads = counted(findings.old_uploads, "upload in parts", "uploads in parts");
@@ -100,14 +104,22 @@ fn name(object: &UnreadableObject) -> String {
 
 /// What is wrong with a disk.
 fn of_disk(disk: &DiskFindings) -> Vec<Finding> {
-    let DiskFindings { id, address, error, lacking_objects, damaged_blocks } = disk;
+    let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
     let (place, mut findings) = (format!("disk {id} at {address}"), Vec::new());
     if !error.is_empty() {
         let advice = format!("start its process; if it is gone for good: photon storage disk remove {id}");
         findings.push(finding(&place, format!("does not answer: {error}"), advice));
     } else if *lacking_objects > 0 {
         let found = format!("lacks a part of {}", counted(*lacking_objects, "object", "objects"));
-        findings.push(finding(&place, found, "wait: within an hour, it gets it from other disks"));
+        findings.push(finding(
+            &place,
+            found,
+            "within an hour, it gets what other disks have, if it has room",
+        ));
+    }
+    for warning in warnings {
+        let (found, advice) = warning.split_once("; ").unwrap_or((warning, ""));
+        findings.push(finding(&place, found, advice));
     }
     if *damaged_blocks > 0 {
         let found = counted(*damaged_blocks, "block was damaged", "blocks were damaged");
@@ -123,10 +135,10 @@ pub(super) fn fields(examined: &ExamineResponse, findings: &Findings) -> Value {
         json!({ "bucket": bucket, "key": key, "version": version, "upload_id": upload_id })
     });
     let disks = findings.disks.iter().map(|disk| {
-        let DiskFindings { id, address, error, lacking_objects, damaged_blocks } = disk;
+        let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
         json!({
             "id": id, "address": address, "error": error,
-            "lacking_objects": lacking_objects, "damaged_blocks": damaged_blocks,
+            "lacking_objects": lacking_objects, "damaged_blocks": damaged_blocks, "warnings": warnings,
         })
     });
     json!({
@@ -156,6 +168,7 @@ mod tests {
             upload_id: String::new(),
         };
         let disk = |id: &str, error: &str| DiskFindings {
+            warnings: Vec::new(),
             id: id.to_owned(),
             address: "https://s1:7202".to_owned(),
             error: error.to_owned(),
@@ -186,7 +199,7 @@ mod tests {
                 format!("1,232 other objects: {lost}"),
                 "disk d1 at https://s1:7202: does not answer: away".to_owned(),
                 "disk d2 at https://s1:7202: lacks a part of 4 objects".to_owned(),
-                "all disks: 1 piece of data that nothing needs, 2.00 MiB".to_owned(),
+                "all disks: 1 piece of data without a record, 2.00 MiB".to_owned(),
             ]
         );
     }

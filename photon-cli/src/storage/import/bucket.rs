@@ -63,7 +63,7 @@ pub(super) async fn import(bucket: &str, from: &S3, to: &S3, progress: &Progress
     }
     let Copying { copied, unchanged, failed, untagged, .. } = copying;
     if untagged.get() > 0 {
-        let words = "large objects, because the access key may not read them";
+        let words = "objects, because the access key may not read them";
         progress.tell(&format!("{bucket}: without the tags of {} {words}", untagged.get()));
     }
     BucketRow {
@@ -155,6 +155,10 @@ impl<'a> Copying<'a> {
         }
         let missing = plan::missing(&key.versions, &there);
         add(&self.unchanged, key.versions.len() - missing.len());
+        if let Some(current) = key.versions.last().filter(|current| missing.is_empty() && !current.is_marker)
+        {
+            self.update_tags(current).await;
+        }
         for (done, version) in missing.iter().enumerate() {
             match self.copy_version(version).await {
                 Ok(()) => add(&self.copied, 1),
@@ -171,6 +175,19 @@ impl<'a> Copying<'a> {
         }
         self.progress.note(format!("{} copied, {} unchanged", self.copied.get(), self.unchanged.get()));
         Ok(())
+    }
+
+    /// Tags change without a new version.
+    async fn update_tags(&self, current: &Listed) {
+        let at = At::new(self.bucket, &current.key);
+        match self.to.copy_tags(at, self.from, At { version: current.version.as_deref(), ..at }).await {
+            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => add(&self.untagged, 1),
+            Err(error) if !error.is_unknown() && !error.is_missing() => {
+                self.tell(&current.key, &error);
+                add(&self.failed, 1);
+            }
+            _ => {}
+        }
     }
 
     /// Whether both sides answer, whatever they say. Then what does not pass is about one key: its data cannot be read.

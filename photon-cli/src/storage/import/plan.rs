@@ -8,9 +8,18 @@ const TO_SECONDS: usize = 19;
 /// The versions that are to be copied: those behind the last that is there. Both lists begin with the oldest; an object without
 /// versions is its only one.
 pub(super) fn missing<'a>(wanted: &'a [Listed], there: &[Listed]) -> &'a [Listed] {
+    let is_current = wanted.last().zip(there.last()).is_some_and(|(wanted, newest)| {
+        // Without an MD5, another version of the same size looks like a copy, unless an older one has the very ETag.
+        let is_older = wanted.etag != newest.etag
+            && !wanted.etag.is_empty()
+            && there.iter().any(|older| older.etag == wanted.etag);
+        is_copy(wanted, newest) && !is_older
+    });
     let mut there = there.iter();
     // What is there may have more in between: somebody wrote it, or the source has forgotten it since.
     let known = wanted.iter().take_while(|wanted| there.any(|there| is_copy(wanted, there))).count();
+    // The source may have deleted its newest version or marker since. Then the one before it is copied once more, to be current here too.
+    let known = if is_current { known } else { known.min(wanted.len().saturating_sub(1)) };
     wanted.get(known..).unwrap_or_default()
 }
 
@@ -103,5 +112,14 @@ mod tests {
         assert!(!is_doubtful(&object(A, 1), &[object(B, 2), object(A, 3)]));
         assert!(!is_doubtful(&object(A, 1), &[object("1-3", 2)]));
         assert!(!is_doubtful(&marker(1), &[marker(2)]));
+    }
+
+    #[test]
+    fn version_that_is_current_again_at_the_source_is_copied_once_more() {
+        for (good, deleted) in [(A, version(B, 12)), (A, marker(12)), ("1-2", version("2-2", 12))] {
+            let (wanted, there) = ([version(good, 1)], [version(good, 11), deleted, version(good, 13)]);
+            assert_eq!(missing(&wanted, &there[..2]), wanted);
+            assert_eq!(missing(&wanted, &there), []);
+        }
     }
 }

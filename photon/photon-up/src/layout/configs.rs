@@ -39,6 +39,19 @@ impl Layout {
         self.configs().into_iter().try_for_each(|(file, text)| fs::write(file, text))
     }
 
+    /// The data folder of a service's process, and then its other disks, as its configuration file says now.
+    pub(crate) fn data_folders(&self, process: &str) -> (PathBuf, Vec<PathBuf>) {
+        let config = fs::read_to_string(self.config(process)).unwrap_or_default();
+        let config: toml::Table = config.parse().unwrap_or_default();
+        let own = config
+            .get("data_dir")
+            .or_else(|| config.get("node")?.get("data_dir"))
+            .and_then(toml::Value::as_str);
+        let disks = config.get("disks").and_then(|disks| disks.get("folders")?.as_array());
+        let disks = disks.into_iter().flatten().filter_map(|folder| Some(folder.as_str()?.into()));
+        (own.map_or_else(|| self.folder.join(process), PathBuf::from), disks.collect())
+    }
+
     /// The sections that every process has.
     pub(super) fn common(&self, service: &str, node: &str, port: u16, admin_port: u16) -> String {
         let (cert, key) = self.certificate(service, node);

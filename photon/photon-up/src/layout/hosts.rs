@@ -59,10 +59,7 @@ impl Layout {
             return Ok(());
         }
         let printed = photon(&["--output", "json", "storage", "key", "create", "--comment", COMMENT])?;
-        // Half a key would be taken for one.
-        let new = kept.with_extension("new");
-        write(&new, &printed, SECRET)?;
-        Ok(fs::rename(new, kept)?)
+        write(&kept, &printed, SECRET)
     }
 
     /// The configuration file of each of PlasmaVMC's processes, and what is to be in it, which is secret.

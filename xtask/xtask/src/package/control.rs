@@ -23,7 +23,7 @@ const BEFORE_REMOVAL: &str = "\
 #!/bin/sh
 set -e
 if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
-    systemctl stop photon.target chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
+    systemctl stop photon-guests photon.target chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
 fi
 ";
 

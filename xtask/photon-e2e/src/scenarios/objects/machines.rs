@@ -96,9 +96,9 @@ async fn lose_two(run: Run, objects: usize, usual_ms: f64) -> Result<()> {
     )?;
     bench.cloud.kill_9(4)?;
     bench.cloud.kill_9(8)?;
-    let verified = bench.client("verify")?;
     // Four machines are too few for 4+2.
     bench.client("write_more")?;
+    let verified = bench.client("verify")?;
     say(&format!(
         "p99 {before} ms, and {after} ms after two had died; then, without two more, {}",
         verified.trim()

@@ -1,0 +1,179 @@
+//! `photon backup`: the cloud's metadata and keys in one encrypted file.
+//!
+//! The data of objects and volumes stays on its disks. Before the snapshot is taken, the two services that have such data get a
+//! [hold](photon_records::BackupHold), by which they keep what is deleted from then on.
+
+mod age;
+pub(crate) mod archive;
+pub(crate) mod holds;
+pub(crate) mod location;
+mod schedule;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use photon_runtime::{
+    operator::{Alone, confirm},
+    output::{Output, line, remark},
+};
+use photon_up::{
+    Servers,
+    admin::{Admin, Workspace},
+};
+use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use tonic::Status;
+
+use self::{
+    archive::{Archive, Manifest},
+    holds::{BackupRow, Holds},
+    location::{Location, S3Options},
+};
+
+/// The file that a restore in place has in the data folder while the records are incomplete.
+pub(crate) const RESTORE_JOURNAL: &str = "unfinished-restore.json";
+pub(crate) const EXAMPLES: &str = "Examples:
+  photon backup create /mnt/backups --passphrase-file /root/passphrase
+  photon backup schedule /mnt/backups --every 1d --keep 7 --passphrase-file /root/passphrase
+  photon backup list
+Run these on a voter. A backup does not hold the data of large objects or of volumes.";
+
+/// Backups of the cloud on this node.
+#[derive(Debug, Args)]
+pub(crate) struct Backup {
+    /// The folder that `photon up --data` was given.
+    #[arg(long, value_name = "FOLDER", global = true)]
+    data: Option<PathBuf>,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Take a backup now.
+    Create {
+        /// A folder, or s3://BUCKET/PREFIX.
+        destination: String,
+        #[command(flatten)]
+        access: Access,
+    },
+    /// Take a backup now and then regularly, and delete the oldest ones.
+    Schedule(schedule::Settings),
+    /// Stop taking backups. The existing ones stay.
+    Unschedule,
+    /// List the backups, and whether the objects and volumes that they refer to are still kept.
+    List,
+    /// Check that a backup is intact and that the passphrase opens it.
+    Verify {
+        /// A file, or s3://BUCKET/KEY.
+        backup: String,
+        #[command(flatten)]
+        access: Access,
+    },
+    /// Delete a backup, and free the data that only it refers to.
+    Delete {
+        /// Its name, as `photon backup list` shows it.
+        name: String,
+        /// Free the data, but leave the file.
+        #[arg(long)]
+        keep_file: bool,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        s3: S3Options,
+    },
+    /// Take the scheduled backup if it is due.
+    #[command(hide = true)]
+    RunSchedule,
+}
+
+/// What it takes to read or write a backup.
+#[derive(Debug, Clone, Args, Serialize, Deserialize)]
+pub(crate) struct Access {
+    /// File with the passphrase. Keep a copy away from this host: no backup can be read without it.
+    #[arg(long, value_name = "FILE", env = "PHOTON_PASSPHRASE_FILE")]
+    pub(crate) passphrase_file: PathBuf,
+    #[command(flatten)]
+    pub(crate) s3: S3Options,
+}
+
+pub(crate) async fn run(Backup { data, verb }: Backup, servers: Servers, output: Output) -> Result<()> {
+    let workspace = Workspace::open(data.as_deref(), servers)?;
+    match verb {
+        Verb::Create { destination, access } => {
+            let folder = Location::parse(&destination, &access.s3)?;
+            Ok(output.row(
+                &create(&workspace, &workspace.admin()?, &folder, "manual", &access.passphrase_file).await?,
+            )?)
+        }
+        Verb::Schedule(settings) => Ok(output.row(&schedule::set(&workspace, settings).await?)?),
+        Verb::Unschedule => schedule::remove(&workspace),
+        Verb::RunSchedule => schedule::run_if_due(&workspace).await,
+        Verb::List => {
+            output.rows(&Holds::open(&workspace.admin()?).await?.list().await?)?;
+            schedule::report(&workspace)
+        }
+        Verb::Verify { backup, access } => {
+            let Manifest { name, created_unix_ms, .. } =
+                Archive::open(&workspace, &backup, &access).await?.manifest;
+            Ok(line(&format!("{name} of {} is intact", shown_time(created_unix_ms)))?)
+        }
+        Verb::Delete { name, keep_file, yes, s3 } => {
+            let holds = Holds::open(&workspace.admin()?).await?;
+            let backup = holds.list().await?.into_iter().find(|backup| backup.name == name);
+            let backup = backup.ok_or_else(|| {
+                Status::not_found(format!("there is no backup {name:?}; see: photon backup list"))
+            })?;
+            confirm(&format!("This deletes backup {name}."), yes, Alone::Refused)?;
+            if !keep_file {
+                Location::parse(&backup.location, &s3)?.delete().await?;
+            }
+            holds.remove(&name).await?;
+            Ok(line(&format!("deleted {name}"))?)
+        }
+    }
+}
+
+/// Writes a backup into a folder. `kind` becomes a part of its name.
+pub(crate) async fn create(
+    workspace: &Workspace,
+    admin: &Admin,
+    folder: &Location,
+    kind: &str,
+    passphrase_file: &Path,
+) -> Result<BackupRow> {
+    ensure!(
+        !workspace.data().join(RESTORE_JOURNAL).exists(),
+        "a restore was interrupted; run `photon restore` again first"
+    );
+    let (passphrase, manifest) =
+        (age::read_passphrase(passphrase_file)?, Manifest::new(&admin.layout, kind)?);
+    let file = folder.join(&format!("{}{}", manifest.name, archive::EXTENSION));
+    let backup = BackupRow {
+        name: manifest.name.clone(),
+        created_unix_ms: manifest.created_unix_ms,
+        complete: true,
+        location: file.to_string(),
+    };
+    let holds = Holds::open(admin).await?;
+    let written = async {
+        holds.create(&backup).await?;
+        file.upload(&archive::pack(workspace, admin, &manifest, &passphrase)?).await
+    };
+    let written = written.await;
+    if written.is_err() && holds.remove(&backup.name).await.is_err() {
+        remark(&format!(
+            "the failed backup is still listed; remove it with: photon backup delete {}",
+            backup.name
+        ));
+    }
+    written.map(|()| backup).with_context(|| format!("no backup was written to {folder}"))
+}
+
+/// `2026-12-28T04:30:00Z`
+pub(crate) fn shown_time(unix_ms: u64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp((unix_ms / 1_000).cast_signed());
+    time.ok().and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+}

@@ -1,0 +1,167 @@
+//! Where backups are: on this host, or in any S3.
+
+use std::{
+    fmt,
+    fs::{self, File},
+    io::{self, Write as _},
+    path::{self, Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use futures::{TryStreamExt as _, stream};
+use lightningstor_client::{Account, At, Pages, S3, Trusted};
+use photon_runtime::WholeFile;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    failure::Misuse,
+    storage::{
+        self, Progress,
+        upload::{Piece, in_parts, part_bytes, ranges},
+    },
+};
+
+/// How an S3 is reached.
+#[derive(Debug, Clone, Args, Serialize, Deserialize)]
+#[command(next_help_heading = "S3")]
+pub(crate) struct S3Options {
+    /// Its address, such as `https://s3.example.org`.
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
+    endpoint: Option<String>,
+    /// The access key.
+    #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID", hide_env_values = true)]
+    access_key: Option<String>,
+    /// File with its secret. Default: the variable `AWS_SECRET_ACCESS_KEY`.
+    #[arg(long, value_name = "FILE")]
+    pub(super) secret_key_file: Option<PathBuf>,
+    /// Its region.
+    #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
+    region: String,
+    /// The CA of its certificate. Default: those of this host.
+    #[arg(long, value_name = "FILE")]
+    pub(super) ca: Option<PathBuf>,
+}
+
+/// A file or folder.
+pub(crate) enum Location {
+    Local(PathBuf),
+    Remote { s3: Arc<S3>, bucket: String, key: String },
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Local(path) => write!(f, "{}", path.display()),
+            Self::Remote { bucket, key, .. } => write!(f, "s3://{bucket}/{key}"),
+        }
+    }
+}
+
+impl Location {
+    pub(crate) fn parse(text: &str, options: &S3Options) -> Result<Self> {
+        let Some((scheme, rest)) = text.split_once("://") else {
+            return Ok(Self::Local(path::absolute(text)?));
+        };
+        let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+        ensure!(
+            scheme.eq_ignore_ascii_case("s3") && !bucket.is_empty(),
+            Misuse("expected a path, or s3://BUCKET/PATH with --endpoint URL".to_owned())
+        );
+        let given = options.endpoint.clone().zip(options.access_key.clone());
+        let (endpoint, access_key) =
+            given.ok_or_else(|| Misuse(format!("{text} needs --endpoint and --access-key")))?;
+        let (secret_key, session_token) = storage::secrets(options.secret_key_file.as_deref())?;
+        let account =
+            Account { endpoint, region: options.region.clone(), access_key, secret_key, session_token };
+        let s3 = storage::open(account, &options.ca.clone().map_or(Trusted::System, Trusted::Ca))?;
+        Ok(Self::Remote {
+            s3: Arc::new(s3),
+            bucket: bucket.to_owned(),
+            key: key.trim_matches('/').to_owned(),
+        })
+    }
+
+    /// A file in this folder.
+    pub(super) fn join(&self, name: &str) -> Self {
+        match self {
+            Self::Local(path) => Self::Local(path.join(name)),
+            Self::Remote { s3, bucket, key } => {
+                Self::Remote { s3: Arc::clone(s3), bucket: bucket.clone(), key: child(key, name) }
+            }
+        }
+    }
+
+    /// Names of the files in this folder that begin so, in order.
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        match self {
+            Self::Local(path) => names.extend(
+                fs::read_dir(path)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()),
+            ),
+            Self::Remote { s3, bucket, key } => {
+                let (folder, wanted) = (child(key, ""), child(key, prefix));
+                let mut pages = Pages::new(s3, bucket, &wanted, false);
+                while let Some(page) = pages.next().await? {
+                    names.extend(
+                        page.iter().filter_map(|listed| Some(listed.key.strip_prefix(&folder)?.to_owned())),
+                    );
+                }
+            }
+        }
+        names.retain(|name| name.starts_with(prefix));
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Writes this file, whole or not at all.
+    pub(super) async fn upload(&self, path: &Path) -> Result<()> {
+        match self {
+            Self::Local(target) => {
+                target.parent().into_iter().try_for_each(fs::create_dir_all)?;
+                let whole = WholeFile::create(target)?;
+                io::copy(&mut File::open(path)?, &mut whole.file()?)?;
+                Ok(whole.finish()?)
+            }
+            Self::Remote { s3, bucket, key } => {
+                let bytes = fs::metadata(path)?.len();
+                let pieces = stream::iter(
+                    ranges(bytes, part_bytes(bytes)).map(|range| Ok(Piece::File { path, range })),
+                );
+                let progress = Progress::new(Some(bytes));
+                Ok(progress
+                    .shown(in_parts(s3, At::new(bucket, key), http::HeaderMap::new(), pieces, &progress))
+                    .await?)
+            }
+        }
+    }
+
+    /// Opens this file. One in S3 is fetched to `spool` first.
+    pub(super) async fn open(&self, spool: &Path) -> Result<File> {
+        match self {
+            Self::Local(path) => Ok(File::open(path)?),
+            Self::Remote { s3, bucket, key } => {
+                let (mut data, mut file) =
+                    (s3.open(At::new(bucket, key), None, None).await?.data, File::create(spool)?);
+                while let Some(piece) = data.try_next().await? {
+                    file.write_all(&piece)?;
+                }
+                Ok(File::open(spool)?)
+            }
+        }
+    }
+
+    /// Deletes this file, if it is there.
+    pub(super) async fn delete(&self) -> Result<()> {
+        match self {
+            Self::Local(path) if !path.try_exists()? => Ok(()),
+            Self::Local(path) => Ok(fs::remove_file(path)?),
+            Self::Remote { s3, bucket, key } => Ok(s3.delete(At::new(bucket, key)).await?),
+        }
+    }
+}
+
+fn child(folder: &str, name: &str) -> String {
+    if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") }
+}

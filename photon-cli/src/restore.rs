@@ -1,0 +1,131 @@
+//! `photon restore` and `photon node recover`.
+//!
+//! A restore takes users' records back, but not the infrastructure: which nodes and disks there are stays as it is now.
+
+mod in_place;
+mod nodes;
+mod records;
+
+use std::{net::IpAddr, path::PathBuf};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use photon_runtime::{
+    operator::{Alone, confirm},
+    output::line,
+};
+use photon_up::{
+    Servers,
+    admin::Workspace,
+    recovery::{Rebuild, Recovery},
+};
+
+use crate::{
+    backup::{Access, archive::Archive, shown_time},
+    failure::Misuse,
+};
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  photon restore /mnt/backups/NAME.tar.age --passphrase-file /root/passphrase
+  photon restore NAME.tar.age --passphrase-file passphrase --address 10.0.0.9
+Run it on a voter of the running cloud, or on a new host before its first `photon up`.";
+/// What the node of a cloud with one host is called.
+const SOLE_NODE: &str = "node-1";
+const NEXT: &str = "Start the node with `photon up`, or `photon up --install`.";
+const ORPHANS: &str =
+    "For data that is newer than the backup, see `photon storage orphan list` and `photon vm orphan list`.";
+
+/// Which backup is restored, and where.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// A file, or s3://BUCKET/KEY.
+    backup: String,
+    /// The folder that `photon up --data` is given.
+    #[arg(long, value_name = "FOLDER")]
+    data: Option<PathBuf>,
+    /// Rebuild this stopped node as the only voter, although it has a cloud. Its databases and keys are set aside.
+    #[arg(long)]
+    rebuild: bool,
+    /// On a new host: where other nodes reach it. Default: the address of the node that took the backup.
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
+    /// On a new host: its name in the cloud. It gets the instances of that name. Default: the node that took the backup.
+    #[arg(long, value_name = "NAME", requires = "address")]
+    name: Option<String>,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    access: Access,
+}
+
+/// Which node has survived.
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    /// The folder that `photon up --data` is given.
+    #[arg(long, value_name = "FOLDER")]
+    data: Option<PathBuf>,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
+    let workspace = Workspace::open(restore.data.as_deref(), servers)?;
+    let is_in_place = workspace.has_cloud() && !restore.rebuild;
+    ensure!(
+        !is_in_place || restore.address.is_none(),
+        Misuse("this folder has a cloud; --address needs --rebuild".to_owned())
+    );
+    let archive = Archive::open(&workspace, &restore.backup, &restore.access).await?;
+    let time = shown_time(archive.manifest.created_unix_ms);
+    if is_in_place {
+        in_place::run(&workspace, &archive, &restore).await?;
+        return Ok(line(&format!("The cloud is as it was at {time}.\n{ORPHANS}"))?);
+    }
+    if workspace.has_cloud() {
+        confirm(
+            &format!(
+                "This replaces the cloud of this node by the backup of {time}, without its other voters."
+            ),
+            restore.yes,
+            Alone::Refused,
+        )?;
+    }
+    rebuild(&workspace, &archive, &restore).await?;
+    Ok(line(&format!("This node has the cloud as it was at {time}. {NEXT}\n{ORPHANS}"))?)
+}
+
+async fn rebuild(workspace: &Workspace, archive: &Archive, restore: &Restore) -> Result<()> {
+    let Archive { manifest, flaredb, chainfire } = archive;
+    let name = restore.name.as_deref().or(manifest.node.as_deref()).unwrap_or(SOLE_NODE);
+    let address = restore.address.or_else(|| manifest.node.as_ref().map(|_| manifest.address));
+    let keys = manifest
+        .keys
+        .iter()
+        .map(|(name, text)| photon_join::File { name: name.clone(), contents: text.clone().into() });
+    let keys: Vec<_> = keys.collect();
+    let from = Rebuild {
+        node: address.map(|address| (name, address)),
+        keys: &keys,
+        edits: &manifest.edits,
+        flaredb,
+        chainfire,
+    };
+    let recovery = Recovery::rebuild(workspace, &from)?;
+    records::forget_pending_uploads(&recovery.admin).await?;
+    nodes::replace_voters(&recovery.admin, Some(manifest.address)).await?;
+    in_place::remove_journal(workspace)?;
+    recovery.finish()
+}
+
+pub(crate) async fn recover(Recover { data, yes }: Recover, servers: Servers) -> Result<()> {
+    let workspace = Workspace::open(data.as_deref(), servers)?;
+    let warning = "This removes all other voters for good. Changes that only they have stored are lost.";
+    confirm(warning, yes, Alone::Refused)?;
+    let recovery = Recovery::force_quorum(&workspace)?;
+    records::forget_pending_uploads(&recovery.admin).await?;
+    nodes::replace_voters(&recovery.admin, None).await?;
+    recovery.finish()?;
+    Ok(line(&format!("This node is the only voter. {NEXT} Then join two more."))?)
+}

@@ -1,0 +1,73 @@
+//! Takes the lost voters out of the records of a recovered cloud. Workers stay.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::Result;
+use photon_join::Papers;
+use photon_projects::{Editor, Machine, NAMESPACE, Newcomer, Ticket};
+use photon_runtime::output::remark;
+use photon_up::admin::Admin;
+use uuid::Uuid;
+
+use super::{
+    SOLE_NODE,
+    records::{edit, name_of},
+};
+use crate::backup::holds::store_of;
+
+/// What nodes report of themselves, each under its name.
+pub(super) const REPORTS: [&str; 5] = [
+    "/fiberlb/machines/",
+    "/prismnet/machines/",
+    "/plasmavmc/machines/",
+    "/plasmavmc/hosts/",
+    "/plasmavmc/cordons/",
+];
+
+/// Leaves this node as the only voter. One that was rebuilt from a backup of the node at `origin` has new keys, and the disks of the node
+/// whose name it has taken, or else of that one.
+pub(super) async fn replace_voters(admin: &Admin, origin: Option<IpAddr>) -> Result<()> {
+    let (layout, editor) = (&admin.layout, Editor::new(Arc::new(store_of(admin, NAMESPACE.prefix).await?)));
+    let (name, nodes) = (layout.machine.as_deref().unwrap_or(SOLE_NODE), editor.machines().await?);
+    let is_worker = |node: &&Machine| !node.voter && node.name != name && node.address != layout.address;
+    let (workers, others): (Vec<_>, Vec<_>) = nodes.iter().partition(is_worker);
+    let predecessor = nodes.iter().find(|node| node.name == name).map(|node| node.address).or(origin);
+    // A disk without a record is not touched. If it turns up, it joins with all its data.
+    let keep_disk = |disk: &mut serde_json::Value| {
+        let url = &mut disk["record"]["address"];
+        let Some(address) =
+            url.as_str().and_then(|url| url.strip_prefix("https://")?.parse::<SocketAddr>().ok())
+        else {
+            return true;
+        };
+        if Some(address.ip()) == predecessor {
+            *url = format!("https://{}", SocketAddr::new(layout.address, address.port())).into();
+            return true;
+        }
+        workers.iter().any(|worker| worker.address == address.ip())
+    };
+    edit(admin, "/lightningstor/cluster/disks/", |disks| disks.retain(|_, disk| keep_disk(disk))).await?;
+    let stays = |node: &str| node == name || workers.iter().any(|worker| worker.name == node);
+    for prefix in REPORTS {
+        edit(admin, prefix, |reports| reports.retain(|key, _| stays(name_of(key)))).await?;
+    }
+    edit(admin, "/photon/join-tokens/", super::records::Records::clear).await?;
+    for node in others.into_iter().filter(|node| origin.is_some() || node.name != name) {
+        editor.remove_machine(&node.name, None).await?;
+        if node.name != name {
+            remark(&format!("removed node {}; never start it with its old databases", node.name));
+        }
+    }
+    if origin.is_some() && !nodes.is_empty() {
+        let (secret, keys) = (Uuid::new_v4().simple().to_string(), Papers::new(layout.pki()).keys()?);
+        editor
+            .create_join_token(&secret, Ticket { uses: 1, lifetime: Duration::from_secs(600), voter: true })
+            .await?;
+        editor.join(&secret, &Newcomer { name: name.to_owned(), address: layout.address, keys }).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! `photon storage orphan`: data on disks that no record names.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use indicatif::HumanBytes;
+use lightningstor_proto::v1::{Orphan, OrphanAction, ResolveOrphansRequest};
+use photon_runtime::{
+    operator::{Alone, confirm},
+    output::{Output, Row},
+};
+use serde::Serialize;
+use tonic::Status;
+
+use crate::{backup::shown_time, connect::LightningStor};
+
+/// Verbs on orphans.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// List the orphans, the newest first.
+    List,
+    /// Make objects of orphans again. No object is replaced: a key that is taken gets `.recovered-ID` appended.
+    Recover {
+        #[command(flatten)]
+        which: Which,
+        /// Recover into this bucket instead of each object's own.
+        #[arg(long)]
+        bucket: Option<String>,
+    },
+    /// Delete orphans.
+    Discard {
+        #[command(flatten)]
+        which: Which,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Which {
+    /// Their ids, as `photon storage orphan list` shows them.
+    ids: Vec<String>,
+    /// All orphans.
+    #[arg(long)]
+    all: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct OrphanRow {
+    id: String,
+    bucket: String,
+    key: String,
+    bytes: u64,
+    written_unix_ms: i64,
+    error: String,
+}
+
+impl Row for OrphanRow {
+    const COLUMNS: &'static [&'static str] = &["ID", "BUCKET", "KEY", "SIZE", "WRITTEN", "PROBLEM"];
+
+    fn cells(&self) -> Vec<String> {
+        let size = if self.bytes == 0 { String::new() } else { HumanBytes(self.bytes).to_string() };
+        let (key, written) =
+            (self.key.escape_debug().to_string(), shown_time(self.written_unix_ms.unsigned_abs()));
+        vec![self.id.clone(), self.bucket.clone(), key, size, written, self.error.clone()]
+    }
+}
+
+pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> Result<()> {
+    let (action, Which { ids, all }, bucket) = match verb {
+        Verb::List => (OrphanAction::Unspecified, Which { ids: Vec::new(), all: true }, None),
+        Verb::Recover { which, bucket } => (OrphanAction::Recover, which, bucket),
+        Verb::Discard { which, yes } => {
+            confirm("This deletes data that may be the only copy of objects.", yes, Alone::Refused)?;
+            (OrphanAction::Discard, which, None)
+        }
+    };
+    let request = ResolveOrphansRequest {
+        action: action.into(),
+        ids: ids.clone(),
+        is_all: all,
+        bucket: bucket.unwrap_or_default(),
+    };
+    let mut found =
+        client.doctor().resolve_orphans(request).await.context("the disks were not searched")?.into_inner();
+    let mut rows = Vec::new();
+    while let Some(Orphan { id, bucket, key, bytes, written_unix_ms, error }) = found.message().await? {
+        rows.push(OrphanRow { id, bucket, key, bytes, written_unix_ms, error });
+    }
+    output.rows(&rows)?;
+    if let Some(unknown) = ids.iter().find(|id| rows.iter().all(|row| row.id != **id)) {
+        return Err(Status::not_found(format!(
+            "there is no orphan {unknown:?}; see: photon storage orphan list"
+        ))
+        .into());
+    }
+    let failed = rows.iter().filter(|row| !row.error.is_empty()).count();
+    ensure!(failed == 0, "{failed} of {} are still orphans", rows.len());
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Settings that were changed by hand, such as further disks. They carry over to a rebuilt node, whose generated settings differ.
+
+use std::{collections::BTreeMap, fs};
+
+use anyhow::{Context as _, Result};
+use photon_runtime::output::remark;
+use serde::{Deserialize, Serialize};
+use toml::{Table, Value};
+
+use crate::layout::Layout;
+
+/// For each service with an edited file: the text that `photon up` wrote, and the edited one.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ConfigEdits(BTreeMap<String, (String, String)>);
+
+impl ConfigEdits {
+    /// Those of a node. A file that is no TOML at the moment is left out.
+    pub fn read(layout: &Layout) -> Self {
+        let edits = layout.processes().into_iter().filter_map(|process| {
+            let written =
+                fs::read_to_string(layout.folder.join("written").join(format!("{}.toml", process.name)))
+                    .ok()?;
+            let edited = fs::read_to_string(layout.config(&process.name)).ok()?;
+            (written != edited && edited.parse::<Table>().is_ok())
+                .then(|| (process.binary.to_owned(), (written, edited)))
+        });
+        Self(edits.collect())
+    }
+
+    pub(super) fn apply(&self, layout: &Layout) -> Result<()> {
+        for process in layout.processes() {
+            let Some((written, edited)) = self.0.get(process.binary) else { continue };
+            let file = layout.config(&process.name);
+            let mut config = fs::read_to_string(&file)?.parse()?;
+            merge(&mut config, &written.parse()?, edited.parse()?);
+            fs::write(&file, config.to_string())
+                .with_context(|| format!("{} cannot be written", file.display()))?;
+            remark(&format!(
+                "{} has your earlier changes; check their folders and addresses",
+                file.display()
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Makes in `config` the changes that lead from `base` to `edited`.
+fn merge(config: &mut Table, base: &Table, edited: Table) {
+    config.retain(|key, _| edited.contains_key(key) || !base.contains_key(key));
+    for (key, value) in edited {
+        match (config.get_mut(&key), base.get(&key), value) {
+            (Some(Value::Table(config)), Some(Value::Table(base)), Value::Table(edited)) => {
+                merge(config, base, edited)
+            }
+            (_, base, value) if base != Some(&value) => drop(config.insert(key, value)),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edits_carry_over_and_generated_values_are_the_new_ones() {
+        let table = |text: &str| text.parse::<Table>().unwrap();
+        let mut config = table("s3 = { listen = 'new', tls = 'off', region = 'a' }");
+        let edited = table("s3 = { listen = 'old', region = 'b' }\ndisks.folders = ['/disk']");
+        merge(&mut config, &table("s3 = { listen = 'old', tls = 'off', region = 'a' }"), edited);
+        assert_eq!(config, table("s3 = { listen = 'new', region = 'b' }\ndisks.folders = ['/disk']"));
+    }
+}

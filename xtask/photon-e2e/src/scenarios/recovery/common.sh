@@ -1,0 +1,56 @@
+# shellcheck shell=bash
+# Helpers of the recovery scenarios. PHOTON is the program; each node has its folder, context and log under its name.
+set -Eeuo pipefail
+trap 'echo "line $LINENO failed: $BASH_COMMAND" >&2' ERR
+declare -A pids
+trap 'kill -KILL "${pids[@]}" 2> /dev/null || true' EXIT
+
+photon() { "$PHOTON" --timeout-s 60 "$@"; }
+
+# Repeats a command until it succeeds.
+eventually() {
+    local deadline=$((SECONDS + 90))
+    until "$@" > last.log 2>&1; do
+        if ((SECONDS > deadline)); then
+            echo "in vain: $*: $(cat last.log)" >&2
+            return 1
+        fi
+        sleep 0.3
+    done
+}
+
+# prints TEXT COMMAND...
+prints() {
+    local printed
+    printed=$("${@:2}")
+    [[ $printed == *"$1"* ]] || { echo "no $1 in: $printed" >&2 && return 1; }
+}
+
+# refused TEXT COMMAND...
+refused() {
+    if "${@:2}" > refusal.log 2>&1; then echo "not refused: ${*:2}" >&2 && return 1; fi
+    prints "$1" cat refusal.log
+}
+
+# field EXPRESSION ARGUMENTS...: a Python expression over the JSON that photon prints, which is `it`.
+field() { photon --output json "${@:2}" | python3 -c "import json, sys; it = json.load(sys.stdin); print($1)"; }
+
+# has OBJECT FILE
+has() { rm -f fetched && photon storage object get "$1" fetched && cmp fetched "$2"; }
+
+# start NAME COMMAND...
+start() {
+    export PHOTON_CONFIG=$PWD/$1.toml
+    : > "$1.log"
+    env --default-signal "${@:2}" >> "$1.log" 2>&1 &
+    pids[$1]=$!
+    eventually grep -qE '^error|PhotonCloud is up' "$1.log"
+    prints 'PhotonCloud is up' cat "$1.log"
+}
+
+# stop NAME SIGNAL
+stop() {
+    kill "-$2" "${pids[$1]}"
+    wait "${pids[$1]}" || [[ $2 == KILL ]]
+    unset "pids[$1]"
+}
