@@ -31,7 +31,7 @@ let
   # Programs of others that a service starts.
   tools = {
     plasmavmc = [ pkgs.qemu ];
-    prismnet = [ pkgs.iproute2 ];
+    prismnet = [ pkgs.iproute2 pkgs.iptables pkgs.nftables ];
   };
 in
 {

@@ -110,6 +110,6 @@ let
       { inputsFrom, packages }:
       script "shell" { inputs = packages ++ lib.concatMap (package: [ package.src ]) inputsFrom; } ''echo "$inputs" > "$out"'';
   }
-  // lib.genAttrs [ "clippy" "coreutils" "iproute2" "qemu" "rust-analyzer" "rustfmt" ] installed;
+  // lib.genAttrs [ "clippy" "coreutils" "iproute2" "iptables" "nftables" "qemu" "rust-analyzer" "rustfmt" ] installed;
 in
 packages

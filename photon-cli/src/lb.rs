@@ -9,6 +9,7 @@ mod certificate;
 mod check;
 mod clients;
 mod condition;
+pub(crate) mod forward;
 mod given;
 mod https;
 mod issue;
@@ -21,6 +22,7 @@ mod rows;
 mod show;
 mod stats;
 mod streams;
+mod target;
 mod tls;
 mod typed;
 
@@ -41,6 +43,8 @@ const CREATE_EXAMPLES: &str = "Examples:
   photon lb create api --listen 8000 --member 10.0.0.5:9000 --check http:/health
   photon lb create db --listen 5432/tcp --member 10.0.0.5:5432 --member 10.0.0.6:5432
   photon lb create dns --listen 53/udp,53/tcp --member 10.0.0.5:53
+  photon lb create shop --listen 80 --member group:web:80 --dns-name shop.example.org
+  photon lb create db --subnet shop --listen 5432/tcp --member instance:db-1:5432
   photon lb create intern --address 10.0.0.100 --listen 80 --member 10.0.0.7:80
   photon lb create blog --address-pool office --listen 80 --member 10.0.0.8:80";
 
@@ -87,6 +91,7 @@ const MACHINE_EXAMPLES: &str = "Examples:
 
 const MEMBER_EXAMPLES: &str = "Examples:
   photon lb member add web 10.0.0.7:8080
+  photon lb member add web instance:web-3:80 port:web-4:80 10.0.0.7:80@shop group:web:80
   photon lb member drain web 10.0.0.5:8080
   photon lb member update web 10.0.0.5:8080 --weight 1
   photon lb member remove web 10.0.0.5:8080";
@@ -172,6 +177,6 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
 }
 
 /// What a call was answered with. Otherwise, `what` says what did not happen.
-fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
+pub(crate) fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
     typed::WORDS.answer(answered, what)
 }

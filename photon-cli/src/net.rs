@@ -5,6 +5,7 @@
 //! the program really does with one, and `photon net flows` what has become of others.
 
 mod address_group;
+mod defaults;
 mod floating_ip;
 mod flows;
 mod given;
@@ -19,6 +20,7 @@ mod rule;
 mod show;
 mod subnet;
 mod trace;
+pub(crate) mod tunnel;
 mod typed;
 mod why;
 
@@ -28,14 +30,15 @@ use photon_runtime::output::Output;
 use tonic::{Response, Status};
 
 use crate::{
-    connect::PrismNet,
+    connect::{FiberLb, PrismNet},
     service::{self, Owner, Unserved, addresses, after, all, called, change, names, span::span},
 };
 
 const CREATE_EXAMPLES: &str = "Examples:
   photon net create shop --subnet 10.0.0.0/24
+  photon net create shop --subnet 10.0.0.0/24 --nat true
   photon net create shop --subnet 10.0.0.0/24,fd00:1::/64 --mtu 1400
-  photon net create office --subnet 192.0.2.0/24 --external --physical office --vlan 7
+  photon net create office --subnet 192.0.2.0/24 --range 192.0.2.200-192.0.2.250 --external --physical office --vlan 7
   photon net create tools --subnet 10.1.0.0/24 --shared";
 
 const SUBNET_EXAMPLES: &str = "Examples:
@@ -64,6 +67,7 @@ const GROUP_EXAMPLES: &str = "Examples:
   photon net group create web --allow tcp:80,tcp:443
   photon net group allow web tcp:8000-8100 --from 10.0.0.0/8
   photon net group allow db tcp:5432 --from group:web
+  photon net group allow web tcp:80 --from hosts
   photon net group allow web udp:53 --to addresses:office
   photon net group allow web icmp:8 icmpv6:128
   photon net group show web
@@ -98,6 +102,8 @@ const WHY_EXAMPLES: &str = "Examples:
   photon net why web-1 db-1 5432
   photon net why web-1 198.51.100.7 udp:53
   photon net why 198.51.100.7 web-1 443
+  photon net why host web-1 22
+  photon net why lb:shop web-1 80
   photon net why web-1 10.0.0.1 icmp";
 
 const TRACE_EXAMPLES: &str = "Examples:
@@ -161,6 +167,10 @@ enum Verb {
     Plug(plug::Plug),
     /// Take a port from where it is plugged in. It keeps its addresses. Only for operators.
     Unplug(plug::Unplug),
+    /// Connect standard input and output with a TCP port of a guest, through the API. Its security groups must allow `hosts`.
+    Connect(tunnel::Connect),
+    /// Show whether projects get a default network. Operators can change that.
+    Defaults(defaults::Options),
     /// Security groups, which say who may send what to their ports: create, list, show, update, delete, allow, disallow.
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupVerb),
@@ -170,7 +180,7 @@ enum Verb {
     /// Routers, which connect subnets with each other and with the outside: create, list, show, connect, disconnect, update, delete.
     #[command(subcommand, after_help = ROUTER_EXAMPLES)]
     Router(router::RouterVerb),
-    /// Floating IPs, outside addresses that move between ports: create, list, move, release.
+    /// Floating IPs, outside addresses that move between ports: create, list, move, name, release.
     #[command(subcommand, after_help = FLOATING_IP_EXAMPLES)]
     FloatingIp(floating_ip::FloatingIpVerb),
     /// Machines that are in the networks: list, and forget one that is gone.
@@ -192,7 +202,9 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
         Verb::Create(wanted) => network::create(wanted, &session).await,
         Verb::List => network::list(&session).await,
         Verb::Show { network } => show::network(&network, &session).await,
-        Verb::Why(asked) => why::run(asked, &session).await,
+        Verb::Why(asked) => why::run(asked, &session, || FiberLb::connect(context, timeout_s)).await,
+        Verb::Connect(wanted) => tunnel::run(wanted, &session).await,
+        Verb::Defaults(wanted) => defaults::run(wanted, &session).await,
         Verb::Trace(wanted) => trace::run(wanted, &session).await,
         Verb::Flows(wanted) => flows::run(wanted, &session).await,
         Verb::Graph(wanted) => graph::run(wanted, &session).await,

@@ -17,6 +17,7 @@ mod operation;
 mod orphan;
 mod power;
 mod snapshot;
+mod ssh;
 mod template;
 mod typed;
 mod volume;
@@ -27,7 +28,8 @@ use photon_runtime::output::Output;
 use tonic::{Response, Status};
 
 use crate::{
-    connect::PlasmaVmc,
+    connect::{FiberLb, PlasmaVmc, PrismNet},
+    lb::forward,
     service::{self, Owner, Unserved, all, called, change, names, span::span},
 };
 
@@ -42,6 +44,17 @@ const LAUNCH_EXAMPLES: &str = "Examples:
 const MOVE_EXAMPLES: &str = "Examples:
   photon vm move web
   photon vm move web host-2 --patience 5m";
+
+const SSH_EXAMPLES: &str = "Examples:
+  photon vm ssh web
+  photon vm ssh admin@web -- uptime
+  photon vm ssh web -- -L 5432:localhost:5432
+Exits as ssh does. It goes through the API, so it works wherever photon does.";
+
+const FORWARD_EXAMPLES: &str = "Examples:
+  photon vm forward web 2222:22
+  photon vm forward vpn 51820/udp
+The guest's security groups must allow its port from `hosts`.";
 
 const EXEC_EXAMPLES: &str = "Examples:
   photon vm exec web -- systemctl status nginx
@@ -131,6 +144,12 @@ enum Verb {
         /// Its name or id.
         instance: String,
     },
+    /// Log in to an instance with ssh.
+    #[command(after_help = SSH_EXAMPLES)]
+    Ssh(ssh::Login),
+    /// Forward a port of the nodes to an instance. `photon lb list` shows such ports.
+    #[command(after_help = FORWARD_EXAMPLES)]
+    Forward(forward::Forward),
     /// Run a program in an instance, and exit as it does.
     #[command(after_help = EXEC_EXAMPLES)]
     Exec(exec::Exec),
@@ -168,7 +187,16 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
     let client = PlasmaVmc::connect(context, timeout_s)?;
     let session = Session { client, project: vm.owner.project, output };
     match vm.verb {
-        Verb::Launch(wanted) => launch::run(*wanted, &session).await,
+        Verb::Launch(wanted) => {
+            launch::run(*wanted, &session, PrismNet::connect(context, timeout_s).ok()).await
+        }
+        Verb::Ssh(wanted) => {
+            ssh::run(wanted, &session, &PrismNet::connect(context, timeout_s)?, context).await
+        }
+        Verb::Forward(wanted) => {
+            let client = FiberLb::connect(context, timeout_s)?;
+            forward::run(wanted, &service::Session { client, project: session.project, output }).await
+        }
         Verb::List { machine } => instance::list(&machine, &session).await,
         Verb::Show { instance } => instance::show(&instance, &session).await,
         Verb::Power(order) => power::run(order, &session).await,

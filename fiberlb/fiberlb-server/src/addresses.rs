@@ -15,7 +15,6 @@
 mod beat;
 mod bgp;
 mod election;
-mod frames;
 mod keeper;
 mod leases;
 mod link;

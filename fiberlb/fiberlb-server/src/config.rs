@@ -47,6 +47,12 @@ pub struct Config {
     pub sealing_keys_file: Option<PathBuf>,
     /// Ports of the machines themselves, where only operators may have load balancers listen.
     pub reserved_ports: Vec<Ports>,
+    /// URL of PrismNET's control API. Without it, neither members nor load balancers are in subnets.
+    pub networks_api: Option<String>,
+    /// URL of PlasmaVMC's control API. Without it, instances and groups cannot be named as members.
+    pub instances_api: Option<String>,
+    /// URL of FlashDNS's control API. Without it, load balancers have no DNS names.
+    pub dns_api: Option<String>,
 }
 
 /// `[node]`
@@ -132,6 +138,9 @@ impl Default for Config {
             acme: None,
             data_dir: PathBuf::from("/var/lib/fiberlb"),
             sealing_keys_file: None,
+            networks_api: None,
+            instances_api: None,
+            dns_api: None,
             reserved_ports: reserved.map(Ports).to_vec(),
         }
     }

@@ -8,6 +8,8 @@ mod balancers;
 mod certificates;
 mod draft;
 mod forest;
+mod guests;
+mod isolation;
 mod listeners;
 mod members;
 mod needs;
@@ -19,10 +21,11 @@ mod read;
 mod secrets;
 mod sets;
 mod uses;
+mod vips;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use metadata_store::{StoreError, Version};
@@ -34,6 +37,7 @@ pub(crate) use self::{
     addresses::AddressError,
     balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
+    guests::SyncGuests,
     listeners::{CreateListener, DeleteListener, UpdateListener},
     members::{CreateMember, DeleteMember, UpdateMember},
     orders::{ClaimOrder, NoteOrder, Step},
@@ -46,6 +50,7 @@ pub(crate) use self::{
 };
 use crate::{
     certificates::{Unsealed, Vault},
+    cloud::Cloud,
     config::Ports,
     holdings::Withheld,
     metadata::{FlareDbMetadataStore, keys::Kind},
@@ -114,6 +119,9 @@ pub(crate) enum EditError {
     NoCa,
     #[error(transparent)]
     Unsealed(#[from] Unsealed),
+    /// Another service has refused, or has not answered.
+    #[error("{1}")]
+    Service(tonic::Code, String),
     /// Whatever the change was; but what is too much is said above.
     #[error(transparent)]
     Commit(CommitError),
@@ -125,6 +133,12 @@ impl From<CommitError> for EditError {
             CommitError::TooMuch => Self::TooMuch,
             error => Self::Commit(error),
         }
+    }
+}
+
+impl From<tonic::Status> for EditError {
+    fn from(status: tonic::Status) -> Self {
+        Self::Service(status.code(), status.message().to_owned())
     }
 }
 
@@ -179,6 +193,8 @@ struct Edit<'a, C> {
     project: &'a str,
     author: &'a Author,
     change: &'a C,
+    /// The load balancer that gets or loses a port in PrismNET, through all attempts.
+    vip: OnceLock<Uuid>,
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
@@ -186,7 +202,7 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
     type Error = EditError;
 
     async fn decide(&self, records: &mut photon_records::Draft<'_>) -> Result<C::Made, EditError> {
-        let mut draft = Draft::new(self.editor, (self.project, self.author), records).await?;
+        let mut draft = Draft::new(self.editor, (self.project, self.author), &self.vip, records).await?;
         let made = self.change.decide(&mut draft).await?;
         draft.finish()?;
         Ok(made)
@@ -203,6 +219,7 @@ pub(crate) struct Editor {
     vault: Arc<Vault>,
     /// Certificates may be such that a CA is asked for them.
     takes_orders: bool,
+    pub(crate) cloud: Cloud,
 }
 
 impl Editor {
@@ -213,6 +230,7 @@ impl Editor {
             shares_names: false,
             vault: Arc::default(),
             takes_orders: false,
+            cloud: Cloud::default(),
         }
     }
 
@@ -226,6 +244,11 @@ impl Editor {
         Self { vault, ..self }
     }
 
+    /// Asks these services for what changes name.
+    pub(crate) fn in_cloud(self, cloud: Cloud) -> Self {
+        Self { cloud, ..self }
+    }
+
     /// Carries out a change in a project; returns what it has made, and the version of the change.
     pub(crate) async fn edit<C: Change>(
         &self,
@@ -233,7 +256,15 @@ impl Editor {
         author: &Author,
         change: &C,
     ) -> Result<(C::Made, Version), EditError> {
-        self.desk.edit(project, &Edit { editor: self, project, author, change }).await
+        let edit = Edit { editor: self, project, author, change, vip: OnceLock::new() };
+        let edited = Box::pin(self.desk.edit(project, &edit)).await;
+        // A commit of unknown outcome may still take effect.
+        if let Some(balancer) =
+            edit.vip.get().filter(|_| !matches!(edited, Err(EditError::Commit(CommitError::Store(_)))))
+        {
+            Box::pin(self.release_vip(project, *balancer)).await;
+        }
+        edited
     }
 }
 

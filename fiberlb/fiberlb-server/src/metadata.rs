@@ -6,6 +6,7 @@ pub(crate) mod acme;
 pub(crate) mod addresses;
 pub(crate) mod handling;
 pub(crate) mod keys;
+pub(crate) mod networks;
 pub(crate) mod notes;
 mod protocols;
 pub(crate) mod records;

@@ -5,6 +5,7 @@
 //! same objects for as long as their addresses stay: their health and their load go on through all plans.
 
 mod outdated;
+mod tenants;
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +19,10 @@ use fiberlb_balance::{Algorithm, Member, Monitor, Rules, Seat};
 use metadata_store::Version;
 use uuid::Uuid;
 
-use self::outdated::Trouble;
+use self::{
+    outdated::Trouble,
+    tenants::{Tenant, Tenants},
+};
 use crate::{
     certificates::Vault,
     cidr::Cidr,
@@ -60,12 +64,16 @@ pub(crate) struct Plan {
     pub(crate) addresses: BTreeMap<IpAddr, Floating>,
     /// Listeners of which this program cannot read all, as a newer one has written it. Some of them are in none of the lists above.
     pub(crate) outdated: BTreeMap<Uuid, Trouble>,
+    pub(crate) tenants: Tenants,
+    /// What it was made of.
+    pub(crate) source: Wanted,
 }
 
 /// Where clients connect, and what becomes of their requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listener {
     pub(crate) id: Uuid,
+    pub(crate) tenant: Arc<Tenant>,
     /// Most connections at the same time; 0: any number.
     pub(crate) connections_max: u32,
     /// A client that sends or takes nothing for so long is cut off.
@@ -101,6 +109,7 @@ pub(crate) struct Pool {
     outdated: Vec<Arc<Member<Target>>>,
     /// What it was made of.
     source: Arc<WantedPool>,
+    tenant: Arc<Tenant>,
 }
 
 /// Where a member is.
@@ -108,6 +117,8 @@ pub(crate) struct Pool {
 pub(crate) struct Target {
     pub(crate) address: SocketAddr,
     pub(crate) checked_at: SocketAddr,
+    /// The interface of its network, if it is in a subnet.
+    pub(crate) interface: Option<std::num::NonZeroU32>,
     /// How it is spoken to; otherwise by HTTP/1.1.
     pub(crate) is_http2: bool,
     /// How it is told who the client is, before anything else.
@@ -185,10 +196,12 @@ impl Plan {
         let is_on =
             |balancer: Uuid| wanted.balancers.get(&balancer).is_some_and(|balancer| balancer.is_enabled);
         let certificates = self.certificates.next(wanted, &self.vault);
+        let tenants = tenants::next(&self.tenants, wanted);
+        let tenant = |balancer: Uuid| tenants.get(wanted.project_of(balancer)).cloned().unwrap_or_default();
         let pool = |(id, source): (&Uuid, &Arc<WantedPool>)| {
             let record = source.record.as_ref().filter(|record| is_on(record.balancer))?;
             let outdated = outdated::members(*id, &wanted.unread);
-            Some((*id, self.pool((*id, source), record, outdated, &certificates)))
+            Some((*id, self.pool((*id, source), (record, tenant(record.balancer)), outdated, &certificates)))
         };
         let pools: BTreeMap<_, _> = wanted.pools.iter().filter_map(pool).collect();
         let exposed = self.exposed.next(wanted);
@@ -203,7 +216,18 @@ impl Plan {
                 let before = self.of(record.protocol).get(&address);
                 let known = before.filter(|before| before.id == *id);
                 let handling = Handling::next(known.map(|known| &known.handling), &record.handling, &pools);
-                (address, same(before, Listener { tls, handling, ..listener(*id, record, &pools) }))
+                (
+                    address,
+                    same(
+                        before,
+                        Listener {
+                            tls,
+                            handling,
+                            tenant: tenant(record.balancer),
+                            ..listener(*id, record, &pools)
+                        },
+                    ),
+                )
             })
         };
         let (datagrams, listeners): (Vec<_>, Vec<_>) =
@@ -222,6 +246,8 @@ impl Plan {
             certificates,
             vault: Arc::clone(&self.vault),
             exposed,
+            tenants,
+            source: wanted.clone(),
         }
     }
 
@@ -254,7 +280,7 @@ impl Plan {
     fn pool(
         &self,
         (id, source): (Uuid, &Arc<WantedPool>),
-        record: &PoolRecord,
+        (record, tenant): (&PoolRecord, Arc<Tenant>),
         outdated: Vec<Arc<Member<Target>>>,
         certificates: &Certificates,
     ) -> Arc<Pool> {
@@ -263,7 +289,10 @@ impl Plan {
         let ids =
             |members: &[Arc<Member<Target>>]| members.iter().map(|member| member.id).collect::<Vec<_>>();
         let is_same = |before: &&Arc<Pool>| {
-            before.source == *source && before.tls == tls && ids(&before.outdated) == ids(&outdated)
+            before.source == *source
+                && before.tenant == tenant
+                && before.tls == tls
+                && ids(&before.outdated) == ids(&outdated)
         };
         if let Some(same) = before.filter(is_same) {
             return Arc::clone(same);
@@ -272,10 +301,14 @@ impl Plan {
             let target = Target {
                 address: *address,
                 checked_at: member.checked_at(*address),
+                interface: member.guest.map(|guest| guest.interface),
                 is_http2: record.speaks_http2(),
                 proxy: record.proxy,
                 tls: tls.as_ref().map(|tls| Arc::new(MemberTls::new(tls, member, address.ip()))),
             };
+            let is_barred = member.is_restricted
+                && member.guest.is_none()
+                && (tenant.is_foreign(address.ip()) || tenant.is_foreign(target.checked_at.ip()));
             let id = member.id.as_u128();
             let known =
                 before.and_then(|before| before.members.member(id)).filter(|known| known.target == target);
@@ -283,7 +316,7 @@ impl Plan {
                 member: known.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
                 weight: member.weight,
                 is_backup: member.is_backup,
-                is_enabled: member.is_enabled && record.is_enabled,
+                is_enabled: member.is_enabled && record.is_enabled && !is_barred,
             }
         });
         let members = Arc::new(fiberlb_balance::Pool::new(rules(record), seats));
@@ -292,7 +325,7 @@ impl Plan {
             Persistence::next(before.and_then(|before| before.persistence.as_ref()), persistence, id, ids)
         });
         let check = record.checked_by().map(check);
-        Arc::new(Pool { id, check, members, persistence, tls, outdated, source: Arc::clone(source) })
+        Arc::new(Pool { id, check, members, persistence, tls, outdated, source: Arc::clone(source), tenant })
     }
 }
 
@@ -305,6 +338,7 @@ fn same(before: Option<&Arc<Listener>>, listener: Listener) -> Arc<Listener> {
 fn listener(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>) -> Listener {
     Listener {
         id,
+        tenant: Arc::default(),
         connections_max: record.connections_max,
         client_data_timeout: Duration::from_millis(record.client_data_timeout_ms),
         member_connect_timeout: Duration::from_millis(record.member_connect_timeout_ms),

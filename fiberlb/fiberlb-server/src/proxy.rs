@@ -50,12 +50,13 @@ use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
 use tokio::sync::mpsc;
 
-use self::{buffer::Shelf, greetings::Greetings, http2::Trunks, retries::Retries, spares::Spares};
+use self::{buffer::Shelf, greetings::Greetings, http2::Trunks, spares::Spares};
 pub(crate) use self::{
     counters::{CLASSES, Counters},
     door::{Door, Inside, Route},
     entrance::receive,
     failure::{Failure, is_lack},
+    retries::Retries,
     room::{House, Room},
 };
 use crate::{checks::Failing, plan::Target};
@@ -69,7 +70,6 @@ pub(crate) struct Desk {
     shelf: Rc<Shelf>,
     spares: Spares,
     trunks: Trunks,
-    retries: Retries,
     greetings: Greetings,
     pipes: tcp::Pipes,
     /// The datagrams that are just passed on. Who has none needs no memory for them.
@@ -86,7 +86,6 @@ impl Desk {
             shelf: Rc::default(),
             spares: Spares::default(),
             trunks: Trunks::default(),
-            retries: Retries::default(),
             greetings: Greetings::default(),
             pipes: tcp::Pipes::default(),
             batch: LazyCell::new(RefCell::default),
@@ -107,6 +106,7 @@ impl Desk {
     pub(crate) fn close(&self, door: &Door, idle_time: Duration) {
         door.close(idle_time);
         self.house.look();
+        door.route().listener.tenant.room.look();
     }
 
     /// Ends what the process can do without, because it has too much open.

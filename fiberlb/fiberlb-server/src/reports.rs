@@ -10,6 +10,7 @@ use std::{
 
 use fiberlb_balance::{Report, State};
 use metadata_store::Version;
+use photon_addresses::{default_route, link};
 use photon_runtime::Context;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -157,8 +158,21 @@ impl Reports {
 
     /// Writes all this down in the record of the machine of this `name`, which ChainFire calls `node`, for as long as the process takes
     /// anything new.
-    pub(crate) fn tell(&self, (name, node): (&str, String), store: &FlareDbMetadataStore, context: &Context) {
-        let record = move |seen: &Seen| MachineRecord { node: node.clone(), ..seen.record() };
+    pub(crate) fn tell(
+        &self,
+        (name, node): (&str, String),
+        listen: IpAddr,
+        store: &FlareDbMetadataStore,
+        context: &Context,
+    ) {
+        let record = move |seen: &Seen| MachineRecord {
+            node: node.clone(),
+            node_addresses: link::node_addresses(),
+            public_address: Some(listen)
+                .filter(|address| link::is_routable(*address) && !address.is_unspecified())
+                .or_else(default_route::find),
+            ..seen.record()
+        };
         let (news, takeover) = ((self.subscribe(), record), context.takeover.clone());
         let (key, draining) = (keys::machine(name), context.shutdown.draining());
         let told = photon_records::tell_as(key, news, PAUSE, store.clone(), takeover, draining);

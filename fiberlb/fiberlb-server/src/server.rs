@@ -27,6 +27,7 @@ use crate::{
         octavia::{OFFERS, Octavia},
     },
     certificates::Vault,
+    cloud::Cloud,
     config::{Config, NodeConfig, OctaviaConfig},
     editor::Editor,
     feed::Feed,
@@ -34,6 +35,7 @@ use crate::{
     machines::Machines,
     metadata::{FlareDbMetadataStore, NAMESPACE, keys},
     plan::Plan,
+    reconciler::Reconciler,
     reports::Reports,
     stats,
     workers::{self, Scoreboard},
@@ -85,15 +87,18 @@ impl Service for FiberLb {
         let vault = Arc::new(Vault::read(config.sealing_keys_file.as_deref())?);
         let node = config.node.as_ref();
         let board = node.map(|node| balance(node, &config, &store, &vault, &context)).transpose()?;
+        let cloud = Cloud::new(&config, &context)?;
         let projects = Projects::follow(&config.metadata, &context);
         photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let machines = Machines::follow(&store, verdicts);
-        if let Some(board) = &board {
-            stats::expose(board, &machines, &context);
+        let editor = Editor::new(store, config.reserved_ports).sealing_in(vault).in_cloud(cloud);
+        if let Some(((board, plans), node)) = board.zip(node) {
+            stats::expose(&board, &machines, &context);
+            Reconciler { node: node.machine()?, plans, editor: editor.clone(), machines: machines.clone() }
+                .start(&context);
         }
-        let editor = Editor::new(store, config.reserved_ports).sealing_in(vault);
         let editor = acme::start(config.acme, editor, &machines, &context)?;
         let api = Api { editor, machines, projects: projects.clone() };
         let projects = Arc::new(projects);
@@ -117,20 +122,20 @@ fn balance(
     store: &FlareDbMetadataStore,
     vault: &Arc<Vault>,
     context: &Context,
-) -> Result<Scoreboard, StartError> {
+) -> Result<(Scoreboard, tokio::sync::watch::Receiver<Arc<Plan>>), StartError> {
     let (name, reports) = (node.machine()?, Reports::default());
     let (first, condition) = (Plan::opening_by(Arc::clone(vault)), context.health.condition("balancers"));
     let (feed, plans) = Feed::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
     let kernel_plans = plans.clone();
     let closing = addresses::start(&name, config, plans.clone(), &reports, context)?;
     let drain = config.server.drain_timeout();
-    let board = workers::start(node, drain, plans, reports.clone(), closing, context)?;
+    let board = workers::start(node, drain, plans.clone(), reports.clone(), closing, context)?;
     kernel::start(&name, kernel_plans, &reports, &board, context);
     let feed = feed.pass_on(&context.takeover);
     context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
     stats::tell(&name, &board, store, context);
-    reports.tell((&name, config.registry.machine()), store, context);
-    Ok(board)
+    reports.tell((&name, config.registry.machine()), config.server.listen.ip(), store, context);
+    Ok((board, plans))
 }
 
 /// Opens the port of Octavia's API.

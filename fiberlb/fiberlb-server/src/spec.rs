@@ -23,7 +23,7 @@ use uuid::Uuid;
 pub(crate) use self::{
     acme::hosts,
     certificate::certificate,
-    member::member,
+    member::{member, new_member},
     policy::policy,
     streams::ensure_fits,
     tls::{client_tls, member_tls, needless_tls},
@@ -117,7 +117,8 @@ pub(crate) fn balancer(
         spec.vip_address.as_deref().map(|text| optional("vip_address", text, address)).transpose()?;
     let before = match before {
         Some(before) => {
-            fixed("vip_address", wanted.map(shown), shown(before.address))?;
+            fixed("vip_address", wanted.map(shown), shown(before.client_address()))?;
+            fixed("vip_subnet", Some(spec.vip_subnet.as_str()), "")?;
             if !spec.address_pool.is_empty() {
                 let found = quoted(&spec.address_pool);
                 return Err(Invalid::new(
@@ -138,6 +139,8 @@ pub(crate) fn balancer(
                 description: String::new(),
                 is_enabled: true,
                 address: wanted.flatten(),
+                vip: None,
+                dns_name: String::new(),
                 stamp: Stamp::default(),
                 notes: Notes::default(),
             }
@@ -241,6 +244,7 @@ pub(crate) fn pool(spec: &PoolSpec, before: Option<PoolRecord>) -> Result<PoolRe
         persistence: None,
         proxy: None,
         tls: MemberTlsRecord::default(),
+        groups: Vec::new(),
         stamp: Stamp::default(),
         notes: Notes::default(),
     });
@@ -303,7 +307,7 @@ fn shown(address: Option<IpAddr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }
 
-fn port(field: &str, found: u32) -> Result<u16, Invalid> {
+pub(crate) fn port(field: &str, found: u32) -> Result<u16, Invalid> {
     let port = u16::try_from(found).ok().filter(|port| *port > 0);
     port.ok_or_else(|| Invalid::new(field, found, "1 to 65535"))
 }

@@ -30,6 +30,8 @@ pub(crate) struct Wanted {
     /// Of the last revision that changed anything here.
     pub(crate) version: Version,
     pub(crate) balancers: BTreeMap<Uuid, BalancerRecord>,
+    /// Whose the load balancers are.
+    pub(crate) projects: BTreeMap<Uuid, String>,
     pub(crate) listeners: BTreeMap<Uuid, ListenerRecord>,
     pub(crate) pools: BTreeMap<Uuid, Arc<WantedPool>>,
     pub(crate) certificates: BTreeMap<Uuid, Arc<CertificateRecord>>,
@@ -49,7 +51,10 @@ pub(crate) struct WantedPool {
 impl Wanted {
     fn try_put(&mut self, place: Place, key: &str, value: &[u8]) -> Result<(), StoreError> {
         match place {
-            Place::Balancer(id) => drop(self.balancers.insert(id, decode(key, value)?)),
+            Place::Balancer(id) => {
+                self.projects.insert(id, keys::project_of(key).to_owned());
+                self.balancers.insert(id, decode(key, value)?);
+            }
             Place::Listener(id) => {
                 let record: ListenerRecord = decode(key, value)?;
                 ensure_policies(&record).map_err(|why| StoreError::corrupt(key, why))?;
@@ -72,6 +77,11 @@ impl Wanted {
 
     fn pool(&mut self, id: Uuid) -> &mut WantedPool {
         Arc::make_mut(self.pools.entry(id).or_default())
+    }
+
+    /// The project of a load balancer; empty after a start from the checkpoint of an earlier release.
+    pub(crate) fn project_of(&self, balancer: Uuid) -> &str {
+        self.projects.get(&balancer).map_or("", String::as_str)
     }
 
     /// Whether some form is known of a load balancer, a listener, a pool or a certificate.
@@ -110,7 +120,7 @@ impl photon_records::Wanted for Wanted {
         let Some(place) = keys::place(key) else { return false };
         self.unread.note(place, None);
         match place {
-            Place::Balancer(id) => drop(self.balancers.remove(&id)),
+            Place::Balancer(id) => drop((self.balancers.remove(&id), self.projects.remove(&id))),
             Place::Listener(id) => drop(self.listeners.remove(&id)),
             Place::Pool(id) => self.pool(id).record = None,
             Place::Member(pool, address) => drop(self.pool(pool).members.remove(&address)),

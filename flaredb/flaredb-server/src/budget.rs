@@ -22,6 +22,8 @@ const HEADROOM_FACTOR: u64 = 4;
 const HEADROOM_BYTES_MAX: u64 = 512 << 20;
 /// What a commit may add for each record that it deletes, such as a counter or a note for garbage collection.
 const BOOKKEEPING_BYTES: usize = 2 << 10;
+/// How much an update of existing records may add to a namespace that was stopped.
+const UPDATE_BYTES: usize = 256;
 
 /// The space that namespaces may take on a node.
 #[derive(Debug)]
@@ -65,7 +67,7 @@ impl Budget {
         }
         let Err(refusal) = self.check_growth(namespace) else { return Ok(false) };
         let effect = Effect::of(state, namespace, command);
-        if effect.is_cleanup() || effect.added_bytes <= effect.removed_bytes {
+        if effect.is_cleanup() || effect.added_bytes <= effect.removed_bytes || effect.is_small_update() {
             Ok(false)
         } else {
             Err(refusal)
@@ -130,6 +132,7 @@ struct Effect {
     added_bytes: usize,
     removed_bytes: usize,
     deleted: usize,
+    created: usize,
     changed: usize,
 }
 
@@ -142,6 +145,7 @@ impl Effect {
             effect.added_bytes += size(after);
             effect.removed_bytes += size(before.as_deref());
             effect.deleted += usize::from(before.is_some() && after.is_none());
+            effect.created += usize::from(before.is_none() && after.is_some());
             effect.changed += usize::from(before.as_deref() != after);
         };
         match command {
@@ -154,6 +158,11 @@ impl Effect {
             _ => (effect.added_bytes, effect.changed) = (usize::MAX, 1),
         }
         effect
+    }
+
+    /// Whether it only changes a setting, such as the quota that ends the growth.
+    fn is_small_update(&self) -> bool {
+        self.created == 0 && self.added_bytes <= self.removed_bytes + UPDATE_BYTES
     }
 
     /// Whether it deletes, or only raises versions, which is how garbage collectors claim their notes.

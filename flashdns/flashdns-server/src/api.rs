@@ -5,6 +5,7 @@
 
 mod changes;
 mod imports;
+mod owned_names;
 mod record_sets;
 mod status;
 mod wire;

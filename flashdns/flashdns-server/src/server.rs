@@ -13,7 +13,9 @@ use std::{
 
 use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
-    v1::{record_sets_server::RecordSetsServer, zones_server::ZonesServer},
+    v1::{
+        owned_names_server::OwnedNamesServer, record_sets_server::RecordSetsServer, zones_server::ZonesServer,
+    },
 };
 use metadata_store::{ConfigIssue, MetadataConfig, OpenError};
 use photon_projects::Projects;
@@ -176,7 +178,13 @@ fn attach(config: MetadataConfig, store: FlareDbMetadataStore, api: &Api, contex
 }
 
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
+    let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let zones = ZonesServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
     let record_sets = RecordSetsServer::new(RecordSetsApi(api)).max_decoding_message_size(message_bytes_max);
-    GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).streams(STREAMS).service(zones).service(record_sets)
+    GrpcServer::new()
+        .descriptors(FILE_DESCRIPTOR_SET)
+        .streams(STREAMS)
+        .service(zones)
+        .service(record_sets)
+        .service(owned)
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use prismnet_proto::v1::{
     address_groups_client::AddressGroupsClient, explanations_client::ExplanationsClient,
-    floating_ips_client::FloatingIpsClient, machines_client::MachinesClient, networks_client::NetworksClient,
-    ports_client::PortsClient, projects_client::ProjectsClient, routers_client::RoutersClient,
-    security_groups_client::SecurityGroupsClient, subnets_client::SubnetsClient,
+    floating_ips_client::FloatingIpsClient, hosts_client::HostsClient, machines_client::MachinesClient,
+    networks_client::NetworksClient, ports_client::PortsClient, projects_client::ProjectsClient,
+    routers_client::RoutersClient, security_groups_client::SecurityGroupsClient,
+    subnets_client::SubnetsClient,
 };
 use tonic::Request;
 
@@ -78,6 +79,11 @@ impl PrismNet {
     /// Calls that explain what becomes of packets.
     pub(crate) fn explanations(&self) -> ExplanationsClient<Caller> {
         ExplanationsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on default networks and tunnels.
+    pub(crate) fn hosts(&self) -> HostsClient<Caller> {
+        HostsClient::new(self.caller.clone())
     }
 
     /// Calls on the machines that are in networks.

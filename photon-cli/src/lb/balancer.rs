@@ -1,6 +1,6 @@
 //! `photon lb create`, `list`, `update` and `delete`: load balancers as wholes.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -22,11 +22,12 @@ use super::{
     clients::persistence,
     given::{self, Port},
     https::Identity,
-    listener, member,
+    listener,
     pool::Algorithm,
     rows::BalancerRow,
     show,
     streams::{self, Introduction, Speech},
+    target::{self, Target},
     tls::Members,
 };
 
@@ -47,15 +48,22 @@ pub(super) struct Create {
     listen: Vec<Port>,
     #[command(flatten)]
     identity: Identity,
-    /// A server that answers, such as 10.0.0.5:8080. Repeat the option for each, or put commas between them.
-    #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = given::member, value_delimiter = ',')]
-    members: Vec<SocketAddr>,
+    /// A server that answers, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Repeat the option for each, or put commas between them.
+    #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
+    members: Vec<Target>,
     /// Listen at this address alone. Default: at all addresses of every machine.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     /// Get an address of this pool, which moves to another machine when its own dies.
     #[arg(long, value_name = "NAME", conflicts_with = "address")]
     address_pool: Option<String>,
+    /// Get an address in this subnet of `photon net`, where its guests reach it: any that is free, or --address.
+    #[arg(long, value_name = "SUBNET", conflicts_with = "address_pool")]
+    subnet: Option<String>,
+    /// A name in a zone of `photon dns`, whose records follow its addresses. Only for operators.
+    #[arg(long, value_name = "NAME")]
+    dns_name: Option<String>,
     /// What the members speak. Default: udp for ports of UDP, tcp if all other ports are of TCP, else http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Speech>,
@@ -81,6 +89,9 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Its name or id.
     balancer: String,
+    /// A name in a zone of `photon dns`, whose records follow its addresses. An empty text takes it away. Only for operators.
+    #[arg(long, value_name = "NAME")]
+    dns_name: Option<String>,
     #[command(flatten)]
     change: Change,
 }
@@ -145,10 +156,9 @@ impl Create {
             lb_algorithm: Algorithm::number(algorithm),
             health_monitor: Some(check.spec()),
             session_persistence: persistence,
-            members: members.into_iter().map(member::at).collect(),
             proxy_protocol: introduction.number(),
             tls: tls.spec(),
-            ..PoolSpec::default()
+            ..target::pool(&members)
         };
         Ok(LoadBalancerSpec {
             listeners,
@@ -156,6 +166,8 @@ impl Create {
             certificates: certificate.into_iter().collect(),
             vip_address: address.map(|address| address.to_string()),
             address_pool: address_pool.unwrap_or_default(),
+            vip_subnet: self.subnet.unwrap_or_default(),
+            dns_name: self.dns_name,
             name: Some(name),
             ..LoadBalancerSpec::default()
         })
@@ -170,9 +182,19 @@ pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
     let ports: Vec<String> = wanted.listen.iter().map(ToString::to_string).collect();
     given::once(&ports)?;
     given::once(&wanted.members)?;
-    let (name, wait) = (wanted.name.clone(), Wait { no_wait: wanted.wait.no_wait });
+    let wait = Wait { no_wait: wanted.wait.no_wait };
     let is_ordered = wanted.identity.is_ordered();
-    let (project, spec) = (session.project(), Some(wanted.spec()?));
+    submit(wanted.spec()?, is_ordered, wait, session).await
+}
+
+/// Has FiberLB create a load balancer, and waits for its listeners and for a certificate that `is_ordered`.
+pub(super) async fn submit(
+    spec: LoadBalancerSpec,
+    is_ordered: bool,
+    wait: Wait,
+    session: &Session,
+) -> Result<()> {
+    let (name, project, spec) = (spec.name().to_owned(), session.project(), Some(spec));
     let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
     let created = session.client.load_balancers().create_load_balancer(session.request(request)).await;
     let has_certificate = created.as_ref().is_err_and(|status| {
@@ -218,10 +240,11 @@ pub(super) async fn list(session: &Session) -> Result<()> {
 ///
 /// # Errors
 /// As above.
-pub(super) async fn update(Update { balancer, change }: Update, session: &Session) -> Result<()> {
+pub(super) async fn update(Update { balancer, dns_name, change }: Update, session: &Session) -> Result<()> {
     let Change { naming: Naming { name, description }, state, terms } = change;
     let admin_state_up = state.map(State::admin_state_up);
-    let spec = LoadBalancerSpec { name, description, admin_state_up, ..LoadBalancerSpec::default() };
+    let spec =
+        LoadBalancerSpec { name, description, admin_state_up, dns_name, ..LoadBalancerSpec::default() };
     let request = UpdateLoadBalancerRequest {
         project: session.project(),
         load_balancer: balancer.clone(),

@@ -6,16 +6,19 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, GetMemberRequest, GetPoolRequest, ListMembersRequest, Member,
-    MemberSpec, UpdateMemberRequest,
+    MemberSpec, PoolSpec, UpdateMemberRequest, UpdatePoolRequest,
 };
 use photon_runtime::output::{line, remark};
+use tonic::Status;
 
 use super::{
     Session, after, all, answer,
     change::{State, Terms, Wait},
     given,
     rows::MemberRow,
+    target::Target,
 };
+use crate::failure::Misuse;
 
 /// Verbs on members.
 #[derive(Debug, Subcommand)]
@@ -40,9 +43,9 @@ pub(super) enum MemberVerb {
 pub(super) struct Add {
     /// The pool's name or id. A load balancer's first pool has the load balancer's name.
     pool: String,
-    /// Servers that answer, such as 10.0.0.7:8080.
-    #[arg(value_name = "ADDRESS:PORT", value_parser = given::member, required = true)]
-    members: Vec<SocketAddr>,
+    /// Servers that answer, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    #[arg(value_name = "ADDRESS:PORT", value_parser = Target::parse, required = true)]
+    members: Vec<Target>,
     /// Their share of the requests, beside the others' weights: 0 to 256. Default: 1.
     #[arg(long)]
     weight: Option<u32>,
@@ -90,20 +93,11 @@ pub(super) struct Update {
 pub(super) struct Which {
     /// The pool's name or id.
     pool: String,
-    /// Their addresses and ports, or their ids.
+    /// Their addresses and ports, their ids, or what they were added as.
     #[arg(value_name = "MEMBER", required = true)]
     members: Vec<String>,
     #[command(flatten)]
     wait: Wait,
-}
-
-/// A member at an address.
-pub(super) fn at(address: SocketAddr) -> MemberSpec {
-    MemberSpec {
-        address: Some(address.ip().to_string()),
-        protocol_port: Some(address.port().into()),
-        ..MemberSpec::default()
-    }
 }
 
 /// With where it is checked, if that is somewhere else.
@@ -119,7 +113,10 @@ fn checked(spec: MemberSpec, at: Option<SocketAddr>) -> MemberSpec {
 pub(super) async fn run(verb: MemberVerb, session: &Session) -> Result<()> {
     match verb {
         MemberVerb::Add(wanted) => add(wanted, session).await,
-        MemberVerb::List { pool } => list(&pool, session).await,
+        MemberVerb::List { pool } => {
+            let rows: Vec<_> = all_of(&pool, session).await?.into_iter().map(MemberRow::from).collect();
+            Ok(session.output.rows(&rows)?)
+        }
         MemberVerb::Update(wanted) => {
             let Update { pool, member, weight, backup, check_at, tls_server_name, state, terms } = wanted;
             let admin_state_up = state.map(State::admin_state_up);
@@ -139,9 +136,22 @@ async fn add(wanted: Add, session: &Session) -> Result<()> {
     let Add { pool, members, weight, backup, check_at, tls_server_name, wait } = wanted;
     given::once(&members)?;
     let (mut rows, mut version) = (Vec::new(), 0);
-    for address in members {
+    let add_groups: Vec<_> = members.iter().filter_map(Target::group).collect();
+    if !add_groups.is_empty() {
+        if weight.is_some() || backup || check_at.is_some() || tls_server_name.is_some() {
+            return Err(Misuse(
+                "a group is added without options; `photon lb member update` changes its members".to_owned(),
+            )
+            .into());
+        }
+        version = change_groups(&pool, PoolSpec { add_groups, ..PoolSpec::default() }, session).await?;
+        let of_groups =
+            all_of(&pool, session).await?.into_iter().filter(|member| !member.group_id.is_empty());
+        rows.extend(of_groups.map(MemberRow::from));
+    }
+    for (address, spec) in members.iter().filter_map(|target| Some((target, target.member()?))) {
         let (backup, tls_server_name) = (Some(backup), tls_server_name.clone());
-        let spec = MemberSpec { weight, backup, tls_server_name, ..checked(at(address), check_at) };
+        let spec = MemberSpec { weight, backup, tls_server_name, ..checked(spec, check_at) };
         let (project, pool) = (session.project(), pool.clone());
         let request = CreateMemberRequest { project, pool: pool.clone(), spec: Some(spec) };
         let created = session.client.members().create_member(session.request(request)).await;
@@ -180,16 +190,42 @@ async fn tell_of(new: &[MemberRow], pool: &str, session: &Session) -> Result<()>
     Ok(())
 }
 
-async fn list(pool: &str, session: &Session) -> Result<()> {
-    let members = all(async |page_token| {
+async fn all_of(pool: &str, session: &Session) -> Result<Vec<Member>> {
+    all(async |page_token| {
         let (project, pool) = (session.project(), pool.to_owned());
         let request = ListMembersRequest { project, pool: pool.clone(), page_size: 0, page_token };
         let listed = session.client.members().list_members(session.request(request)).await;
         let page = answer(listed, || format!("the members of pool {pool} cannot be listed"))?;
         Ok((page.members, page.next_page_token))
-    });
-    let rows: Vec<_> = members.await?.into_iter().map(MemberRow::from).collect();
-    Ok(session.output.rows(&rows)?)
+    })
+    .await
+}
+
+/// What the API calls a member that was named as it was added.
+async fn resolve(pool: &str, member: &str, session: &Session) -> Result<String> {
+    Ok(match Target::parse(member) {
+        Ok(Target::InSubnet(address, _)) => address.to_string(),
+        Ok(target @ (Target::Instance(..) | Target::Port(..))) => {
+            let found = all_of(pool, session).await?.into_iter().find(|found| target.is_guest(found));
+            let next = session.command(&["member", "list", pool]);
+            found
+                .ok_or_else(|| Status::not_found(format!("pool {pool} has no member {member}; see: {next}")))?
+                .id
+        }
+        _ => member.to_owned(),
+    })
+}
+
+/// Adds or removes groups; returns the pool's new version.
+async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<u64> {
+    let request = UpdatePoolRequest {
+        project: session.project(),
+        pool: pool.to_owned(),
+        spec: Some(spec),
+        expected_version: 0,
+    };
+    let updated = session.client.pools().update_pool(session.request(request)).await;
+    Ok(answer(updated, || format!("the groups of pool {pool} were not changed"))?.version)
 }
 
 async fn update(
@@ -202,7 +238,7 @@ async fn update(
     let request = UpdateMemberRequest {
         project: session.project(),
         pool: pool.to_owned(),
-        member: member.to_owned(),
+        member: resolve(pool, member, session).await?,
         spec: Some(spec),
         expected_version,
     };
@@ -213,8 +249,11 @@ async fn update(
 async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Result<()> {
     let (mut weights, mut version) = (Vec::new(), 0);
     for member in &members {
-        let request =
-            GetMemberRequest { project: session.project(), pool: pool.clone(), member: member.clone() };
+        let request = GetMemberRequest {
+            project: session.project(),
+            pool: pool.clone(),
+            member: resolve(&pool, member, session).await?,
+        };
         let before = session.client.members().get_member(session.request(request)).await;
         let before = answer(before, || format!("{member} in pool {pool} was not drained"))?;
         weights.push(before.weight.max(1).to_string());
@@ -233,10 +272,16 @@ async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Resu
     given::once(&members)?;
     let mut version = 0;
     for (removed, member) in members.iter().enumerate() {
+        if let Some(group) = Target::parse(member).ok().and_then(|target| target.group()) {
+            version =
+                change_groups(&pool, PoolSpec { remove_groups: vec![group], ..PoolSpec::default() }, session)
+                    .await?;
+            continue;
+        }
         let request = DeleteMemberRequest {
             project: session.project(),
             pool: pool.clone(),
-            member: member.clone(),
+            member: resolve(&pool, member, session).await?,
             expected_version: 0,
         };
         let deleted = session.client.members().delete_member(session.request(request)).await;

@@ -1,7 +1,5 @@
 //! `photon lb pool`: members that share requests, and how they are checked.
 
-use std::net::SocketAddr;
-
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use fiberlb_proto::v1::{
@@ -19,9 +17,10 @@ use super::{
     change::{Change, Naming, State, Terms, Wait},
     check::CheckArgs,
     clients::persistence,
-    given, member,
+    given,
     rows::PoolRow,
     streams::{Introduction, Speech},
+    target::{self, Target},
     tls::Members,
 };
 
@@ -60,9 +59,10 @@ pub(super) struct Create {
     /// What the members speak. Ports of HTTP need http or h2, and ports of UDP need udp. Default: http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Speech>,
-    /// A server that answers, such as 10.0.0.5:8080. Repeat the option for each, or put commas between them.
-    #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = given::member, value_delimiter = ',')]
-    members: Vec<SocketAddr>,
+    /// A server that answers, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Repeat the option for each, or put commas between them.
+    #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
+    members: Vec<Target>,
     /// Which member gets the next request. Default: round-robin; for datagrams, source-ip-port.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
@@ -163,10 +163,9 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         lb_algorithm: Algorithm::number(algorithm),
         health_monitor: Some(check.spec()),
         session_persistence: persistence,
-        members: members.into_iter().map(member::at).collect(),
         proxy_protocol: introduction.number(),
         tls: tls.spec(),
-        ..PoolSpec::default()
+        ..target::pool(&members)
     };
     let request = CreatePoolRequest { project: session.project(), load_balancer: balancer, spec: Some(spec) };
     let created = session.client.pools().create_pool(session.request(request)).await;

@@ -1,7 +1,8 @@
 //! What the API has, as rows of tables and as JSON with the API's own names.
 
 use fiberlb_proto::v1::{
-    Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, Pool, SessionPersistence,
+    Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, MemberGroup, Pool,
+    SessionPersistence,
 };
 use photon_runtime::output::Row;
 use serde::Serialize;
@@ -27,6 +28,8 @@ pub(super) struct BalancerRow {
     description: String,
     pub(super) admin_state_up: bool,
     pub(super) vip_address: String,
+    vip_subnet_id: String,
+    dns_name: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -43,6 +46,8 @@ impl From<LoadBalancer> for BalancerRow {
             description: balancer.description,
             admin_state_up: balancer.admin_state_up,
             vip_address: balancer.vip_address,
+            vip_subnet_id: balancer.vip_subnet_id,
+            dns_name: balancer.dns_name,
             version: balancer.version,
             created_unix_ms: balancer.created_unix_ms,
             updated_unix_ms: balancer.updated_unix_ms,
@@ -59,7 +64,11 @@ impl Row for BalancerRow {
         vec![
             called(&self.name, &self.id),
             called(&self.project_name, &self.project_id),
-            address.to_owned(),
+            if self.dns_name.is_empty() {
+                address.to_owned()
+            } else {
+                format!("{address} ({})", self.dns_name)
+            },
             state(self.admin_state_up),
             self.description.clone(),
         ]
@@ -250,10 +259,17 @@ pub(super) struct PoolRow {
     session_persistence: Option<PersistenceRow>,
     proxy_protocol: &'static str,
     tls: Option<MembersRow>,
+    groups: Vec<GroupRow>,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
     updated_by: String,
+}
+
+#[derive(Debug, Serialize)]
+struct GroupRow {
+    group: String,
+    protocol_port: u32,
 }
 
 impl From<Pool> for PoolRow {
@@ -271,6 +287,11 @@ impl From<Pool> for PoolRow {
             health_monitor: pool.health_monitor.map(MonitorRow::from),
             session_persistence: pool.session_persistence.map(PersistenceRow::from),
             tls: pool.tls.map(MembersRow::from),
+            groups: pool
+                .groups
+                .into_iter()
+                .map(|MemberGroup { group, protocol_port }| GroupRow { group, protocol_port })
+                .collect(),
             version: pool.version,
             created_unix_ms: pool.created_unix_ms,
             updated_unix_ms: pool.updated_unix_ms,
@@ -315,6 +336,9 @@ pub(super) struct MemberRow {
     monitor_address: String,
     monitor_port: u32,
     tls_server_name: String,
+    subnet_id: String,
+    port_id: String,
+    group_id: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -336,6 +360,9 @@ impl From<Member> for MemberRow {
             monitor_address: member.monitor_address,
             monitor_port: member.monitor_port,
             tls_server_name: member.tls_server_name,
+            subnet_id: member.subnet_id,
+            port_id: member.port_id,
+            group_id: member.group_id,
             version: member.version,
             created_unix_ms: member.created_unix_ms,
             updated_unix_ms: member.updated_unix_ms,

@@ -17,7 +17,10 @@ pub(super) const WORDS: Words = Words {
 };
 
 /// The API's fields, and what is typed for them.
-const FIELDS: [(&str, &str); 54] = [
+const FIELDS: [(&str, &str); 57] = [
+    ("vip_subnet", "--subnet"),
+    ("dns_name", "--dns-name"),
+    ("add_groups", "member"),
     ("delay_ms", "--check-interval-ms"),
     ("timeout_ms", "--check-timeout-ms"),
     ("max_retries", "--check-rise"),

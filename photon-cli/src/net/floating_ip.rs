@@ -11,6 +11,7 @@ use prismnet_proto::v1::{
     UpdateFloatingIpRequest,
 };
 use serde::Serialize;
+use tonic::{Response, Status};
 
 use super::{
     Session, all, answer,
@@ -31,6 +32,15 @@ pub(super) enum FloatingIpVerb {
         address: String,
         /// The port's name or id. With an empty text, nobody has the address, and it stays yours.
         port: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Give a floating IP a DNS name, whose record goes when it is released. Only for operators.
+    Name {
+        /// The address, or its id.
+        address: String,
+        /// A name in a zone of `photon dns`. An empty text takes it away.
+        dns_name: String,
         #[command(flatten)]
         wait: Wait,
     },
@@ -64,6 +74,9 @@ pub(super) struct Create {
         hide_default_value = true
     )]
     address: String,
+    /// A name in a zone of `photon dns`, whose record comes and goes with the address. Only for operators.
+    #[arg(long, value_name = "NAME")]
+    dns_name: Option<String>,
     /// Describe it.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -87,6 +100,7 @@ struct FloatingIpRow {
     port: String,
     fixed_address: String,
     router_id: String,
+    dns_name: String,
     description: String,
     version: u64,
     created_unix_ms: i64,
@@ -115,12 +129,13 @@ impl Row for FloatingIpRow {
 pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
     let mut floating_ips = session.client.floating_ips();
     match verb {
-        FloatingIpVerb::Create(Create { external, port, address, description, wait }) => {
+        FloatingIpVerb::Create(Create { external, port, address, dns_name, description, wait }) => {
             let spec = FloatingIpSpec {
                 external_network: external,
                 address,
                 port,
                 description,
+                dns_name,
                 ..FloatingIpSpec::default()
             };
             let request = CreateFloatingIpRequest { project: session.project(), spec: Some(spec) };
@@ -138,14 +153,19 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
         }
         FloatingIpVerb::List => Ok(session.output.rows(&rows(all_of(session).await?, session).await?)?),
         FloatingIpVerb::Move { address, port, wait } => {
-            let request = UpdateFloatingIpRequest {
-                project: session.project(),
-                floating_ip: address.clone(),
-                spec: Some(FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() }),
-                expected_version: 0,
-            };
-            let moved = floating_ips.update_floating_ip(session.request(request)).await;
+            let moved =
+                update(&address, FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() }, session)
+                    .await;
             show(answer(moved, || format!("{address} stays where it is"))?, &wait, session).await
+        }
+        FloatingIpVerb::Name { address, dns_name, wait } => {
+            let named = update(
+                &address,
+                FloatingIpSpec { dns_name: Some(dns_name), ..FloatingIpSpec::default() },
+                session,
+            )
+            .await;
+            show(answer(named, || format!("{address} was not changed"))?, &wait, session).await
         }
         FloatingIpVerb::Release { address, yes, terms } => {
             confirm(&format!("This gives {address} back, and others may get it."), yes, Alone::Done)?;
@@ -157,6 +177,20 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
             Ok(line(&format!("released {address}"))?)
         }
     }
+}
+
+async fn update(
+    address: &str,
+    spec: FloatingIpSpec,
+    session: &Session,
+) -> Result<Response<FloatingIp>, Status> {
+    let request = UpdateFloatingIpRequest {
+        project: session.project(),
+        floating_ip: address.to_owned(),
+        spec: Some(spec),
+        expected_version: 0,
+    };
+    session.client.floating_ips().update_floating_ip(session.request(request)).await
 }
 
 /// The floating IPs of the project.
@@ -186,6 +220,7 @@ async fn rows(floating_ips: Vec<FloatingIp>, session: &Session) -> Result<Vec<Fl
         port_id: floating_ip.port_id,
         fixed_address: floating_ip.fixed_address,
         router_id: floating_ip.router_id,
+        dns_name: floating_ip.dns_name,
         description: floating_ip.description,
         version: floating_ip.version,
         created_unix_ms: floating_ip.created_unix_ms,

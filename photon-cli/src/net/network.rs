@@ -1,20 +1,22 @@
 //! `photon net create`, `list`, `update` and `delete`: networks as wholes.
 
+use std::net::IpAddr;
+
 use anyhow::Result;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::{Row, line, remark},
 };
 use prismnet_proto::v1::{
-    CreateNetworkRequest, DeleteNetworkRequest, ListNetworksRequest, Network, NetworkSpec, SubnetSpec,
-    UpdateNetworkRequest,
+    AddressRange, AddressRanges, CreateNetworkRequest, DeleteNetworkRequest, ListNetworksRequest, Network,
+    NetworkSpec, SubnetSpec, UpdateNetworkRequest,
 };
 use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, all, answer, called,
+    Session, addresses, all, answer, called,
     change::{Change, Naming, State, Terms, Wait, state},
     given,
     names::Names,
@@ -30,6 +32,9 @@ pub(super) struct Create {
     /// Addresses for its ports, such as 10.0.0.0/24. Repeat the option for more, or put commas between them.
     #[arg(long = "subnet", value_name = "CIDR", value_parser = given::cidr, value_delimiter = ',')]
     subnets: Vec<String>,
+    /// Hand out only these addresses, such as those that nobody else has in a LAN. Default: all of each subnet.
+    #[arg(long = "range", value_name = "FIRST-LAST", value_parser = given::range, value_delimiter = ',', requires = "subnets")]
+    ranges: Vec<AddressRange>,
     /// Let routers and floating IPs lead there. Only for operators, as the next ones.
     #[arg(long)]
     external: bool,
@@ -86,6 +91,9 @@ struct Settings {
     /// Whether it is written down which flows its ports have, for `photon net flows`. Default: true.
     #[arg(long, value_name = "true|false")]
     flow_records: Option<bool>,
+    /// Whether guests reach the outside from the address of their node, without a router. Default: false.
+    #[arg(long, value_name = "true|false")]
+    nat: Option<bool>,
 }
 
 /// Which network goes.
@@ -117,6 +125,7 @@ pub(super) struct NetworkRow {
     port_security_enabled: bool,
     dns_domain: String,
     flow_records: bool,
+    nat: bool,
     subnet_ids: Vec<String>,
     /// Their addresses, for people.
     #[serde(skip)]
@@ -146,6 +155,7 @@ impl NetworkRow {
             port_security_enabled: network.port_security_enabled,
             dns_domain: network.dns_domain,
             flow_records: network.flow_records,
+            nat: network.nat,
             subnet_ids: network.subnet_ids,
             version: network.version,
             created_unix_ms: network.created_unix_ms,
@@ -167,7 +177,11 @@ impl NetworkRow {
         };
         let external = self.external.then(|| "external".to_owned());
         let shared = self.shared.then(|| "shared".to_owned());
-        [external, shared, physical].into_iter().flatten().collect::<Vec<_>>().join(", ")
+        [external, shared, self.nat.then(|| "NAT".to_owned()), physical]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
@@ -196,7 +210,18 @@ impl Create {
             cidr,
             ..SubnetSpec::default()
         };
-        let subnets = self.subnets.into_iter().enumerate().map(named).collect();
+        let mut subnets: Vec<_> = self.subnets.into_iter().enumerate().map(named).collect();
+        for range in self.ranges {
+            let holds = |subnet: &SubnetSpec| {
+                let both = addresses::network(&subnet.cidr).zip(range.first.parse::<IpAddr>().ok());
+                both.is_some_and(|(addresses::Range(first, last), start)| (first..=last).contains(&start))
+            };
+            // PrismNET refuses a range that fits nowhere.
+            let index = subnets.iter().position(holds).unwrap_or_default();
+            if let Some(subnet) = subnets.get_mut(index) {
+                subnet.allocation_ranges.get_or_insert_with(AddressRanges::default).ranges.push(range);
+            }
+        }
         let spec = NetworkSpec {
             name: Some(self.name),
             description: self.description,
@@ -208,6 +233,7 @@ impl Create {
             port_security_enabled: self.no_port_security.then_some(false),
             dns_domain: self.settings.dns_domain,
             flow_records: self.settings.flow_records,
+            nat: self.settings.nat,
             ..NetworkSpec::default()
         };
         CreateNetworkRequest { project, spec: Some(spec), subnets }
@@ -220,10 +246,17 @@ impl Create {
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
     let (name, wait) = (wanted.name.clone(), Wait { no_wait: wanted.wait.no_wait });
+    let takes_whole_lan = wanted.physical.is_some() && !wanted.subnets.is_empty() && wanted.ranges.is_empty();
     let request = session.request(wanted.request(session.project()));
     let created = session.client.networks().create_network(request).await;
     let created = answer(created, || format!("network {name} was not created"))?;
     session.until_served(created.version, &wait).await?;
+    if takes_whole_lan {
+        let next = session.command(&["subnet", "update", &name, "--range", "FIRST-LAST"]);
+        remark(&format!(
+            "any address but the nodes' may be handed out; if other devices are in this network: {next}"
+        ));
+    }
     show(created, session).await
 }
 
@@ -255,6 +288,7 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         port_security_enabled: port_security,
         dns_domain: settings.dns_domain,
         flow_records: settings.flow_records,
+        nat: settings.nat,
         ..NetworkSpec::default()
     };
     let request = UpdateNetworkRequest {

@@ -5,7 +5,10 @@
 use std::net::IpAddr;
 
 use photon_runtime::output::Row;
-use prismnet_proto::v1::{Direction, EtherType, Rule, RuleSpec};
+use prismnet_proto::{
+    hosts::HOSTS,
+    v1::{Direction, EtherType, Rule, RuleSpec},
+};
 use serde::Serialize;
 
 use super::{addresses, names::Names};
@@ -80,14 +83,15 @@ fn is_icmp(protocol: u32) -> bool {
     [ICMP, ICMPV6].contains(&protocol)
 }
 
-/// Who is at the other end: `10.0.0.0/8`, `group:db`, `addresses:office` or `all`.
+/// Who is at the other end: `10.0.0.0/8`, `group:db`, `addresses:office`, `hosts` or `all`.
 ///
 /// # Errors
 /// What is expected instead.
 pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
-    let expected = "expected a network, such as 10.0.0.0/8, group:NAME, addresses:NAME or all";
+    let expected = "expected a network, such as 10.0.0.0/8, group:NAME, addresses:NAME, hosts or all";
     let remote = match text.split_once(':') {
         _ if text == ALL => Remote::Everybody,
+        _ if text.eq_ignore_ascii_case("hosts") => Remote::Prefix { cidr: HOSTS.to_owned(), is_ipv6: false },
         Some(("group", name)) if !name.is_empty() => Remote::Group(name.to_owned()),
         Some(("addresses", name)) if !name.is_empty() => Remote::Addresses(name.to_owned()),
         _ => match text.parse::<IpAddr>() {
@@ -181,6 +185,7 @@ impl RuleRow {
     /// `groups` and `addresses` have the names of security groups and address groups.
     pub(super) fn new(rule: Rule, groups: &Names, addresses: &Names) -> Self {
         let remote = match &rule {
+            Rule { remote_ip_prefix, .. } if remote_ip_prefix == HOSTS => "hosts".to_owned(),
             Rule { remote_ip_prefix, .. } if !remote_ip_prefix.is_empty() => remote_ip_prefix.clone(),
             Rule { remote_group_id: id, .. } if !id.is_empty() => format!("group:{}", groups.of(id)),
             Rule { remote_address_group_id: id, .. } if !id.is_empty() => {

@@ -16,7 +16,8 @@ pub(super) const WORDS: Words = Words {
 };
 
 /// The API's fields, and what is typed for them.
-const FIELDS: [(&str, &str); 39] = [
+const FIELDS: [(&str, &str); 40] = [
+    ("nat", "--nat"),
     ("expected_version", "--if-version"),
     ("mtu", "--mtu"),
     ("shared", "--shared"),

@@ -2,25 +2,30 @@
 
 use anyhow::Result;
 use clap::Args;
+use fiberlb_proto::v1::GetLoadBalancerRequest;
 use photon_runtime::output::{Output, Row, line};
 use prismnet_proto::v1::{Step, WhyRequest, WhyResponse};
 use serde::Serialize;
 
 use super::{Session, answer};
+use crate::connect::FiberLb;
 
+/// What PrismNET calls the nodes.
+const HOST: &str = "host";
 const TCP: u32 = 6;
 const UDP: u32 = 17;
+const SCTP: u32 = 132;
 const ICMP: u32 = 1;
 const ICMPV6: u32 = 58;
 
 /// Who sends what to whom.
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// Who sends: a port's name, id or address, or an address outside.
+    /// Who sends: a port's name, id or address, an address outside, `host` for the nodes, or lb:NAME for a load balancer.
     from: String,
     /// Who is to get it. From a port, any address will do.
     to: String,
-    /// What is sent: a port of TCP, such as 443, or tcp:443, udp:53 or icmp.
+    /// What is sent: a port of TCP, such as 443, or tcp:443, udp:53, sctp:3868 or icmp.
     #[arg(value_parser = traffic)]
     traffic: Traffic,
 }
@@ -39,7 +44,12 @@ pub(super) fn traffic(text: &str) -> Result<Traffic, &'static str> {
     let read = match word.split_once(':') {
         Some(("tcp", text)) => port(text).map(|port| Traffic { protocol: TCP, port }),
         Some(("udp", text)) => port(text).map(|port| Traffic { protocol: UDP, port }),
-        Some(_) => None,
+        Some(("sctp", text)) => port(text).map(|port| Traffic { protocol: SCTP, port }),
+        Some((number, text)) => number
+            .parse::<u8>()
+            .ok()
+            .zip(port(text))
+            .map(|(protocol, port)| Traffic { protocol: protocol.into(), port }),
         None if word == "icmp" => Some(Traffic { protocol: ICMP, port: 0 }),
         None if word == "icmpv6" => Some(Traffic { protocol: ICMPV6, port: 0 }),
         None => port(&word).map(|port| Traffic { protocol: TCP, port }),
@@ -112,9 +122,27 @@ impl Told {
 ///
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(Why { from, to, traffic }: Why, session: &Session) -> Result<()> {
+pub(super) async fn run(
+    Why { from, to, traffic }: Why,
+    session: &Session,
+    fiberlb: impl Fn() -> Result<FiberLb>,
+) -> Result<()> {
     let Traffic { protocol, port } = traffic;
     let what = format!("it is not known whether {from} reaches {to}");
+    let balancer = async |end: &str| {
+        let Some(name) = end.strip_prefix("lb:") else { return anyhow::Ok(None) };
+        let request = GetLoadBalancerRequest { project: session.project(), load_balancer: name.to_owned() };
+        let found = fiberlb()?.load_balancers().get_load_balancer(session.request(request)).await;
+        crate::lb::answer(found, || what.clone()).map(Some)
+    };
+    // A load balancer connects from its node, and listens at its port, its address or all addresses of the nodes.
+    let from = balancer(&from).await?.map_or(from, |_| HOST.to_owned());
+    let to = match balancer(&to).await? {
+        Some(found) if !found.vip_subnet_id.is_empty() => found.id,
+        Some(found) if !found.vip_address.is_empty() => found.vip_address,
+        Some(_) => HOST.to_owned(),
+        None => to,
+    };
     let request = WhyRequest { project: session.project(), from, to, protocol, port };
     let told = session.client.explanations().why(session.request(request)).await;
     let told = Told::new(answer(told, || what)?, |words| session.command(words));

@@ -14,8 +14,9 @@ use super::{
     given::{self, shown},
     instance,
     operation::{self, Wait},
+    ssh,
 };
-use crate::failure::Misuse;
+use crate::{connect::PrismNet, failure::Misuse};
 
 /// So much cloud-init may be told.
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
@@ -74,7 +75,7 @@ struct Size {
 #[derive(Debug, Args)]
 struct Wiring {
     /// A network that it is in: its name or id; behind it, if you like, the address that it has there, and its security groups. Repeat the
-    /// option for more. Default: the project's network, if there is one.
+    /// option for more. Default: the project's network, or a new default network.
     #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = given::interface)]
     networks: Vec<InterfaceSpec>,
     /// A port of `photon net` that it gets: its name or id. Repeat the option for more. It stays when the instance is deleted.
@@ -88,7 +89,8 @@ struct Wiring {
 /// What cloud-init gets in the guest.
 #[derive(Debug, Args)]
 struct FirstBoot {
-    /// A key of `photon vm key` whose owner may log in: its name or id. Repeat the option for more.
+    /// A key of `photon vm key` whose owner may log in: its name or id. Repeat the option for more. Default: in a cloud with default
+    /// networks, the key of `photon vm ssh`.
     #[arg(long = "key", value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
     /// A file with what cloud-init does when the instance boots for the first time.
@@ -150,6 +152,7 @@ impl Launch {
             has_no_interface: self.wiring.no_network,
             interfaces: self.wiring.interfaces(),
             key_pairs: self.first_boot.keys,
+            public_key: String::new(),
             user_data,
             stays_off: self.off,
             machine: self.place.machine,
@@ -166,9 +169,15 @@ impl Launch {
 ///
 /// # Errors
 /// Why there is none, or why it does not run.
-pub(super) async fn run(wanted: Launch, session: &Session) -> Result<()> {
+pub(super) async fn run(wanted: Launch, session: &Session, networks: Option<PrismNet>) -> Result<()> {
     let wait = Wait { no_wait: wanted.wait.no_wait };
-    let request = wanted.request(session.project())?;
+    let mut request = wanted.request(session.project())?;
+    let needs_key = request.key_pairs.is_empty()
+        && !request.has_no_interface
+        && matches!(request.source, Some(Source::Image(_)));
+    if needs_key && let Some(networks) = networks {
+        request.public_key = ssh::default_key(&networks).await.unwrap_or_default();
+    }
     let wanted = request.name.clone();
     let begun = answer(create(request, session).await, || match wanted.as_str() {
         "" => "there is no new instance".to_owned(),

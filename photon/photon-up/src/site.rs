@@ -111,6 +111,10 @@ impl Site {
     /// When it gives no key, or a file cannot be written.
     pub(crate) fn prepare_hosts(&self) -> Result<()> {
         let photon = |words: &[&str]| self.binaries.run("photon", &[&["--context", CONTEXT], words].concat());
+        // Nodes that join, and clouds that were restored or have run before, have that key.
+        if !self.layout.images_key().exists() && !self.layout.joins {
+            photon(&["net", "defaults", "--networks", "true"])?;
+        }
         self.layout.make_images_key(photon)?;
         self.write(self.layout.host_configs()?, SECRET)
     }

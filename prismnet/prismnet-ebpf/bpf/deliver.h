@@ -4,6 +4,7 @@
 
 #include "maps.h"
 #include "packet.h"
+#include "routes.h"
 #include <linux/pkt_cls.h>
 
 /* As `linux/if_packet.h` has it, which does not compile for this target. */
@@ -16,6 +17,25 @@
 static __always_inline struct mac network_mac(void)
 {
 	return (struct mac){{0x0a, 0x50, 0x4e, 0, 0, 1}};
+}
+
+/* ARP answers for a port with 0a:52 and its IPv4 address, so a frame says which next hop its sender has chosen. */
+static __always_inline struct mac next_hop_mac(__be32 address)
+{
+	struct mac mac = {{0x0a, 0x52}};
+	__builtin_memcpy(&mac.bytes[2], &address, sizeof(address));
+	return mac;
+}
+
+/* The next hop that a frame names; 0: none. */
+static __always_inline __be32 next_hop_of(const struct __sk_buff *ctx)
+{
+	struct frame frame = frame_of(ctx);
+	const struct ethhdr *ethernet = AT(&frame, 0, struct ethhdr);
+	__be32 address = 0;
+	if (ethernet && ethernet->h_dest[0] == 0x0a && ethernet->h_dest[1] == 0x52)
+		__builtin_memcpy(&address, &ethernet->h_dest[2], sizeof(address));
+	return address;
 }
 
 /* No action of TC's: others decide. */
@@ -95,6 +115,11 @@ static __noinline int carry(struct __sk_buff *ctx, const struct way *way, __u32 
 	__u64 flags = BPF_F_ZERO_CSUM_TX;
 	if (is_trial(ctx))
 		return note(ctx, CARRIED, machine[3], way->network);
+	/* The other node follows a next hop, which must never lead into another network. */
+	if (!way->is_next_hop && next_hop_of(ctx)) {
+		const struct mac own = network_mac();
+		address_frame(ctx, &own, &own);
+	}
 	if (machine[2] == bpf_htonl(0xffff) && !machine[1] && !machine[0]) {
 		key.remote_ipv4 = bpf_ntohl(machine[3]);
 	} else {
@@ -116,6 +141,13 @@ static __noinline int release(struct __sk_buff *ctx, const struct way *way)
 	struct bpf_redir_neigh neighbor = {.nh_family = AF_INET, .ipv4_nh = next[3]};
 	if (!way->interface)
 		return drop(ctx, FAILED);
+	if (way->network != NAT_NETWORK && is_node_address(&way->next)) {
+		const struct uplink *uplink = bpf_map_lookup_elem(&uplinks, &way->interface);
+		if (!uplink || !address_frame(ctx, &uplink->mac, &uplink->mac))
+			return drop(ctx, FAILED);
+		bpf_redirect(way->interface, BPF_F_INGRESS);
+		return note(ctx, RELEASED, way->interface, way->network);
+	}
 	if (next[2] != bpf_htonl(0xffff) || next[1] || next[0]) {
 		neighbor.nh_family = AF_INET6;
 		__builtin_memcpy(neighbor.ipv6_nh, next, sizeof(way->next));

@@ -48,7 +48,7 @@ static __noinline bool read_quoted(struct __sk_buff *ctx, const struct packet *p
 	}
 	if (!is_same(&key->local, to))
 		return false;
-	if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP) {
+	if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP || has_fixed_ports(key->protocol)) {
 		if (bpf_skb_load_bytes(ctx, at, &ports, sizeof(ports)))
 			return false;
 	} else if (key->protocol == packet->key.protocol) {

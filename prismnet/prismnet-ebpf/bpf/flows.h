@@ -184,9 +184,13 @@ static __always_inline void watch(struct flow *flow, const struct packet *packet
 	if ((packet->tcp_flags & (SYN | FIN | RST | ACK)) == SYN && is_over(flow))
 		begin_again(flow, packet);
 	count(is_sent ? &flow->sent : &flow->received, packet);
-	if (flow->tick != packet->tick)
-		flow->tick = packet->tick;
 	__u8 seen = flow->seen;
+	if (flow->tick != packet->tick) {
+		flow->tick = packet->tick;
+		/* A connection that goes on has ignored its RST. */
+		if ((packet->tcp_flags & (SYN | RST | ACK)) == ACK)
+			seen &= ~RESET;
+	}
 	if (is_sent != !!(seen & BEGAN_HERE))
 		seen |= ANSWERED;
 	else if (seen & ANSWERED && !(packet->tcp_flags & SYN))

@@ -22,7 +22,6 @@
 /* Of each network, senders elsewhere have so many shares. */
 #define SENDERS 128
 #define ASKERS_MAX (1 << 14)
-#define SHARED_MAX (1 << 10)
 /* Of records that nobody has read yet: some 150,000 of them. */
 #define RECORDS_BYTES (1 << 24)
 /* Kinds of refusals that are counted at a time: of all ports, and of one. What else a port has is of one kind more. */
@@ -38,6 +37,11 @@
 #define MACHINES_MAX (1 << 14)
 #define BLOCKS_MAX (1 << 10)
 #define UPLINKS_MAX (1 << 10)
+
+/* Numbers that no project's network has, as `prismnet_fabric::reserved` explains them. */
+#define NAT_NETWORK 1
+#define NODE_NETWORK 2
+#define NEXT_HOPS (1 << 24)
 
 /* As IPv6 has it; an IPv4 address is ::ffff:a.b.c.d, also in prefixes. */
 struct address {
@@ -183,7 +187,9 @@ struct way {
 	__u8 is_outside;
 	/* The addresses or the port are not those that the sender has written. */
 	__u8 is_translated;
-	__u8 zero[2];
+	/* The sender has chosen the receiver as its next hop. */
+	__u8 is_next_hop;
+	__u8 zero;
 	/* The external network in which `from` is the address of other ports, too; 0: it is nobody else's. */
 	__u32 shared_in;
 };
@@ -297,6 +303,8 @@ struct steps {
 
 /* What a frame has as its mark that only tries the way. It counts for test runs alone, and no packet is one. */
 #define TRIAL 0x504e5452
+/* The mark of a frame that the slow path has sent back. */
+#define REINJECTED 0x504e5249
 
 /* So many ports of shared addresses are one block, which one machine gives out. So whichever one an answer comes to knows where it belongs. */
 #define BLOCK_PORTS 64

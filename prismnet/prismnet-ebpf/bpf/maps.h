@@ -69,14 +69,6 @@ struct {
 	__type(value, struct address);
 } askers SEC(".maps");
 
-/* Addresses outside that several ports share, and by which some of this machine are known. */
-struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, SHARED_MAX);
-	__type(key, struct endpoint_key);
-	__type(value, __u8);
-} shared SEC(".maps");
-
 /* How many packets were dropped, by their reasons. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);

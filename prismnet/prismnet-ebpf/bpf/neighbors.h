@@ -9,6 +9,7 @@
 #include "rewrite.h"
 #include "routes.h"
 #include "senders.h"
+#include "slow_path.h"
 
 #define ARP_QUESTION 1
 #define ARP_ANSWER 2
@@ -64,7 +65,9 @@ static __noinline bool is_looked_for(const struct port *port, __u32 interface, c
 	const struct endpoint *endpoint = endpoint_at(port->network, target);
 	if (endpoint)
 		return endpoint->kind != HERE || endpoint->interface != interface;
-	return route_to(port->network, target, is_ipv6);
+	/* Only a holder answers a probe for duplicates (RFC 5227 §2.1.1). */
+	bool is_probe = is_ipv6 ? is_zero(from) : !from->words[3];
+	return !is_probe && route_to(port->network, target, is_ipv6);
 }
 
 /* Makes an ARP question its answer: the address is at `own`. */
@@ -99,13 +102,18 @@ static __noinline int hear_arp(struct __sk_buff *ctx)
 	__builtin_memcpy(&words[0], arp->from, sizeof(words[0]));
 	__builtin_memcpy(&words[1], arp->to, sizeof(words[1]));
 	struct address from = mapped(words[0]), target = mapped(words[1]);
-	const struct mac own = network_mac();
+	struct mac own = network_mac();
 	if (!may_send_from(port, interface, &mac, &from, false))
 		return drop(ctx, SPOOFED_MAC);
 	if (!may_claim(port, interface, &mac, &claimed, &from, false))
 		return drop(ctx, SPOOFED_NEIGHBOR);
+	if (words[0] == words[1] && !is_same(&from, &port->ipv4))
+		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
 	if (arp->operation != bpf_htons(ARP_QUESTION) || !is_looked_for(port, interface, &from, &target, false))
 		return ignore(ctx);
+	const struct endpoint *neighbor = endpoint_at(port->network, &target);
+	if (neighbor && (neighbor->kind == HERE || neighbor->kind == THERE))
+		own = next_hop_mac(words[1]);
 	return answer_arp(ctx, arp, &own);
 }
 
@@ -174,6 +182,8 @@ static __noinline int hear_neighbor(struct __sk_buff *ctx, const struct packet *
 	if (!may_claim(port, interface, &mac, &neighbor.mac, &packet->key.local, true) ||
 	    (!is_question && !may_claim(port, interface, &mac, &neighbor.mac, target, true)))
 		return drop(ctx, SPOOFED_NEIGHBOR);
+	if (!is_question && !is_same(target, &port->ipv6) && !is_link_local(target, true))
+		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
 	if (!is_question || !is_looked_for(port, interface, &packet->key.local, target, true))
 		return ignore(ctx);
 	const struct mac own = network_mac();

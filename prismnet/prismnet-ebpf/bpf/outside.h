@@ -11,9 +11,11 @@
 #include "routes.h"
 
 /* Ports that a flow is offered. */
-#define PORTS_TRIED 16
+#define PORTS_TRIED 20
 /* Those below are only for who sends from them. */
 #define FIRST_PORT 1024
+/* Their blocks, but for the one with port 0. */
+#define LOW_BLOCKS 15
 /* Of VXLAN (RFC 7348). */
 #define TUNNEL_PORT 4789
 
@@ -34,13 +36,10 @@ static __always_inline __be16 any_port(void)
 	return other->instead ? bpf_htons(other->instead * BLOCK_PORTS + port % BLOCK_PORTS) : 0;
 }
 
-/* Notes that a shared address is known outside from here. */
-static __always_inline void share(const struct way *way)
+/* A port below 1024 stays there (RFC 4787, REQ-3): one of each low block in turn, from the highest. */
+static __always_inline __be16 low_port(__u32 attempt)
 {
-	struct endpoint_key at = {way->shared_in, way->from};
-	__u8 yes = 1;
-	if (!bpf_map_lookup_elem(&shared, &at))
-		bpf_map_update_elem(&shared, &at, &yes, BPF_ANY);
+	return bpf_htons(FIRST_PORT - 1 - attempt % LOW_BLOCKS * BLOCK_PORTS - bpf_get_prandom_u32() % BLOCK_PORTS);
 }
 
 /* Takes a port of a shared address for a flow: the one that it has already, its own, or any other. */
@@ -61,40 +60,48 @@ static __noinline bool take_port(const struct packet *packet, struct way *way)
 		const struct flow *other = bpf_map_lookup_elem(&flows, &key);
 		bool is_own = other && other->way.interface == own->interface && other->way.port == own->local_port &&
 			      is_same(&other->way.to, &own->local);
-		bool is_free = !other && (!has_ports || !other_block(key.remote_port));
+		/* A node without a low block takes another node's port; answers find it along the ring. */
+		bool is_free = !other && (!has_ports || way->shared_in == NAT_NETWORK || attempt > LOW_BLOCKS || !other_block(key.remote_port));
 		if (is_own || (is_free && (packet->is_trial || insert(&key, &first, false)))) {
-			if (!packet->is_trial)
-				share(way);
 			way->port = key.remote_port;
 			return true;
 		}
 		if (!has_ports)
 			return false;
-		key.remote_port = any_port();
+		key.remote_port = bpf_ntohs(own->local_port) < FIRST_PORT && !is_icmp(packet) ? low_port(attempt) : any_port();
 		if (!key.remote_port)
 			return false;
 	}
 	return false;
 }
 
-/* An answer to a port that another machine has given out goes there. Only an external network's own addresses have such ports. */
-static __always_inline bool find_owner(__be16 port, struct way *way, bool is_ipv6)
+/*
+ * An answer to a port that another machine has given out goes there. Only an external network's own addresses have such ports. Blocks change owners
+ * when nodes come and go, so an owner that does not know the flow sends the answer once around the ring of nodes.
+ */
+static __always_inline bool find_owner(const struct packet *packet, __be16 port, struct way *way, bool is_relayed)
 {
 	__u32 number = way->network;
-	const struct route *own = route_to(number, &way->to, is_ipv6);
-	if (!own || own->kind != TO_OUTSIDE || own->network != number)
-		return false;
-	const struct block *other = other_block(port);
+	const struct route *own = route_to(number, &way->to, packet->is_ipv6);
 	const struct network *network = bpf_map_lookup_elem(&networks, &number);
-	if (!other || !network)
+	if (!own || !network || own->kind != TO_OUTSIDE || own->network != number || number == NAT_NETWORK || is_node_address(&way->to))
 		return false;
-	way->next = other->machine;
+	const struct block *owner = other_block(port);
 	way->mtu = network->mtu;
+	if (owner && !is_relayed) {
+		way->next = owner->machine;
+		return true;
+	}
+	const struct address none = {};
+	const struct endpoint *successor = endpoint_at(NODE_NETWORK, &none);
+	if (!successor || (packet->tcp_flags & (SYN | ACK)) == SYN || (owner && is_same(&owner->machine, &successor->address)))
+		return false;
+	way->next = successor->address;
 	return true;
 }
 
 /* Finds who has asked for an answer to a shared address, which is in the way's network. */
-static __noinline bool find_asker(struct __sk_buff *ctx, const struct packet *packet, struct way *way)
+static __noinline bool find_asker(struct __sk_buff *ctx, const struct packet *packet, struct way *way, bool is_relayed)
 {
 	struct flow_key key = packet->key;
 	if (packet->content == ERROR) {
@@ -107,7 +114,7 @@ static __noinline bool find_asker(struct __sk_buff *ctx, const struct packet *pa
 	key.interface = OF_NETWORK | way->network;
 	const struct flow *flow = bpf_map_lookup_elem(&flows, &key);
 	if (!flow)
-		return find_owner(key.remote_port, way, packet->is_ipv6);
+		return find_owner(packet, key.remote_port, way, is_relayed);
 	__u32 interface = flow->way.interface;
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	way->to = flow->way.to;
@@ -119,11 +126,14 @@ static __noinline bool find_asker(struct __sk_buff *ctx, const struct packet *pa
  * Whether a packet is for the tunnels between machines, or may be. There, it would seem to come from a machine: who has no port security can send from
  * the address of one, where guests and machines are in the same network.
  */
-static __always_inline bool is_for_tunnel(const struct packet *packet)
+static __noinline bool is_for_tunnel(const struct packet *packet)
 {
 	const struct flow_key *key = &packet->key;
-	bool is_tunneled = key->protocol == IPPROTO_UDP && key->remote_port == bpf_htons(TUNNEL_PORT);
-	return (is_tunneled || (packet->is_ipv6 && is_extension(key->protocol))) && bpf_map_lookup_elem(&machines, &key->remote);
+	__u32 number = NODE_NETWORK;
+	const struct network *node = bpf_map_lookup_elem(&networks, &number);
+	bool is_tunneled = key->protocol == IPPROTO_UDP && bpf_ntohs(key->remote_port) == (node ? node->mtu : TUNNEL_PORT);
+	return (is_tunneled || (packet->is_ipv6 && is_extension(key->protocol))) &&
+	       (bpf_map_lookup_elem(&machines, &key->remote) || is_node_address(&key->remote));
 }
 
 static __always_inline bool is_translated(const struct packet *packet, const struct way *way)
@@ -135,6 +145,8 @@ static __always_inline bool is_translated(const struct packet *packet, const str
 static __always_inline bool put_port(struct __sk_buff *ctx, const struct packet *packet, __u32 at, __u8 protocol, bool is_target, __be16 port)
 {
 	__be16 before;
+	if (has_fixed_ports(protocol))
+		return true;
 	at += protocol == IPPROTO_TCP || protocol == IPPROTO_UDP ? 2 * is_target : __builtin_offsetof(struct icmp, id);
 	if (bpf_skb_load_bytes(ctx, at, &before, sizeof(before)) || bpf_skb_store_bytes(ctx, at, &port, sizeof(port), 0))
 		return false;
@@ -206,11 +218,12 @@ static __always_inline bool is_stranger(__u32 external, __u32 network, const str
 /* Whether packets from outside for an address are to come to this machine. */
 static __noinline bool is_here(__u32 network, const struct address *address)
 {
-	struct endpoint_key at = {network, *address};
-	const struct endpoint *endpoint = bpf_map_lookup_elem(&endpoints, &at);
-	if (endpoint && endpoint->kind == FLOAT)
+	const struct endpoint *endpoint = endpoint_at(network, address);
+	if (!endpoint || is_node_address(address) || bpf_map_lookup_elem(&machines, address))
+		return false;
+	if (endpoint->kind == FLOAT)
 		endpoint = endpoint_at(endpoint->network, &endpoint->address);
-	return (endpoint && endpoint->kind == HERE) || bpf_map_lookup_elem(&shared, &at);
+	return endpoint && (endpoint->kind == HERE || endpoint->kind == GATEWAY);
 }
 
 /* Answers neighbours outside who look for an address that is here. All others are the business of the machine's own stack. */
@@ -218,12 +231,14 @@ static __always_inline int answer_outside(struct __sk_buff *ctx, const struct up
 {
 	struct frame frame = frame_of(ctx);
 	struct arp *arp = AT(&frame, ETH_HLEN, struct arp);
-	__be32 target;
+	__be32 target, asker;
 	if (!arp || arp->operation != bpf_htons(ARP_QUESTION))
 		return TC_ACT_UNSPEC;
 	__builtin_memcpy(&target, arp->to, sizeof(target));
+	__builtin_memcpy(&asker, arp->from, sizeof(asker));
 	struct address wanted = mapped(target);
-	return is_here(uplink->network, &wanted) ? answer_arp(ctx, arp, &uplink->mac) : TC_ACT_UNSPEC;
+	/* An announcement asks nothing. */
+	return asker != target && is_here(uplink->network, &wanted) ? answer_arp(ctx, arp, &uplink->mac) : TC_ACT_UNSPEC;
 }
 
 static __always_inline int answer_outside_6(struct __sk_buff *ctx, const struct packet *packet, const struct uplink *uplink)

@@ -17,6 +17,7 @@
 #define EXTENSIONS_MAX 4
 /* Where a header can begin. */
 #define OFFSET_MAX 1023
+#define DONT_FRAGMENT 0x4000
 #define FRAGMENTS_FOLLOW 0x2000
 #define FRAGMENT_OFFSET 0x1fff
 /* Headers that are in one piece: most drivers leave them so, but none has to. */
@@ -71,6 +72,8 @@ struct packet {
 	/* With its headers, from that of IP on. */
 	__u32 bytes;
 	__u32 fragment_id;
+	/* The network by which its first fragment is remembered. */
+	__u32 fragment_network;
 	/* How many packets it is once it is cut, and how large they are together. */
 	__u32 parts, parts_bytes;
 	/* The rule that was found for it. */
@@ -88,6 +91,9 @@ struct packet {
 	bool is_lost;
 	/* It only tries the way, so nothing may change by it. */
 	bool is_trial;
+	bool may_fragment;
+	/* It has been through the slow path. */
+	bool is_reinjected;
 };
 
 struct extension {
@@ -216,6 +222,12 @@ static __always_inline bool is_extension(__u8 header)
 	return header == IPPROTO_HOPOPTS || header == IPPROTO_ROUTING || header == IPPROTO_DSTOPTS || header == IPPROTO_FRAGMENT;
 }
 
+/* Protocols beside TCP and UDP that begin with two ports. NAT does not change those. */
+static __always_inline bool has_fixed_ports(__u8 protocol)
+{
+	return protocol == IPPROTO_SCTP || protocol == IPPROTO_DCCP || protocol == IPPROTO_UDPLITE;
+}
+
 /* Reads what follows the header of IP; `bytes` is how long that is. */
 static __always_inline bool read_transport(const struct frame *frame, struct packet *packet, __u32 bytes, bool is_ipv6)
 {
@@ -232,7 +244,7 @@ static __always_inline bool read_transport(const struct frame *frame, struct pac
 		packet->tcp_bytes = tcp->doff * 4;
 		return packet->tcp_bytes >= sizeof(*tcp) && packet->tcp_bytes <= bytes;
 	}
-	if (protocol == IPPROTO_UDP) {
+	if (protocol == IPPROTO_UDP || has_fixed_ports(protocol)) {
 		const struct udphdr *udp = AT(frame, packet->transport, struct udphdr);
 		if (!udp)
 			return false;
@@ -256,6 +268,7 @@ static __always_inline bool read_ipv4(const struct frame *frame, struct packet *
 	__u16 fragment = bpf_ntohs(ip->frag_off);
 	packet->part = fragment & FRAGMENT_OFFSET ? LATER : fragment & FRAGMENTS_FOLLOW ? FIRST : WHOLE;
 	packet->fragment_id = ip->id;
+	packet->may_fragment = !(fragment & DONT_FRAGMENT);
 	packet->transport = ETH_HLEN + header;
 	packet->key.local = mapped(ip->saddr);
 	packet->key.remote = mapped(ip->daddr);

@@ -41,6 +41,12 @@ static __always_inline const struct endpoint *endpoint_at(__u32 network, const s
 	return bpf_map_lookup_elem(&endpoints, &key);
 }
 
+/* Whether this node itself has an address. */
+static __always_inline bool is_node_address(const struct address *address)
+{
+	return endpoint_at(NODE_NETWORK, address);
+}
+
 /* The route that what is for an address takes. */
 static __always_inline const struct route *route_to(__u32 network, const struct address *address, bool is_ipv6)
 {
@@ -113,15 +119,20 @@ static __always_inline bool arrive(__u32 network, struct way *way, enum place *p
 }
 
 /* By which address a sender is known in an external network. False: it does not get there. */
-static __always_inline bool is_known_outside(const struct route *route, __u32 network, struct way *way)
+static __always_inline bool is_known_outside(const struct route *route, __u32 network, struct way *way, bool is_ipv6)
 {
 	struct float_key key = {route->network, network, way->from};
 	if (route->network == network)
 		return true;
 	const struct address *own = bpf_map_lookup_elem(&floats, &key);
+	if (!own && is_zero(&route->address)) {
+		/* Without NAT, the external network must route the sender's address back to it. */
+		const struct route *back = route_to(route->network, &way->from, is_ipv6);
+		return back && back->kind == TO_NETWORK && back->network == network;
+	}
 	way->from = own ? *own : route->address;
 	way->shared_in = own ? 0 : route->network;
-	return own || !is_zero(&route->address);
+	return true;
 }
 
 /* Finds where a packet arrives that somebody in a network sends, and by which addresses both ends are known there: `from` and `to` of the way. */
@@ -147,8 +158,9 @@ static __noinline enum place find(__u32 network, struct way *way, bool is_ipv6)
 		return NOWHERE;
 	if (route->kind == TO_PORT)
 		return arrive_at_port(network, &route->address, way);
-	if (!is_known_outside(route, network, way))
+	if (!is_known_outside(route, network, way, is_ipv6))
 		return NOWHERE;
+	const struct route *chosen = route_to(NEXT_HOPS | network, &way->to, is_ipv6);
 	network = route->network;
 	if (arrive(network, way, &place))
 		return place;
@@ -159,6 +171,8 @@ static __noinline enum place find(__u32 network, struct way *way, bool is_ipv6)
 	route = route_to(network, &way->to, is_ipv6);
 	if (route && route->kind == TO_OUTSIDE)
 		way->next = is_zero(&route->address) ? way->to : route->address;
+	if (chosen && chosen->kind == TO_PORT)
+		way->next = chosen->address;
 	way->interface = site->interface;
 	way->network = network;
 	way->mtu = site->mtu;

@@ -43,12 +43,15 @@ pub enum Hook {
     Services,
     /// It takes what comes from outside for floating IPs: at an interface of an external network.
     Outside,
+    /// It translates between a load balancer's address and its alias: at the node's own end of that port.
+    Vip,
 }
 
 /// What the program is made of. Each part's name begins those of its files; with a dot in it, the kernel would refuse them.
-const PARTS: [&str; 5] = ["guest", "overlay", "services", "outside", ASKING];
-/// This one sees what an interface sends, and not what it takes.
+const PARTS: [&str; 7] = ["guest", "overlay", "services", "outside", ASKING, "to_vip", FROM_VIP];
+/// These two see what an interface sends, and not what it takes.
 const ASKING: &str = "asking";
+const FROM_VIP: &str = "from_vip";
 
 impl Hook {
     fn parts(self) -> &'static [&'static str] {
@@ -57,6 +60,7 @@ impl Hook {
             Self::Overlay => &["overlay"],
             Self::Services => &["services"],
             Self::Outside => &["outside", ASKING],
+            Self::Vip => &["to_vip", FROM_VIP],
         }
     }
 }
@@ -154,7 +158,7 @@ fn part<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedCl
 }
 
 fn side(part: &str) -> TcAttachType {
-    if part == ASKING { TcAttachType::Egress } else { TcAttachType::Ingress }
+    if matches!(part, ASKING | FROM_VIP) { TcAttachType::Egress } else { TcAttachType::Ingress }
 }
 
 /// Has the program run at an interface, in place of the one that is there.

@@ -19,19 +19,8 @@ use crate::{
 };
 
 /// Those that the program writes itself, but for the first one, which both write.
-pub(crate) const OWN_NAMES: [&str; 11] = [
-    "settings",
-    "flows",
-    "usage",
-    "total",
-    "fragments",
-    "askers",
-    "shared",
-    "dropped",
-    "records",
-    "lost",
-    "refusals",
-];
+pub(crate) const OWN_NAMES: [&str; 10] =
+    ["settings", "flows", "usage", "total", "fragments", "askers", "dropped", "records", "lost", "refusals"];
 /// Those that rows are written to.
 pub(crate) const NAMES: [&str; 12] = [
     "services",

@@ -42,6 +42,7 @@ impl Ip {
             Payload::Icmp { kind: 128, code, identifier } => {
                 Some(Payload::Icmp { kind: 129, code, identifier })
             }
+            Payload::Ports { protocol, from, to } => Some(Payload::Ports { protocol, from: to, to: from }),
             Payload::Other(protocol) => Some(Payload::Other(protocol)),
             _ => None,
         }

@@ -61,8 +61,9 @@ impl Fabric {
     fn look_for(&self, sender: Party<'_>, from: IpAddr, target: IpAddr) -> Verdict {
         let holder = self.holder(sender.network, target);
         let is_own = from == target || matches!(holder, Some(Holder::Port(party)) if party.id == sender.id);
-        let is_there =
-            holder.is_some() || SERVICES.contains(&target) || self.route(sender.network, target).is_some();
+        let is_there = holder.is_some()
+            || SERVICES.contains(&target)
+            || (!from.is_unspecified() && self.route(sender.network, target).is_some());
         if is_there && !is_own { Verdict::Answered } else { Verdict::Ignored }
     }
 }

@@ -70,7 +70,9 @@ impl Flow {
     /// The flow that a packet belongs to; `None`: it is one of ICMP, and neither a ping nor the answer to one.
     pub(crate) fn of(port: Uuid, direction: Direction, ip: &Ip) -> Option<Self> {
         let (from, to) = match ip.payload {
-            Payload::Tcp { from, to, .. } | Payload::Udp { from, to } => (from, to),
+            Payload::Tcp { from, to, .. } | Payload::Udp { from, to } | Payload::Ports { from, to, .. } => {
+                (from, to)
+            }
             Payload::Icmp { kind, code, identifier } => {
                 let (ping, answer) = ping(ip.family());
                 match type_and_code(kind, code) {
@@ -95,7 +97,7 @@ impl Question {
     /// What a packet asks that a port sends or gets, if it is the first one.
     pub(crate) fn of(direction: Direction, ip: &Ip) -> Self {
         let port = match ip.payload {
-            Payload::Tcp { to, .. } | Payload::Udp { to, .. } => to,
+            Payload::Tcp { to, .. } | Payload::Udp { to, .. } | Payload::Ports { to, .. } => to,
             Payload::Icmp { kind, code, .. } | Payload::Error { kind, code, .. } => type_and_code(kind, code),
             Payload::Neighbor { .. } | Payload::Other(_) | Payload::Malformed => 0,
         };

@@ -170,5 +170,6 @@ impl Case<'_> {
 
 /// Whether the network's services answer it.
 fn is_served(ip: &Ip) -> bool {
-    matches!(ip.payload, Payload::Tcp { to: 53 | 80, .. } | Payload::Udp { to: 53, .. }) || ip.is_ping()
+    matches!(ip.payload, Payload::Tcp { to: 53 | 80 | 9000, .. } | Payload::Udp { to: 53, .. })
+        || ip.is_ping()
 }

@@ -22,6 +22,7 @@ mod network;
 mod packet;
 mod places;
 mod reason;
+pub mod reserved;
 pub mod rows;
 mod rules;
 mod sets;

@@ -55,7 +55,7 @@ pub enum Hop {
     Outside {
         /// The external network. If that is the one that has the route, senders keep their addresses.
         network: Vni,
-        /// The address that senders get who have no floating IP there; without it, they do not get out.
+        /// The address that senders get who have no floating IP there; without it, they get out only if that network routes their address back.
         ///
         /// In a route of the external network itself: the router outside that is next. Without it, whom packets are for is a neighbour.
         from: Option<IpAddr>,

@@ -117,6 +117,15 @@ pub enum Payload {
         /// The MAC address that the sender claims to have.
         mac: Option<Mac>,
     },
+    /// SCTP, DCCP or UDP-Lite.
+    Ports {
+        /// Its number.
+        protocol: u8,
+        /// The sender's port.
+        from: u16,
+        /// The receiver's port.
+        to: u16,
+    },
     /// Another protocol.
     Other(u8),
     /// Nobody can tell: the IP header contradicts itself, or the next one is cut off.
@@ -143,7 +152,7 @@ impl Ip {
                 Family::Ipv4 => 1,
                 Family::Ipv6 => 58,
             },
-            Payload::Other(protocol) => protocol,
+            Payload::Other(protocol) | Payload::Ports { protocol, .. } => protocol,
             Payload::Malformed => 0,
         }
     }

@@ -163,8 +163,13 @@ impl Fabric {
                 }
             },
             Hop::Outside { network, from: shared } => {
-                let from =
-                    if network == start { from } else { self.float(network, start, from).or(shared)? };
+                let routed =
+                    self.route(network, from).filter(|(_, back)| *back == Hop::Network(start)).map(|_| from);
+                let from = if network == start {
+                    from
+                } else {
+                    self.float(network, start, from).or(shared).or(routed)?
+                };
                 match self.holder(network, to) {
                     Some(holder) => self.reached(network, holder, (from, to)),
                     None => {

@@ -1,6 +1,8 @@
-//! PrismNET's wire contract: the code generated from `proto/`, and nothing written by hand.
+//! PrismNET's wire contract: the code generated from `proto/`, and the addresses that PrismNET and its callers agree on.
 //!
 //! Start from the protobuf file; its comments are the documentation.
+
+pub mod hosts;
 
 /// Version 1 of the API.
 #[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf file")]

@@ -8,7 +8,9 @@ mod failure;
 mod floating_ips;
 mod flows;
 mod groups;
+mod hosts;
 mod machines;
+mod members;
 mod networks;
 pub(crate) mod neutron;
 mod open;
@@ -18,6 +20,7 @@ mod projects;
 mod routers;
 mod subnets;
 mod traces;
+mod tunnels;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
@@ -49,6 +52,8 @@ pub(crate) struct Api {
     /// What has become of packets there.
     pub(crate) witness: Option<Witness>,
     pub(crate) peers: Peers,
+    pub(crate) dns: photon_addresses::dns::Publisher,
+    pub(crate) tunnels: std::sync::Arc<tunnels::Tunnels>,
 }
 
 /// Something in a project, by its id.

@@ -1,7 +1,5 @@
 //! PrismNET's configuration.
 
-mod own_address;
-
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -46,6 +44,8 @@ pub struct Config {
     pub neutron: Option<NeutronConfig>,
     /// Where the machine keeps what it handles packets by, for a start without the metadata store.
     pub data_dir: PathBuf,
+    /// URL of FlashDNS's control API. Without it, floating IPs have no DNS names.
+    pub dns_api: Option<String>,
 }
 
 /// `[node]`
@@ -63,6 +63,12 @@ pub struct NodeConfig {
     /// URL of the control API of this machine's PlasmaVMC, such as `https://127.0.0.1:7205`: guests ask the network what they are and what they were
     /// given, and it knows that. It is called with this process's own certificate. Without it, guests are told of their networks alone.
     pub instances: Option<String>,
+    /// Where FlashDNS answers DNS, such as `127.0.0.1:5300`. Guests resolve its zones before any resolver is asked.
+    pub zones: Option<SocketAddr>,
+    /// Where this node serves S3, such as `127.0.0.1:9000`. Guests reach it at `s3.internal:9000`.
+    pub s3: Option<SocketAddr>,
+    /// UDP port of VXLAN, the same on all nodes. Default: 4789.
+    pub vxlan_port: Option<u16>,
 }
 
 /// `[neutron]`
@@ -92,6 +98,7 @@ impl Default for Config {
             registry: RegistryConfig::default(),
             node: None,
             neutron: None,
+            dns_api: None,
             data_dir: PathBuf::from("/var/lib/prismnet"),
         }
     }
@@ -134,6 +141,9 @@ impl NeutronConfig {
 impl NodeConfig {
     fn check(&self) -> Result<(), ConfigError> {
         machine::check(&self.name)?;
+        if self.vxlan_port == Some(0) {
+            return Err(ConfigError::invalid("node.vxlan_port", "0", "1 to 65535"));
+        }
         if let Some(address) =
             self.address.filter(|address| address.is_unspecified() || address.is_multicast())
         {
@@ -185,7 +195,7 @@ impl NodeConfig {
 
     /// Where other machines send packets. A machine without a default route has no others, and gets loopback.
     pub(crate) fn reached_at(&self) -> IpAddr {
-        let found = self.address.or_else(own_address::find);
+        let found = self.address.or_else(photon_addresses::default_route::find);
         found.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 }

@@ -7,10 +7,12 @@
 
 mod arrange;
 mod graves;
+mod host;
 mod inside;
 mod links;
 mod make;
 mod namespace;
+mod nat;
 mod netlink;
 mod news;
 mod open;
@@ -25,10 +27,14 @@ use prismnet_fabric::{Here, Vni};
 use uuid::Uuid;
 
 use self::{graves::Graves, links::Links, namespace::Identity, netlink::Netlink};
-pub(crate) use self::{links::News, news::Ear, room::Room, steps::Purpose, trouble::Trouble};
+pub(crate) use self::{
+    host::survey, links::News, nat::TO_NAT, news::Ear, room::Room, steps::Purpose, trouble::Trouble,
+};
 use crate::{metadata::records::PlugRecord, plan::Plug};
 
 const OVERLAY: &str = "prismnet0";
+/// What VXLAN has (RFC 7348).
+pub(crate) const VXLAN_PORT: u16 = 4789;
 /// Leads to where guests are answered.
 const TO_ROOM: &str = "pn-services";
 /// The program sends nothing that is larger than the receiver's network takes, so interfaces of the machine's own have no limit.
@@ -49,6 +55,7 @@ pub(crate) struct Devices {
     settled: BTreeMap<Uuid, Settled>,
     /// The interface that leads to where guests are answered. One of an earlier process leads to where nobody is.
     to_room: Option<u32>,
+    nat: nat::Nat,
 }
 
 /// A port as it was given away.
@@ -68,9 +75,15 @@ pub(crate) struct Wishes {
     pub(crate) outsides: BTreeMap<Vni, Outside>,
     /// Where guests are answered; `None`: nowhere.
     pub(crate) room: Option<Arc<Room>>,
+    /// `None`: the usual one.
+    pub(crate) vxlan_port: Option<u16>,
 }
 
 impl Wishes {
+    pub(crate) fn vxlan_port(&self) -> u16 {
+        self.vxlan_port.unwrap_or(VXLAN_PORT)
+    }
+
     /// Whether others are the same, as far as that is known without looking at the ports.
     pub(crate) fn are(&self, others: &Self) -> bool {
         let mut plugs = self.plugs.iter().zip(&others.plugs);
@@ -100,6 +113,11 @@ pub(crate) struct Arranged {
     /// The way to where guests are answered; `None`: they are not.
     pub(crate) services: Option<u32>,
     pub(crate) troubles: Troubles,
+    /// The ports of load balancers, by the node's own ends of them.
+    pub(crate) vips: BTreeMap<u32, Uuid>,
+    /// The node's own addresses, if it has uplinks.
+    pub(crate) addresses: Vec<std::net::IpAddr>,
+    pub(crate) vxlan_port: u16,
 }
 
 impl Arranged {
@@ -108,7 +126,7 @@ impl Arranged {
         let Here { devices, outsides } = &mut self.here;
         let port = devices.iter().find(|(_, device)| device.interface == interface).map(|(id, _)| *id);
         let outside = outsides.iter().find(|(_, index)| **index == interface).map(|(vni, _)| *vni);
-        let purpose = if let Some(id) = port {
+        let purpose = if let Some(id) = port.or_else(|| self.vips.remove(&interface)) {
             devices.remove(&id);
             Purpose::Port(id)
         } else if let Some(vni) = outside {
@@ -143,6 +161,7 @@ impl Devices {
             graves: Graves::default(),
             settled: BTreeMap::new(),
             to_room: None,
+            nat: nat::Nat::default(),
         })
     }
 
@@ -169,7 +188,7 @@ impl Devices {
             PlugRecord::Namespace { path, .. } => {
                 namespace::identity(path).is_none_or(|now| settled.namespace == Some(now))
             }
-            PlugRecord::Tap { .. } => true,
+            PlugRecord::Tap { .. } | PlugRecord::Host { .. } => true,
         });
     }
 }

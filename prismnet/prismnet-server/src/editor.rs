@@ -10,6 +10,7 @@ mod belongings;
 mod draft;
 mod floating_ips;
 mod groups;
+mod hosts;
 mod interfaces;
 mod known;
 mod networks;
@@ -36,6 +37,7 @@ pub(crate) use self::{
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
     groups::{CreateGroup, CreateUsualGroup, DeleteGroup, UpdateGroup},
+    hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
     known::Known,
     networks::{CreateNetwork, DeleteNetwork, UpdateNetwork},
@@ -92,6 +94,8 @@ pub(crate) enum EditError {
     Changed { expected: Version, found: Version },
     #[error(transparent)]
     Withheld(#[from] Withheld),
+    #[error("{0}")]
+    Conflict(&'static str),
     #[error("somebody in the network has {address} already")]
     AddressTaken { address: IpAddr },
     #[error("a port of the network has the MAC address {mac} already")]

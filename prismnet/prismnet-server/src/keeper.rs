@@ -7,6 +7,7 @@
 //! Packets go on when the process ends. Only one process at a time changes the kernel. When the last port is gone and the process ends in good order,
 //! it leaves nothing there.
 
+mod announcer;
 mod drops;
 mod guard;
 mod host;
@@ -19,6 +20,7 @@ use std::{future::pending, io, mem, path::PathBuf, sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use photon_records::Feed;
+use photon_registry::Verdicts;
 use photon_runtime::{Context, StartError, Takeover};
 use tokio::{
     sync::{mpsc, watch},
@@ -28,12 +30,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::trials::{Trials, Untried, Way};
-use self::{drops::Drops, trials::Attempt, worker::Worker};
+use self::{announcer::Announcer, drops::Drops, trials::Attempt, worker::Worker};
 use crate::{
     config::{Config, NodeConfig},
     devices::{Ear, News, Room},
+    editor::Editor,
     flows::{Archive, Recorder},
-    metadata::{FlareDbMetadataStore, keys, records::MachineRecord},
+    metadata::{keys, records::MachineRecord},
     plan::{Plan, Site},
     reports::Reports,
     services::{self, Book, Instances},
@@ -57,6 +60,7 @@ const FLOWS: &str = "flows";
 pub(crate) struct Witness {
     pub(crate) archive: Archive,
     pub(crate) trials: Trials,
+    pub(crate) plans: watch::Receiver<Arc<Plan>>,
     /// How the machine is.
     pub(crate) reports: watch::Receiver<MachineRecord>,
 }
@@ -65,10 +69,11 @@ pub(crate) struct Witness {
 pub(crate) fn start(
     node: &NodeConfig,
     config: &Config,
-    store: &FlareDbMetadataStore,
+    editor: &Editor,
+    verdicts: Verdicts,
     context: &Context,
 ) -> Result<Witness, StartError> {
-    let (name, address) = (node.machine()?, node.reached_at());
+    let (name, address, store) = (node.machine()?, node.reached_at(), editor.store());
     let condition = context.health.condition("networks");
     let first = Plan::new(Site::new(name.clone(), address));
     let (feed, plans) =
@@ -79,7 +84,13 @@ pub(crate) fn start(
         (Drops::default(), Reports::new(config.registry.machine(), config.asked_at(context)));
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(drops.clone())));
     let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
-    let host = host::tell(keys::host(&name), address, store.clone(), takeover.clone(), draining.clone());
+    let host = host::tell(
+        keys::host(&name),
+        (address, node.physical.clone()),
+        store.clone(),
+        takeover.clone(),
+        draining.clone(),
+    );
     context.tasks.spawn("host", host);
     let (key, heard) = (keys::machine(&name), reports.subscribe());
     let told =
@@ -91,16 +102,25 @@ pub(crate) fn start(
     let room = Room::new().inspect_err(unheard).ok().map(Arc::new);
     if let Some(room) = &room {
         let instances = Instances::new(node.instances.as_deref(), context)?;
-        services::start(room, books, &node.resolvers, instances, &context.metrics, &context.tasks)?;
+        services::start(room, books, node, instances, editor, context)?;
     }
     let archive = Archive::new(config.data_dir.join(FLOWS));
     let (help, lost) = ("Records of flows that are missing", archive.lost().clone());
     context.metrics.register(|registry| registry.register("lost_flow_records", help, lost));
     let recorder = Recorder::new(archive.clone(), guests.subscribe(), plans.clone());
-    let worker = Worker::new(name, folder, node.physical.clone(), (room, guests), (reports, recorder), drops);
+    let uplinks = context.health.condition("uplinks");
+    uplinks.ok();
+    let worker = Worker::new(
+        name,
+        folder,
+        (node.clone(), Announcer::new(verdicts), uplinks),
+        (room, guests),
+        (reports, recorder),
+        drops,
+    );
     let (trials, attempts) = Trials::new();
-    context.tasks.spawn_critical("keeper", keep(worker, plans, attempts, takeover, draining));
-    Ok(Witness { archive, trials, reports: heard })
+    context.tasks.spawn_critical("keeper", keep(worker, plans.clone(), attempts, takeover, draining));
+    Ok(Witness { archive, trials, reports: heard, plans })
 }
 
 async fn keep(

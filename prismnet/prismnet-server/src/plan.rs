@@ -6,7 +6,9 @@
 //!
 //! The plan has all networks of the cloud, but tables are made only for what somebody here can reach, or be reached by.
 
+mod claims;
 mod groups;
+pub(crate) mod hosts;
 mod net;
 mod outdated;
 mod outline;
@@ -90,6 +92,25 @@ impl Plan {
         self.machines.iter().copied().chain(own).collect()
     }
 
+    /// The next node in the ring of all.
+    pub(crate) fn successor(&self) -> Option<IpAddr> {
+        self.machines.range(self.site.address..).chain(&self.machines).next().copied()
+    }
+
+    /// The names of all nodes.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
+        self.site.hosts.keys()
+    }
+
+    /// The floating IPs that have names in FlashDNS.
+    pub(crate) fn dns_names(&self) -> photon_addresses::dns::Names {
+        let mut names = photon_addresses::dns::Names::new();
+        for floating in self.outlines.floating_ips.values().filter(|floating| !floating.dns_name.is_empty()) {
+            names.entry(floating.dns_name.clone()).or_default().insert(floating.address);
+        }
+        names
+    }
+
     /// Which ports other machines give out of addresses that guests share outside.
     pub(crate) fn blocks(&self) -> &BTreeMap<u32, Block> {
         &self.site.blocks
@@ -117,10 +138,13 @@ impl photon_records::Plan<Wanted> for Plan {
             nets.get(id).map(|net| (outline.vni, (Arc::clone(outline), Arc::clone(net))))
         };
         let mut needed: BTreeMap<Vni, _> = outlines.all.iter().filter_map(by_number).collect();
-        let fabric = Fabric {
+        let mut fabric = Fabric {
             networks: needed.iter().map(|(vni, (_, net))| (*vni, Arc::clone(&net.network))).collect(),
             groups: groups.all.iter().map(|(id, known)| (*id, Arc::clone(&known.group))).collect(),
         };
+        if outlines.all.values().any(|outline| outline.has_hosts) {
+            fabric.groups.insert(hosts::GROUP_ID, Arc::clone(&hosts::GROUP));
+        }
         let (reached, targets) = reached(&needed, &fabric);
         let target = |(vni, addresses): (Vni, BTreeSet<IpAddr>)| {
             let (_, net) = needed.get(&vni)?;
@@ -166,10 +190,21 @@ fn reached(nets: &BTreeMap<Vni, (Arc<Outline>, Arc<Net>)>, fabric: &Fabric) -> (
     });
     let next: Vec<Vni> = next.collect();
     reached.extend(next);
+    // The LAN may send what is for a routed subnet to any node.
+    let physical = nets.iter().filter(|(_, (outline, _))| outline.physical.is_some());
+    let uplinks = physical.clone().filter(|(vni, _)| reached.contains(vni));
+    let routed: Vec<Vni> = uplinks.flat_map(|(_, (outline, _))| outline.routed.iter().copied()).collect();
+    reached.extend(routed);
     let floats = reached.iter().filter_map(network).flat_map(|network| network.floats.values());
     let mut targets = Targets::new();
     for float in floats.filter(|float| !reached.contains(&float.network)) {
         targets.entry(float.network).or_default().insert(float.address);
+    }
+    // Every node passes on answers to the addresses that routers share.
+    for (vni, (outline, _)) in
+        physical.filter(|(vni, (outline, _))| !reached.contains(vni) && !outline.routers.is_empty())
+    {
+        targets.entry(*vni).or_default().extend(&outline.gateways);
     }
     (reached, targets)
 }

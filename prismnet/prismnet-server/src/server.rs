@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use metadata_store::ConfigIssue;
+use photon_addresses::dns::Publisher;
 use photon_projects::{Projects, keystone::Keystone};
 use photon_records::Machines;
 use photon_registry::{About, Verdicts};
@@ -14,7 +15,7 @@ use prismnet_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         address_groups_server::AddressGroupsServer, explanations_server::ExplanationsServer,
-        floating_ips_server::FloatingIpsServer, machines_server::MachinesServer,
+        floating_ips_server::FloatingIpsServer, hosts_server::HostsServer, machines_server::MachinesServer,
         networks_server::NetworksServer, ports_server::PortsServer, projects_server::ProjectsServer,
         routers_server::RoutersServer, security_groups_server::SecurityGroupsServer,
         subnets_server::SubnetsServer,
@@ -70,18 +71,31 @@ impl Service for PrismNet {
             None => None,
         };
         let store = FlareDbMetadataStore::default();
+        let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
+        let editor = Editor::new(store.clone(), Known::follow(&store));
+        let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
         let node = config.node.as_ref();
-        let witness = node.map(|node| keeper::start(node, &config, &store, &context)).transpose()?;
+        let witness =
+            node.map(|node| keeper::start(node, &config, &editor, verdicts.clone(), &context)).transpose()?;
         let machine = config.node.as_ref().map(NodeConfig::machine).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
-        let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
         let machines = Machines::follow(&store, keys::MACHINES, is_dead);
-        let editor = Editor::new(store.clone(), Known::follow(&store));
         let peers = Peers::new(&context);
-        let api = Api { editor, machines, projects: projects.clone(), machine, witness, peers };
+        let api = Api {
+            editor,
+            machines,
+            projects: projects.clone(),
+            machine,
+            witness,
+            peers,
+            dns,
+            tunnels: Arc::default(),
+        };
+        let publishing = api.clone();
+        api.dns.spawn(&context, move || publishing.clone().dns_names());
         let projects = Arc::new(projects);
         let neutron = port.map(|port| (port, neutron(&api, Arc::clone(&projects), &context)));
         let started = Started::new(grpc(api, config.server.message_size_max())).tokens(projects);
@@ -114,6 +128,8 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
+        .streams(&["/photon.prismnet.v1.Hosts/OpenTunnel"])
+        .service(HostsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(NetworksServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SubnetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PortsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

@@ -6,7 +6,7 @@
 //!
 //! # What it refuses to do
 //! It gives no guest an address that is not its port's, and tells none a name that it could not reach. By it, guests reach nothing of the machine but
-//! port 53 of the resolvers that the configuration names. What PlasmaVMC knows of them, each is told of itself alone.
+//! the name servers and the S3 that the configuration names. What PlasmaVMC knows of them, each is told of itself alone.
 
 mod adverts;
 mod book;
@@ -22,33 +22,36 @@ mod names;
 mod places;
 mod reception;
 mod resolvers;
+mod s3;
+mod slow_path;
 mod sockets;
 mod streams;
 mod tokens;
+mod zones;
 
 use std::{
     convert::Infallible,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
 };
 
-use photon_runtime::{Metrics, StartError, Tasks};
+use photon_runtime::{Context, StartError, Tasks};
 use tokio::{net::TcpStream, sync::watch};
 
 pub(crate) use self::{
     book::{Book, Guest},
     hosts::{domain, host},
     instances::Instances,
+    reception::Reception,
 };
 use self::{
     lookups::Lookups,
     metadata::Metadata,
-    reception::Reception,
     resolvers::Resolvers,
     sockets::{Sockets, datagrams_of, streams_of},
 };
-use crate::devices::Room;
+use crate::{config::NodeConfig, devices::Room, editor::Editor};
 
 /// Where guests ask, as `prismnet_fabric::SERVICES` has it.
 const OWN: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
@@ -71,6 +74,7 @@ struct Desk {
     lookups: Arc<Lookups>,
     metadata: Arc<Metadata>,
     instances: Arc<Instances>,
+    s3: Option<SocketAddr>,
 }
 
 /// Starts to answer guests. Where the machine has no IPv6, they are answered by IPv4 alone.
@@ -80,15 +84,28 @@ struct Desk {
 pub(crate) fn start(
     room: &Room,
     books: watch::Receiver<Arc<Book>>,
-    resolvers: &[IpAddr],
+    node: &NodeConfig,
     instances: Instances,
-    metrics: &Metrics,
+    editor: &Editor,
+    context: &Context,
+) -> Result<(), StartError> {
+    let reception = Reception::new(books, &context.metrics);
+    slow_path::start(room, &reception, editor, &context.tasks)?;
+    listen(room, reception, node, instances, &context.tasks)
+}
+
+/// Opens the sockets of DHCP, DNS, metadata and S3.
+pub(crate) fn listen(
+    room: &Room,
+    reception: Reception,
+    node: &NodeConfig,
+    instances: Instances,
     tasks: &Tasks,
 ) -> Result<(), StartError> {
-    let reception = Reception::new(books, metrics);
-    let lookups = Lookups::new(reception.clone(), Resolvers::new(resolvers.to_vec()));
+    let lookups = Lookups::new(reception.clone(), Resolvers::new(node.resolvers.clone()), node.zones);
     let metadata = Arc::new(Metadata::new(rand::random()));
-    let desk = Desk { reception, lookups: Arc::new(lookups), metadata, instances: Arc::new(instances) };
+    let desk =
+        Desk { reception, lookups: Arc::new(lookups), metadata, instances: Arc::new(instances), s3: node.s3 };
     for ip in [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)] {
         match room.visit(|| Ok(Sockets::open(ip)))? {
             Ok(sockets) => desk.serve(sockets, tasks)?,
@@ -109,15 +126,23 @@ impl Desk {
         spawn(tasks, "names", served);
         let desk = self.clone();
         let talk = move |stream, interface, guest| desk.clone().look_up(stream, interface, guest);
-        let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), talk);
+        let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), streams::SHORT, talk);
         spawn(tasks, "long names", talks);
         let desk = self.clone();
         let talk = move |stream, _interface, guest| {
             let Desk { reception, metadata, instances, .. } = desk.clone();
             streams::tell(stream, guest, metadata, instances, reception)
         };
-        let talks = streams::accept(streams_of(sockets.metadata)?, reception.clone(), talk);
+        let talks = streams::accept(streams_of(sockets.metadata)?, reception.clone(), streams::SHORT, talk);
         spawn(tasks, "metadata", talks);
+        if let Some(s3) = self.s3 {
+            let relay = move |stream, _interface, _guest| s3::relay(stream, s3);
+            spawn(
+                tasks,
+                "S3",
+                streams::accept(streams_of(sockets.s3)?, reception.clone(), s3::LIMITS, relay),
+            );
+        }
         if let Some(solicitations) = sockets.solicitations {
             let socket = datagrams_of(solicitations)?;
             let served = datagrams::serve(Arc::clone(&socket), reception.clone(), adverts::answer);

@@ -26,7 +26,7 @@ pub(crate) use self::{
     binding::binding,
     group::group,
     limits::limits,
-    network::{MTU_OF_IPV6, carries, network},
+    network::{MTU_OF_IPV6, carries, fitting_mtu, network},
     port::{GROUPS_MAX, Wish, groups, new_port, port, wishes},
     router::{ensure_same_address, floating_ip, router},
     rule::{Named, remote, rule},
@@ -193,7 +193,9 @@ fn routes(field: &str, wanted: &Routes, most: usize) -> Result<Vec<RouteRecord>,
             let accepted = "an address of the same family as the destination";
             return Err(within(Invalid::new("next_hop", next_hop, accepted)));
         }
-        if routes.iter().any(|other| other.destination == destination) {
+        if routes.iter().any(|other| {
+            other.destination == destination && (other.next_hop == next_hop || field != "routes")
+        }) {
             return Err(within(Invalid::new("destination", destination, "each destination once")));
         }
         routes.push(RouteRecord { destination, next_hop });

@@ -29,7 +29,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) is_network_enabled: bool,
     /// Where it is plugged in.
     pub(crate) machine: Option<&'a str>,
-    pub(crate) owner: &'a str,
+    /// It belongs to a router, a floating IP or a load balancer.
+    pub(crate) is_everywhere: bool,
 }
 
 /// How a port does, the worst first.
@@ -62,7 +63,8 @@ impl<'a> Subject<'a> {
             is_enabled: port.record.is_enabled,
             is_network_enabled: network.record.is_enabled,
             machine: port.record.binding.as_ref().map(|binding| binding.machine.as_str()),
-            owner: &port.record.device_owner,
+            is_everywhere: port.record.alias.is_some()
+                || owners::ALL.contains(&port.record.device_owner.as_str()),
         }
     }
 
@@ -104,7 +106,7 @@ impl<'a> Subject<'a> {
         match (failure, self.machine) {
             _ if machine.version < self.version => (Standing::Behind, OLDER),
             (Some(failure), _) => (Standing::Down, failure.message.as_str()),
-            (None, None) => (Standing::Well, "routers and floating IPs are on all machines"),
+            (None, None) => (Standing::Well, "routers, floating IPs and load balancers are on all machines"),
             (None, Some(place)) if place == name => (Standing::Well, "it is plugged in there"),
             (None, Some(_)) => (Standing::Well, "the machine sends it packets"),
         }
@@ -116,7 +118,7 @@ impl<'a> Subject<'a> {
             Some("its network is disabled")
         } else if !self.is_enabled {
             Some("it is disabled")
-        } else if self.machine.is_none() && !owners::ALL.contains(&self.owner) {
+        } else if self.machine.is_none() && !self.is_everywhere {
             Some("it is plugged in nowhere")
         } else {
             None
@@ -139,6 +141,8 @@ mod tests {
 
     fn network() -> Stored<NetworkRecord> {
         let record = NetworkRecord {
+            has_hosts: false,
+            has_nat: false,
             name: "office".to_owned(),
             description: String::new(),
             is_enabled: true,
@@ -160,6 +164,8 @@ mod tests {
     fn port(machine: &str) -> Stored<PortRecord> {
         let plug = PlugRecord::Tap { device: None, user: 0 };
         let record = PortRecord {
+            alias: None,
+            claims: [].into(),
             network: Uuid::now_v7(),
             name: String::new(),
             description: String::new(),

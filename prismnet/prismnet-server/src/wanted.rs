@@ -81,7 +81,7 @@ impl Wanted {
             Place::Router(id) => self.routers.put(id, read(key, value)?),
             Place::FloatingIp(id) => self.floating_ips.put(id, read(key, value)?),
             Place::Host(name) => {
-                let HostRecord { address } = decode(key, value)?;
+                let HostRecord { address, .. } = decode(key, value)?;
                 self.hosts.insert(name, address);
             }
         }

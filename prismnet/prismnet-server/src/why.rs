@@ -6,6 +6,7 @@
 
 mod fate;
 mod gaps;
+mod hosts;
 mod obstacles;
 mod sight;
 mod tried;
@@ -13,7 +14,7 @@ mod trip;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use prismnet_fabric::Vni;
+use prismnet_fabric::{Hop, Vni};
 use uuid::Uuid;
 
 use self::{
@@ -38,6 +39,8 @@ pub(crate) enum End {
     Port(Uuid),
     /// Whoever has the address.
     Address(IpAddr),
+    /// The nodes, with their load balancers.
+    Host,
 }
 
 /// Whether one end reaches the other one with something.
@@ -97,9 +100,10 @@ impl Sight {
         let Question { from, to, traffic } = *question;
         let beside = match to {
             End::Port(id) => self.wanted.network_of(id),
-            End::Address(_) => None,
+            End::Address(_) | End::Host => None,
         };
         match from {
+            End::Host => self.sent_by_host(to, traffic),
             End::Port(id) => self.sent_by_port((id, None), to, traffic),
             End::Address(address) => match self.holder(address, beside)? {
                 Some((id, own)) => self.sent_by_port((id, Some(own)), to, traffic),
@@ -131,6 +135,7 @@ impl Sight {
         let (named, called, targets) = match to {
             End::Port(id) => (Some(id), self.port_name(id), self.targets(id)?),
             End::Address(address) => (None, address.to_string(), vec![address]),
+            End::Host => (None, "host".to_owned(), self.node_of(sender).into_iter().collect()),
         };
         if named == Some(sender) || port.addresses.iter().any(|own| to == End::Address(own.address)) {
             return Err(Invalid::new("to", called, "somebody else than in from").into());
@@ -158,14 +163,7 @@ impl Sight {
 
     /// From an address outside.
     fn sent_from_outside(&self, address: IpAddr, to: End, traffic: Traffic) -> Result<Told, EditError> {
-        let (id, typed) = match to {
-            End::Port(id) => (id, None),
-            End::Address(to) => {
-                let accepted = "a port of the project, since nobody in it has the address in from";
-                let holder = self.holder(to, None)?.ok_or_else(|| Invalid::new("to", to, accepted))?;
-                (holder.0, Some(to))
-            }
-        };
+        let (id, typed) = self.receiver(to)?;
         let name = self.port_name(id);
         let called = typed.map_or_else(|| name.clone(), |typed| typed.to_string());
         let ends = Ends { from: address.to_string(), to: called, traffic };
@@ -192,6 +190,18 @@ impl Sight {
         Ok(self.told(&trip, self.fate(&trip, Some(id)), &ends))
     }
 
+    /// The port that somebody outside the networks is asked to reach, and the address that it was named by.
+    fn receiver(&self, to: End) -> Result<(Uuid, Option<IpAddr>), EditError> {
+        let accepted = "a port of the project, since nobody in it has the address in from";
+        match to {
+            End::Port(id) => Ok((id, None)),
+            End::Address(to) => {
+                Ok((self.holder(to, None)?.ok_or_else(|| Invalid::new("to", to, accepted))?.0, Some(to)))
+            }
+            End::Host => Err(Invalid::new("to", "host", accepted).into()),
+        }
+    }
+
     fn found(&self, id: Uuid) -> Result<&PortRecord, EditError> {
         self.wanted.port(id).map(Arc::as_ref).ok_or_else(|| missing(id))
     }
@@ -210,6 +220,20 @@ impl Sight {
         let network = self.wanted.networks.get(&port.network);
         if let Some(network) = network.filter(|network| network.physical.is_some()) {
             ways.extend(port.addresses.iter().map(|own| (network.vni, own.address)));
+        }
+        for (vni, external) in self
+            .fabric
+            .networks
+            .iter()
+            .filter(|(vni, _)| self.network(**vni).is_some_and(|(_, record)| record.is_external))
+        {
+            let routed = external
+                .routes
+                .iter()
+                .filter(|(_, hop)| Some(**hop) == network.map(|network| Hop::Network(network.vni)));
+            let own = routed
+                .flat_map(|(prefix, _)| port.addresses.iter().filter(|own| prefix.contains(&own.address)));
+            ways.extend(own.map(|own| (*vni, own.address)));
         }
         Ok(ways)
     }

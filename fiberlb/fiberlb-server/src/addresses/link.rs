@@ -4,22 +4,18 @@ use std::{
     io,
     net::IpAddr,
     os::fd::{AsRawFd as _, OwnedFd},
-    ptr,
 };
 
 use nix::{
     ifaddrs::getifaddrs,
-    libc::{AF_PACKET, sockaddr_ll},
-    sys::socket::{
-        AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrLike as _, bind, recv,
-        send, socket,
-    },
+    sys::socket::{MsgFlags, recv, send},
+};
+use photon_addresses::{
+    frames::{self, Mac},
+    link,
 };
 
-use super::{
-    beat::Beat,
-    frames::{self, Mac},
-};
+use super::beat::Beat;
 
 const FRAME_BYTES_MAX: usize = 2_048;
 /// Frames that are read at a time, lest a network that is flooded with them keeps the process busy. Machines send some ten in this time.
@@ -41,12 +37,9 @@ impl Link {
         let missing =
             || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {interface}"));
         let found = found.ok_or_else(missing)?;
-        let index = i32::try_from(found.ifindex()).map_err(io::Error::other)?;
-        let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-        // It receives nothing before it is bound.
-        let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None::<SockProtocol>)?;
-        bind(socket.as_raw_fd(), &beats_at(index)?)?;
-        Ok(Self { socket, mac: found.addr().unwrap_or_default(), index: index.unsigned_abs() })
+        let index = u32::try_from(found.ifindex()).map_err(io::Error::other)?;
+        let socket = link::open(index, frames::BEATS)?;
+        Ok(Self { socket, mac: found.addr().unwrap_or_default(), index })
     }
 
     pub(super) fn tell(&self, beat: &Beat) -> io::Result<()> {
@@ -73,20 +66,4 @@ impl Link {
         }
         beats
     }
-}
-
-/// Where beats arrive at an interface.
-fn beats_at(index: i32) -> io::Result<LinkAddr> {
-    let address = sockaddr_ll {
-        sll_family: u16::try_from(AF_PACKET).map_err(io::Error::other)?,
-        sll_protocol: frames::BEATS.to_be(),
-        sll_ifindex: index,
-        sll_hatype: 0,
-        sll_pkttype: 0,
-        sll_halen: 0,
-        sll_addr: [0; 8],
-    };
-    // SAFETY: it points to a whole `sockaddr_ll`, which is copied.
-    let address = unsafe { LinkAddr::from_raw(ptr::from_ref(&address).cast(), None) };
-    address.ok_or_else(|| io::ErrorKind::InvalidInput.into())
 }

@@ -4,11 +4,12 @@ use fiberlb_proto::v1::{
     CreateLoadBalancerRequest, DeleteLoadBalancerRequest, DeleteLoadBalancerResponse, GetLoadBalancerRequest,
     GetLoadBalancerStatsRequest, GetLoadBalancerStatsResponse, GetLoadBalancerStatusRequest,
     GetLoadBalancerStatusResponse, ListLoadBalancersRequest, ListLoadBalancersResponse, ListenerStatus,
-    LoadBalancer, MachineProgress, MemberStatus, PoolStatus, UpdateLoadBalancerRequest,
+    LoadBalancer, MachineProgress, Member, MemberStatus, PoolProtocol, PoolStatus, UpdateLoadBalancerRequest,
     load_balancers_server::LoadBalancers,
 };
 use metadata_store::Version;
 use photon_runtime::Action;
+use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -22,10 +23,38 @@ use crate::{
     status::{Branch, MachineRecords, Tree},
 };
 
+const EXPLAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
 impl Api {
     fn shown(&self, stored: Stored<BalancerRecord>) -> LoadBalancer {
         let project_name = self.projects.name(&stored.project);
         wire::balancer(stored, project_name)
+    }
+
+    /// Adds to the findings of members what blocks them in their networks.
+    async fn name_blockers(&self, project: &str, pools: &mut [PoolStatus]) -> Result<(), Status> {
+        let (mut queries, mut findings) = (Vec::new(), Vec::new());
+        for PoolStatus { pool, members } in pools {
+            let protocol =
+                if pool.as_ref().is_some_and(|pool| pool.protocol() == PoolProtocol::Udp) { 17 } else { 6 };
+            for status in members {
+                if let Some(Member { subnet_id: subnet, port_id: port, address, protocol_port, .. }) =
+                    status.member.clone()
+                    && !subnet.is_empty()
+                {
+                    queries.push(MemberQuery { port, subnet, address, protocol, protocol_port });
+                    findings.push(&mut status.findings);
+                }
+            }
+        }
+        for (found, findings) in self.editor.cloud.resolve(project, &queries).await?.into_iter().zip(findings)
+        {
+            let why = found.error + &found.blocked_by;
+            for finding in findings.iter_mut().filter(|_| !why.is_empty()) {
+                finding.message = format!("{}; {why}", finding.message);
+            }
+        }
+        Ok(())
     }
 
     /// A load balancer with all that it has.
@@ -140,13 +169,17 @@ impl LoadBalancers for Api {
         let Place { project, id } = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let tree = self.tree(&project, id).await?;
         let machines = self.machines.living().await.map_err(EditError::from)?;
+        let mut pools: Vec<_> =
+            tree.pools.iter().map(|branch| pool_status(&tree, branch, &machines)).collect();
+        // The status must not depend on PrismNET.
+        drop(tokio::time::timeout(EXPLAIN_TIMEOUT, self.name_blockers(&project, &mut pools)).await);
         let progress = |(name, machine): (&String, &MachineRecord)| MachineProgress {
             name: name.clone(),
             version: machine.version.0,
         };
         Ok(Response::new(GetLoadBalancerStatusResponse {
             listeners: listener_status(&tree, &machines),
-            pools: tree.pools.iter().map(|branch| pool_status(&tree, branch, &machines)).collect(),
+            pools,
             machines: machines.iter().map(progress).collect(),
             load_balancer: Some(self.shown(tree.balancer)),
         }))

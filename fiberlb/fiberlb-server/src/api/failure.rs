@@ -31,6 +31,7 @@ impl From<EditError> for Status {
                 AddressError::NoneLeft(_) => Code::ResourceExhausted,
                 AddressError::InUse { .. } => Code::FailedPrecondition,
             },
+            EditError::Service(code, _) => *code,
             EditError::Changed { .. } => Code::Aborted,
             EditError::Commit(error) => error.code(),
         };

@@ -26,6 +26,7 @@ use crate::{
 
 pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> v1::LoadBalancer {
     let Stored { project, id, version, record } = stored;
+    let vip_address = record.client_address().map(|address| address.to_string()).unwrap_or_default();
     v1::LoadBalancer {
         id: id.to_string(),
         project_id: project,
@@ -33,7 +34,9 @@ pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> 
         name: record.name,
         description: record.description,
         admin_state_up: record.is_enabled,
-        vip_address: record.address.map(|address| address.to_string()).unwrap_or_default(),
+        vip_address,
+        vip_subnet_id: record.vip.map(|vip| vip.subnet.to_string()).unwrap_or_default(),
+        dns_name: record.dns_name,
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
         updated_unix_ms: signed(record.stamp.updated_unix_ms),
@@ -125,6 +128,11 @@ pub(super) fn pool(stored: Stored<PoolRecord>) -> v1::Pool {
     };
     v1::Pool {
         id: id.to_string(),
+        groups: record
+            .groups
+            .into_iter()
+            .map(|group| v1::MemberGroup { group: group.name, protocol_port: group.port.into() })
+            .collect(),
         project_id: project,
         load_balancer_id: record.balancer.to_string(),
         name: record.name,
@@ -192,6 +200,9 @@ pub(super) fn member(project: &str, seat: &Seat, version: Version, record: Membe
         id: record.id.to_string(),
         project_id: project.to_owned(),
         pool_id: pool.to_string(),
+        subnet_id: record.guest.map(|guest| guest.subnet).map(String::from).unwrap_or_default(),
+        port_id: record.guest.and_then(|guest| guest.port).map(String::from).unwrap_or_default(),
+        group_id: record.guest.and_then(|guest| guest.group).map(String::from).unwrap_or_default(),
         name: record.name,
         address: address.ip().to_string(),
         protocol_port: address.port().into(),

@@ -34,11 +34,16 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     let seen = async {
         match (tls, check.over, &check.request) {
             (Some(tls), ..) => Box::pin(secured(target, tls, check)).await,
-            (None, Over::Tcp, None) => knock::knock(address).await.map(Ok),
+            (None, Over::Tcp, None) => knock::knock(address, target.interface).await.map(Ok),
             (None, Over::Tcp, Some(request)) => Box::pin(ask(connect(target).await?, address, request)).await,
             (None, Over::Tls, request) => Box::pin(greet(target, request.as_ref())).await,
             // Silence is all that there is to hear, so it must not take the whole time.
-            (None, Over::Udp, _) => Box::pin(datagram::knock(address, check.timeout / 2)).await.map(Ok),
+            (None, Over::Udp, _) => {
+                Box::pin(datagram::knock(address, target.interface, check.timeout / 2)).await.map(Ok)
+            }
+            (None, Over::Grpc, _) if target.interface.is_some() => {
+                Box::pin(grpc::ask_over(connect(target).await?, "http", address)).await
+            }
             (None, Over::Grpc, _) => Box::pin(grpc::ask(address)).await,
         }
     };
@@ -63,7 +68,7 @@ async fn secured(target: &Target, tls: &MemberTls, check: &Check) -> io::Result<
     let (stream, address) = (connect(target).await?, target.checked_at);
     match &check.request {
         _ if check.over == Over::Grpc => {
-            Box::pin(grpc::ask_over(tls::meet(stream, tls, Some(true)).await?, address)).await
+            Box::pin(grpc::ask_over(tls::meet(stream, tls, Some(true)).await?, "https", address)).await
         }
         Some(request) => ask(tls::meet(stream, tls, Some(false)).await?, address, request).await,
         None => tls::meet(stream, tls, None).await.map(|_stream| Ok(())),
@@ -81,7 +86,8 @@ fn judge(seen: io::Result<Result<(), String>>) -> Option<Result<(), String>> {
 
 /// Connects as for a client, where members are told who that is: here it is this machine.
 async fn connect(target: &Target) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect(target.checked_at).await?;
+    let mut stream =
+        crate::dial::tcp(target.checked_at, target.interface)?.connect(target.checked_at).await?;
     // What is checked elsewhere is another server.
     if let Some(version) = target.proxy.filter(|_| target.checked_at == target.address) {
         let ends = Ends { client: stream.local_addr()?, server: stream.peer_addr()? };
@@ -162,7 +168,7 @@ mod tests {
     }
 
     fn at(address: SocketAddr) -> Target {
-        Target { address, checked_at: address, is_http2: false, proxy: None, tls: None }
+        Target { address, checked_at: address, interface: None, is_http2: false, proxy: None, tls: None }
     }
 
     #[tokio::test]

@@ -36,10 +36,21 @@ impl Change for CreateBalancer<'_> {
     type Made = (Uuid, Founded);
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = BalancerRecord { stamp: draft.stamp(), ..spec::balancer(self.spec, None, draft.reach)? };
-        let id = Uuid::now_v7();
-        let address = draft.reserve(id, record.address, &self.spec.address_pool).await?;
-        let record = BalancerRecord { address, ..record };
+        let (id, mut record) = match draft.in_subnet(self.spec).await? {
+            Some(placed) => placed,
+            None => {
+                let (id, record) = (Uuid::now_v7(), spec::balancer(self.spec, None, draft.reach)?);
+                (
+                    id,
+                    BalancerRecord {
+                        address: draft.reserve(id, record.address, &self.spec.address_pool).await?,
+                        ..record
+                    },
+                )
+            }
+        };
+        record.stamp = draft.stamp();
+        record.dns_name = draft.cloud.dns.check(self.spec.dns_name(), draft.reach.is_operator).await?;
         draft.held.gain(Kind::Balancer, 1)?;
         draft.rename(Kind::Balancer, id, "", &record.name).await?;
         draft.records.create(keys::object(Kind::Balancer, draft.project, id), &record)?;
@@ -69,6 +80,9 @@ impl Change for CreateBalancer<'_> {
                 fits.map_err(|error| within(error.into()))?;
             }
         }
+        for (pool, address, member) in std::mem::take(&mut draft.new_members) {
+            draft.ensure_no_loop(id, pool, address, &member).await?;
+        }
         Ok((id, Founded { record, listeners, certificates }))
     }
 }
@@ -92,7 +106,10 @@ impl Change for UpdateBalancer<'_> {
         let (version, before): (_, BalancerRecord) =
             draft.expected(Kind::Balancer, self.id, self.expected).await?;
         let record = spec::balancer(self.spec, Some(before.clone()), draft.reach)?;
-        let record = BalancerRecord { stamp: draft.restamp(&before.stamp), ..record };
+        let mut record = BalancerRecord { stamp: draft.restamp(&before.stamp), ..record };
+        if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != before.dns_name) {
+            record.dns_name = draft.cloud.dns.check(name, draft.reach.is_operator).await?;
+        }
         draft.rename(Kind::Balancer, self.id, &before.name, &record.name).await?;
         draft.records.replace(keys::object(Kind::Balancer, draft.project, self.id), version, &record)?;
         Ok(record)
@@ -120,6 +137,10 @@ impl Change for DeleteBalancer {
         } else if !self.empty(&record, draft).await? || draft.is_full() {
             draft.held.begin_to_lose(self.id);
             return Ok(false);
+        }
+        if let Some(alias) = record.vip.and(record.address) {
+            draft.vip.get_or_init(|| self.id);
+            draft.records.delete_along(keys::alias(alias));
         }
         draft.release(self.id, record.address).await?;
         draft.held.lose(Kind::Balancer, 1);

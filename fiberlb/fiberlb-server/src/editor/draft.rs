@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
+    sync::OnceLock,
 };
 
 use fiberlb_proto::v1::{ListenerSpec, MemberSpec, PoolSpec};
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::{
     certificates::Vault,
+    cloud::Cloud,
     holdings::Held,
     metadata::{
         keys::{self, Kind},
@@ -33,10 +35,17 @@ pub(crate) struct Draft<'a, 's> {
     pub(super) records: &'a mut photon_records::Draft<'s>,
     pub(super) project: &'a str,
     author: &'a Author,
-    shares_names: bool,
+    /// The change comes by Octavia's API.
+    pub(super) shares_names: bool,
     pub(super) reach: Reach<'a>,
     pub(super) vault: &'a Vault,
     pub(super) takes_orders: bool,
+    pub(super) cloud: &'a Cloud,
+    pub(super) vip: &'a OnceLock<Uuid>,
+    /// Read when the first member needs them.
+    pub(super) nodes: Option<BTreeSet<IpAddr>>,
+    /// With their pools.
+    pub(super) new_members: Vec<(Uuid, SocketAddr, MemberRecord)>,
     /// What the project has after the change.
     pub(super) held: Held,
     /// What it has before, and the version of that.
@@ -57,6 +66,7 @@ impl<'a, 's> Draft<'a, 's> {
     pub(super) async fn new(
         editor: &'a Editor,
         (project, author): (&'a str, &'a Author),
+        vip: &'a OnceLock<Uuid>,
         records: &'a mut photon_records::Draft<'s>,
     ) -> Result<Self, StoreError> {
         let before: (Version, Held) = records.read(&keys::project(project)).await?.unwrap_or_default();
@@ -68,6 +78,10 @@ impl<'a, 's> Draft<'a, 's> {
             reach: Reach { is_operator: author.is_operator, reserved: &editor.reserved },
             vault: &editor.vault,
             takes_orders: editor.takes_orders,
+            cloud: &editor.cloud,
+            vip,
+            nodes: None,
+            new_members: Vec::new(),
             held: before.1.clone(),
             before,
         })
@@ -94,6 +108,14 @@ impl<'a, 's> Draft<'a, 's> {
     ) -> Result<(Version, E), EditError> {
         let found = self.records.read(&keys::object(kind, self.project, id)).await?;
         found.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
+    }
+
+    /// A record as it is after the change, as far as that is decided.
+    pub(super) async fn current<E: Entity>(&self, key: &str) -> Result<Option<E>, StoreError> {
+        if self.records.writes(key) {
+            return self.records.written(key);
+        }
+        Ok(self.records.look(key).await?.map(|(_, record)| record))
     }
 
     /// The same, at the version that is expected; 0: whichever it has.
@@ -219,12 +241,16 @@ impl<'a, 's> Draft<'a, 's> {
         let id = Uuid::now_v7();
         record.tls = self.member_tls(spec.tls.as_ref(), record.protocol, record.tls).await?;
         self.need((Kind::Pool, id), &Needs::new(), &record.tls.needs()).await?;
+        self.change_groups(spec, &mut record.groups).await?;
         self.held.gain(Kind::Pool, 1)?;
         self.rename(Kind::Pool, id, "", &record.name).await?;
         self.records.create(keys::object(Kind::Pool, self.project, id), &record)?;
         self.bind(balancer, Kind::Pool, id, true)?;
         for (index, member) in spec.members.iter().enumerate() {
-            self.add_member(id, member).map_err(|error| error.within("members", index))?;
+            self.add_member(id, member).await.map_err(|error| error.within("members", index))?;
+        }
+        if !record.groups.is_empty() {
+            Box::pin(self.sync_guests(id, &record.groups)).await?;
         }
         Ok((id, record))
     }
@@ -250,18 +276,29 @@ impl<'a, 's> Draft<'a, 's> {
     }
 
     /// Adds a member. The commit fails if the pool has one at its address.
-    pub(super) fn add_member(
+    pub(super) async fn add_member(
         &mut self,
         pool: Uuid,
         spec: &MemberSpec,
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
-        let (address, record) = spec::member(spec, None, self.reach)?;
+        let (address, record) = Box::pin(self.resolve_member(pool, spec)).await?;
+        self.insert_member(pool, address, record)
+    }
+
+    /// The same for one that has been checked.
+    pub(super) fn insert_member(
+        &mut self,
+        pool: Uuid,
+        address: SocketAddr,
+        record: MemberRecord,
+    ) -> Result<(SocketAddr, MemberRecord), EditError> {
         let record = MemberRecord { id: Uuid::now_v7(), stamp: self.stamp(), ..record };
         let key = keys::member(self.project, pool, address);
         if self.records.writes(&key) {
             return Err(EditError::Seated { address });
         }
         self.held.gain(Kind::Member, 1)?;
+        self.new_members.push((pool, address, record.clone()));
         self.records.create(key, &record)?;
         Ok((address, record))
     }

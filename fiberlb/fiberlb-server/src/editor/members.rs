@@ -32,7 +32,9 @@ impl Change for CreateMember<'_> {
         let (version, record): (_, PoolRecord) = draft.object(Kind::Pool, self.pool).await?;
         draft.ensure_pool_stays(self.pool, &record)?;
         draft.records.keep(keys::object(Kind::Pool, draft.project, self.pool), version);
-        let (address, record) = draft.add_member(self.pool, self.spec)?;
+        let balancer = record.balancer;
+        let (address, record) = draft.add_member(self.pool, self.spec).await?;
+        draft.ensure_no_loop(balancer, self.pool, address, &record).await?;
         let key = keys::member(draft.project, self.pool, address);
         match draft.records.read::<MemberRecord>(&key).await? {
             Some(_) => Err(EditError::Seated { address }),
@@ -56,6 +58,7 @@ impl Change for UpdateMember<'_> {
         let (version, before) = member(draft, &self.seat, self.expected).await?;
         let stamp = draft.restamp(&before.stamp);
         let (_, record) = spec::member(self.spec, Some((self.seat.address, before)), draft.reach)?;
+        draft.ensure_monitor_allowed(self.spec, &record).await?;
         let record = MemberRecord { stamp, ..record };
         let key = keys::member(draft.project, self.seat.pool, self.seat.address);
         draft.records.replace(key, version, &record)?;
@@ -74,7 +77,14 @@ impl Change for DeleteMember {
     type Made = ();
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, _) = member(draft, &self.seat, self.expected).await?;
+        let (version, record) = member(draft, &self.seat, self.expected).await?;
+        if let Some(group) = record.guest.and_then(|guest| guest.group) {
+            return Err(EditError::InUse {
+                kind: Kind::Member,
+                by: "group".to_owned(),
+                user: format!("{group}; drain it, or remove the group"),
+            });
+        }
         draft.held.lose(Kind::Member, 1);
         draft.records.delete(keys::member(draft.project, self.seat.pool, self.seat.address), version);
         Ok(())

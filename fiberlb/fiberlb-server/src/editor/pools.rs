@@ -55,7 +55,12 @@ impl Change for UpdatePool<'_> {
         let record = identified(spec::pool(self.spec, Some(before.clone()))?, before.monitor.as_ref());
         let tls = draft.member_tls(self.spec.tls.as_ref(), record.protocol, record.tls.clone()).await?;
         draft.need((Kind::Pool, self.id), &before.tls.needs(), &tls.needs()).await?;
-        let record = PoolRecord { tls, stamp: draft.restamp(&before.stamp), ..record };
+        let mut record = PoolRecord { tls, stamp: draft.restamp(&before.stamp), ..record };
+        draft.change_groups(self.spec, &mut record.groups).await?;
+        if record.groups != before.groups {
+            draft.ensure_pool_stays(self.id, &record)?;
+            draft.sync_guests(self.id, &record.groups).await?;
+        }
         draft.rename(Kind::Pool, self.id, &before.name, &record.name).await?;
         draft.records.replace(keys::object(Kind::Pool, draft.project, self.id), version, &record)?;
         Ok(record)

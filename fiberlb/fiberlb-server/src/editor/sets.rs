@@ -98,7 +98,7 @@ impl Change for ReplaceMembers<'_> {
         for (address, index) in wanted {
             let changed = match before.get(&address) {
                 Some(version) => self.update(draft, (address, *version), &self.specs[index]).await,
-                None => draft.add_member(self.pool, &self.specs[index]).map(drop),
+                None => draft.add_member(self.pool, &self.specs[index]).await.map(drop),
             };
             changed.map_err(|error| error.within("members", index))?;
         }
@@ -153,6 +153,7 @@ impl ReplaceMembers<'_> {
         if record == before {
             return Ok(());
         }
+        draft.ensure_monitor_allowed(spec, &record).await?;
         let record = MemberRecord { stamp: draft.restamp(&before.stamp), ..record };
         Ok(draft.records.replace(key, version, &record)?)
     }

@@ -21,6 +21,11 @@ pub(super) fn service(at: SocketAddr, listener: &Listener, floats: bool) -> Resu
     let is_direct = path == KernelPath::Direct;
     let obstacles = [
         (at.ip().is_unspecified(), "the load balancer has no address of its own"),
+        (
+            prismnet_proto::hosts::alias_interface(at.ip()).is_some()
+                || members.iter().any(|member| member.interface.is_some()),
+            "it or its members are in a subnet",
+        ),
         (listener.connections_max > 0 || listener.handling.entry.is_some(), "its clients are limited"),
         (!listener.proxies.is_empty(), "its clients are named by the PROXY protocol"),
         (members.iter().any(|member| member.proxy.is_some()), "its members expect the PROXY protocol"),

@@ -13,6 +13,7 @@
 //! /fiberlb/ports/<address, or any>/<tcp|udp>/<port>    which listener has the port
 //! /fiberlb/address-pools                               addresses that load balancers may get
 //! /fiberlb/addresses/<pool>/<address>                  which load balancer has one of them
+//! /fiberlb/aliases/<address>                           a load balancer in a subnet has the alias
 //! /fiberlb/acme-accounts/<project>                     by which keys CAs know a project
 //! /fiberlb/projects/<id>                               how much a project has, and may have
 //! /fiberlb/machines/<name>                             what a machine makes of all this
@@ -138,6 +139,10 @@ pub(crate) fn addresses(pool: &str) -> String {
 
 pub(crate) fn address(pool: &str, address: IpAddr) -> String {
     format!("{}{address}", addresses(pool))
+}
+
+pub(crate) fn alias(address: IpAddr) -> String {
+    format!("{PREFIX}aliases/{address}")
 }
 
 pub(crate) fn project(id: &str) -> String {

@@ -14,6 +14,7 @@ pub(crate) use super::protocols::{KernelPath, ListenerProtocol, PoolProtocol};
 use super::{
     acme::AcmeRecord,
     handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_usual},
+    networks::{GroupRecord, GuestRecord, VipRecord},
     notes::Notes,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
@@ -35,9 +36,21 @@ pub(crate) struct BalancerRecord {
     pub(crate) is_enabled: bool,
     /// `None`: all addresses of every machine.
     pub(crate) address: Option<IpAddr>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vip: Option<VipRecord>,
+    /// Its name in FlashDNS.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) dns_name: String,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
+}
+
+impl BalancerRecord {
+    /// The address that clients connect to.
+    pub(crate) fn client_address(&self) -> Option<IpAddr> {
+        self.vip.map(|vip| vip.address).or(self.address)
+    }
 }
 
 impl Entity for BalancerRecord {
@@ -124,6 +137,8 @@ pub(crate) struct PoolRecord {
     pub(crate) proxy: Option<ProxyVersion>,
     #[serde(default, skip_serializing_if = "is_usual")]
     pub(crate) tls: MemberTlsRecord,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) groups: Vec<GroupRecord>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -232,6 +247,12 @@ pub(crate) struct MemberRecord {
     /// The host that it is asked for by TLS; `None`: that of its pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tls_server_name: Option<String>,
+    /// `None`: it is reached by the node's own routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guest: Option<GuestRecord>,
+    /// No operator has added it, so it is left out while another project has its address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_restricted: bool,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -308,7 +329,7 @@ impl Entity for PortRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a machine makes of the records. Nothing is decided by it.
+/// What a machine makes of the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MachineRecord {
     /// What ChainFire calls the machine.
@@ -326,6 +347,11 @@ pub(crate) struct MachineRecord {
     /// Those of address pools that the machine has.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) addresses: BTreeSet<IpAddr>,
+    /// The node's own addresses, and the one at which clients usually reach it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) node_addresses: BTreeSet<IpAddr>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) public_address: Option<IpAddr>,
     /// By their addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) routers: BTreeMap<IpAddr, super::addresses::RouterRecord>,
@@ -380,6 +406,7 @@ mod tests {
         let written = |value: bytes::Bytes| String::from_utf8(value.to_vec()).unwrap();
         let stamp = Stamp { created_unix_ms: 1, updated_unix_ms: 2, updated_by: "ada".to_owned() };
         let pool = PoolRecord {
+            groups: Vec::new(),
             balancer: Uuid::nil(),
             name: "web".to_owned(),
             description: String::new(),
@@ -407,6 +434,8 @@ mod tests {
             r#"{"kind":"Pool","schema":1,"record":{"balancer":"00000000-0000-0000-0000-000000000000","name":"web","description":"","is_enabled":true,"protocol":"http","algorithm":"source_ip_port","monitor":{"interval_ms":5000,"timeout_ms":2000,"rise":2,"fall":3,"check":"tcp","id":"00000000-0000-0000-0000-000000000000","is_enabled":true},"stamp":{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}}}"#
         );
         let balancer = BalancerRecord {
+            dns_name: String::new(),
+            vip: None,
             name: "web".to_owned(),
             description: String::new(),
             is_enabled: true,

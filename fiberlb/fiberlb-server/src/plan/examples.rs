@@ -14,6 +14,8 @@ use crate::metadata::{
 
 pub(crate) fn balancer() -> BalancerRecord {
     BalancerRecord {
+        dns_name: String::new(),
+        vip: None,
         name: "web".to_owned(),
         description: String::new(),
         is_enabled: true,
@@ -47,6 +49,7 @@ pub(crate) fn listener(balancer: Uuid, port: u16, pool: Option<Uuid>) -> Listene
 
 pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
     PoolRecord {
+        groups: Vec::new(),
         balancer,
         name: String::new(),
         description: String::new(),
@@ -64,6 +67,8 @@ pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
 
 pub(crate) fn member() -> MemberRecord {
     MemberRecord {
+        guest: None,
+        is_restricted: false,
         id: Uuid::now_v7(),
         name: String::new(),
         weight: 1,

@@ -63,7 +63,8 @@ fn of_listener(id: Uuid, record: &ListenerRecord, wanted: &Wanted) -> Option<Tro
 /// The members of a pool that this program cannot read.
 pub(super) fn members(pool: Uuid, unread: &Unread) -> Vec<Arc<Member<Target>>> {
     let member = |(address, id): (_, Uuid)| {
-        let target = Target { address, checked_at: address, is_http2: false, proxy: None, tls: None };
+        let target =
+            Target { address, checked_at: address, interface: None, is_http2: false, proxy: None, tls: None };
         Arc::new(Member::new(id.as_u128(), target))
     };
     unread.members(pool).map(member).collect()

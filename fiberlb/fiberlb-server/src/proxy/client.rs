@@ -67,7 +67,7 @@ pub(crate) struct Client {
     secured_for: Option<Uuid>,
     login: Login,
     /// At the listener, and in the process. A request of HTTP/2 is in the place of its connection.
-    _places: Option<[Place; 2]>,
+    _places: Option<[Place; 3]>,
 }
 
 /// What becomes of a client's connection.
@@ -126,7 +126,7 @@ impl Client {
         Ends { client: address, server }: Ends,
         inside: Inside,
         guest: Guest,
-        places: [Place; 2],
+        places: [Place; 3],
         desk: Rc<Desk>,
     ) -> Self {
         let route = inside.door().route();
@@ -243,7 +243,7 @@ impl Client {
                 return Ok(Trial { told, ..Trial::new(route, request) });
             }
         };
-        self.desk.retries.earn();
+        route.retries.earn();
         let session = route.session(self.address, request.headers());
         self.login.observe(request);
         let mut pinned = session;
@@ -349,7 +349,7 @@ impl Client {
     fn rescue(&self, trial: &mut Trial, mut errand: Errand) {
         trial.tried.push(errand.member.id);
         let other = trial.route.choose(self.address, trial.session, &trial.tried);
-        match other.filter(|other| !other.is_down() && self.desk.retries.spend()) {
+        match other.filter(|other| !other.is_down() && trial.route.retries.spend()) {
             Some(other) => {
                 trial.route.counters.retries.add(1);
                 trial.lose(errand.member.id, false);
@@ -395,7 +395,7 @@ impl Client {
             return Err(failure);
         }
         let other = trial.route.choose(self.address, trial.session, &trial.tried);
-        trial.next = other.filter(|_member| self.desk.retries.spend());
+        trial.next = other.filter(|_member| trial.route.retries.spend());
         if trial.next.is_none() {
             return Err(failure);
         }

@@ -20,7 +20,7 @@ use fiberlb_http::Answer;
 use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
 
-use super::{counters::Counters, room::Room};
+use super::{counters::Counters, retries::Retries, room::Room};
 use crate::{
     persistence::{Persistence, Session},
     plan::{Listener, Target},
@@ -35,6 +35,8 @@ pub(crate) struct Route {
     /// For requests that policies give to other pools, by these.
     pub(crate) others: BTreeMap<Uuid, Rc<Route>>,
     pub(crate) room: Arc<Room>,
+    /// Shared by the project's listeners.
+    pub(crate) retries: Rc<Retries>,
     pub(crate) counters: Arc<Counters>,
 }
 

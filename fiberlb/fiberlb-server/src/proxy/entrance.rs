@@ -24,7 +24,7 @@ pub(crate) async fn receive(
     address: SocketAddr,
     inside: Inside,
     guest: Guest,
-    places: [Place; 2],
+    places: [Place; 3],
     desk: Rc<Desk>,
 ) {
     let Some((ends, is_told)) = introduced(&mut stream, address, &inside).await else { return };

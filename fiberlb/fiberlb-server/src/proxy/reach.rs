@@ -51,7 +51,7 @@ pub(super) fn sole_user(target: &Target, client: SocketAddr) -> Option<SocketAdd
 
 /// Connects, and tells the member who the client is, if it wants to know, before anything else.
 pub(super) async fn dial(target: &Target, ends: Ends) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect(target.address).await?;
+    let mut stream = crate::dial::tcp(target.address, target.interface)?.connect(target.address).await?;
     stream.set_nodelay(true)?;
     if let Some(version) = target.proxy {
         stream.write_all(&proxy_protocol::header(version, ends)).await?;

@@ -12,7 +12,7 @@ const AT_FIRST: u32 = 100;
 /// What it saves up at most while all goes well.
 const SAVED_MAX: u32 = 1_000;
 
-/// What one worker may repeat, counted in requests that went before.
+/// What one worker may repeat for a project, counted in requests that went before.
 #[derive(Debug)]
 pub(crate) struct Retries(Cell<u32>);
 

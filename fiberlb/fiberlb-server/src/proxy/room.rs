@@ -13,6 +13,7 @@ use std::{
 use tokio::sync::Notify;
 
 use super::door::Door;
+use crate::plan::Listener;
 
 #[derive(Debug, Default)]
 pub(crate) struct Room {
@@ -72,6 +73,12 @@ impl House {
     /// A house with as many places.
     pub(crate) fn new(places: u32) -> Self {
         Self { room: Arc::default(), places }
+    }
+
+    /// How many clients the project of a listener may have; 0: any number. Each takes a second file for its member, so with a quarter of the places
+    /// a project leaves more than half of all files to the others.
+    pub(crate) fn share(&self, listener: &Listener) -> u32 {
+        if listener.tenant.is_alone { 0 } else { self.places.div_ceil(4) }
     }
 
     /// Waits until there is room for one more client of a listener.

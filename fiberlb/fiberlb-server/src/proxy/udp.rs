@@ -12,13 +12,9 @@ mod batch;
 mod flow;
 mod table;
 
-use std::{
-    future::poll_fn, io, iter, net::SocketAddr, ops::Range, os::fd::AsFd as _, rc::Rc, task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, io, iter, ops::Range, os::fd::AsFd as _, rc::Rc, task::Poll, time::Duration};
 
 use fiberlb_balance::Work;
-use socket2::{Domain, Protocol, Socket, Type};
 use tokio::{
     io::Interest,
     net::UdpSocket,
@@ -54,7 +50,7 @@ struct Flows {
 struct Kept {
     flow: Rc<Flow>,
     /// At the listener, and in the process.
-    _places: [Place; 2],
+    _places: [Place; 3],
     _guest: Guest,
     _answers: AbortOnDropHandle<()>,
 }
@@ -141,7 +137,9 @@ impl Flows {
     /// Passes on datagrams of one flow.
     fn pass(&mut self, path: Path, which: Range<usize>, batch: &mut Batch) {
         let route = self.door.route();
-        if route.listener.handling.entry.as_ref().is_some_and(|entry| !entry.allows(path.client.ip())) {
+        if path.server.is_some_and(|server| route.listener.tenant.is_foreign(server))
+            || route.listener.handling.entry.as_ref().is_some_and(|entry| !entry.allows(path.client.ip()))
+        {
             return;
         }
         route.counters.received_bytes.add(batch.bytes(which.clone()));
@@ -188,7 +186,9 @@ impl Flows {
         self.table.remove(&path);
         let guest = route.listener.handling.enter(path.client.ip()).filter(|guest| !guest.is_surplus)?;
         let address = member.target.address;
-        let opened = self.places(route).and_then(|places| Ok((places, dial(address)?)));
+        let opened = self
+            .places(route)
+            .and_then(|places| Ok((places, crate::dial::udp(address, member.target.interface)?)));
         let (places, socket) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -211,12 +211,18 @@ impl Flows {
     }
 
     /// Room for one more flow. If there is none, the one that was silent for the longest makes it.
-    fn places(&mut self, route: &Route) -> io::Result<[Place; 2]> {
+    fn places(&mut self, route: &Route) -> io::Result<[Place; 3]> {
         let patience = self.patience();
         if self.table.len() >= FLOWS_MAX {
             self.table.evict(patience);
         }
-        let enter = || Some([route.room.try_enter(self.door.places())?, self.desk.house.try_enter()?]);
+        let enter = || {
+            Some([
+                route.room.try_enter(self.door.places())?,
+                route.listener.tenant.room.try_enter(self.desk.house.share(&route.listener))?,
+                self.desk.house.try_enter()?,
+            ])
+        };
         let places = enter().or_else(|| {
             self.table.evict(patience);
             enter()
@@ -224,11 +230,4 @@ impl Flows {
         // For whoever asks, it is as if memory were short.
         places.ok_or_else(|| io::ErrorKind::OutOfMemory.into())
     }
-}
-
-/// A socket that sends to this address alone, and hears nobody else.
-fn dial(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
-    socket.connect(&address.into())?;
-    UdpSocket::from_std(socket.into())
 }

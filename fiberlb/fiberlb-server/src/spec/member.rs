@@ -57,7 +57,7 @@ pub(crate) fn member(
     Ok((at, record))
 }
 
-fn new_member() -> MemberRecord {
+pub(crate) fn new_member() -> MemberRecord {
     MemberRecord {
         id: Uuid::nil(),
         name: String::new(),
@@ -67,6 +67,8 @@ fn new_member() -> MemberRecord {
         monitor_address: None,
         monitor_port: None,
         tls_server_name: None,
+        guest: None,
+        is_restricted: false,
         stamp: Stamp::default(),
         notes: Notes::default(),
     }

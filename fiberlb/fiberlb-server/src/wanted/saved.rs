@@ -23,6 +23,8 @@ struct Saved<B, L, P, C> {
     address_pools: AddressPools,
     #[serde(default)]
     unread: Unread,
+    #[serde(default)]
+    projects: BTreeMap<Uuid, String>,
 }
 
 type Loaded = Saved<
@@ -33,15 +35,16 @@ type Loaded = Saved<
 >;
 
 pub(super) fn read(bytes: &[u8]) -> io::Result<Wanted> {
-    let Loaded { version, balancers, listeners, pools, certificates, address_pools, unread } =
+    let Loaded { version, balancers, listeners, pools, certificates, address_pools, unread, projects } =
         serde_json::from_slice(bytes)?;
     let pools = pools.into_iter().map(|(id, pool)| (id, Arc::new(pool))).collect();
     let certificates = certificates.into_iter().map(|(id, record)| (id, Arc::new(record))).collect();
-    Ok(Wanted { version, balancers, listeners, pools, certificates, address_pools, unread })
+    Ok(Wanted { version, balancers, listeners, pools, certificates, address_pools, unread, projects })
 }
 
 pub(super) fn write(wanted: &Wanted) -> io::Result<Vec<u8>> {
-    let Wanted { version, balancers, listeners, pools, certificates, address_pools, unread } = wanted;
+    let Wanted { version, balancers, listeners, pools, certificates, address_pools, unread, projects } =
+        wanted;
     let pools: BTreeMap<_, _> = pools.iter().map(|(id, pool)| (id, &**pool)).collect();
     let certificates: BTreeMap<_, _> = certificates.iter().map(|(id, record)| (id, &**record)).collect();
     let saved = Saved {
@@ -52,6 +55,7 @@ pub(super) fn write(wanted: &Wanted) -> io::Result<Vec<u8>> {
         certificates,
         address_pools: address_pools.clone(),
         unread: unread.clone(),
+        projects: projects.clone(),
     };
     Ok(serde_json::to_vec(&saved)?)
 }

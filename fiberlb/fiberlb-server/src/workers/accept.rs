@@ -41,8 +41,17 @@ pub(super) async fn admit(socket: TcpListener, door: Rc<Door>, inside: Inside, d
         match accepted {
             Ok((stream, address)) => {
                 let route = door.route();
+                let tenant = &route.listener.tenant;
+                if tenant.has_foreign() && stream.local_addr().is_ok_and(|own| tenant.is_foreign(own.ip())) {
+                    continue;
+                }
                 let Some(guest) = knock(&route.listener, address.ip()) else { continue };
-                let places = [route.room.enter(|| door.places()).await, desk.house.enter(&door).await];
+                let share = || if door.is_closed() { 0 } else { desk.house.share(&door.route().listener) };
+                let places = [
+                    route.room.enter(|| door.places()).await,
+                    tenant.room.enter(share).await,
+                    desk.house.enter(&door).await,
+                ];
                 drop(spawn_local(receive(stream, address, door.enter(), guest, places, Rc::clone(&desk))));
                 pause = PAUSE_MIN;
                 admitted = admitted.wrapping_add(1);

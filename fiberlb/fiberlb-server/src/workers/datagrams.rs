@@ -140,6 +140,7 @@ fn open(address: SocketAddr, floats: bool) -> io::Result<UdpSocket> {
     socket.set_reuse_port(true)?;
     socket.set_recv_buffer_size(WAITING_BYTES)?;
     socket.set_nonblocking(true)?;
+    super::sockets::confine(&socket, address)?;
     socket.bind(&address.into())?;
     Ok(socket.into())
 }

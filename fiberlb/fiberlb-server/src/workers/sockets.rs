@@ -172,7 +172,17 @@ fn prepare(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
+/// Ties the socket of a load balancer in a subnet to its interface, which PrismNET may not have made yet.
+pub(super) fn confine(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+    if let Some(interface) = prismnet_proto::hosts::alias_interface(address.ip()) {
+        socket.set_freebind_v4(true)?;
+        socket.bind_device_by_index_v4(std::num::NonZeroU32::new(interface))?;
+    }
+    Ok(())
+}
+
 fn finish(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
+    confine(&socket, address)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())

@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::{accept::admit, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::Bound};
 use crate::{
     plan::{Listener, Plan},
-    proxy::{Desk, Door, Route},
+    proxy::{Desk, Door, Retries, Route},
 };
 
 /// How long idle connections may stay when their door has closed. Whoever sends a request in this time gets an answer, and is told to go.
@@ -66,6 +66,8 @@ struct Routes {
     seed: u64,
     /// By pools. They go on when the pool changes.
     turns: HashMap<Uuid, Rc<RefCell<Turn>>>,
+    /// By projects.
+    retries: HashMap<String, Rc<Retries>>,
 }
 
 impl Worker {
@@ -78,7 +80,7 @@ impl Worker {
         downs: watch::Receiver<()>,
     ) -> Self {
         let seed = seed.wrapping_add(number as u64);
-        let routes = Routes { worker: number, board, seed, turns: HashMap::new() };
+        let routes = Routes { worker: number, board, seed, turns: HashMap::new(), retries: HashMap::new() };
         let (doors, hatches) = (BTreeMap::new(), BTreeMap::new());
         Self { desk, routes, doors, hatches, closed: Vec::new(), downs }
     }
@@ -186,6 +188,7 @@ impl Routes {
         let (room, counters) = self.board.listener(listener.id, self.worker);
         let pools = listener.handling.pools.iter();
         let others = pools.map(|pool| (pool.id, self.route(&Arc::new(listener.answered_by(pool))))).collect();
-        Rc::new(Route { listener: Arc::clone(listener), turn, others, room, counters })
+        let retries = Rc::clone(self.retries.entry(listener.tenant.project.clone()).or_default());
+        Rc::new(Route { listener: Arc::clone(listener), turn, others, room, retries, counters })
     }
 }

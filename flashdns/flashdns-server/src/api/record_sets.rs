@@ -205,7 +205,7 @@ fn changes(zone: &ZoneName, asked: Vec<v1::RecordSetChange>) -> Result<Vec<SetCh
     Ok(changes)
 }
 
-fn change(zone: &ZoneName, asked: v1::RecordSetChange) -> Result<SetChange, Status> {
+pub(super) fn change(zone: &ZoneName, asked: v1::RecordSetChange) -> Result<SetChange, Status> {
     let precondition = precondition(&asked)?;
     let target = target(zone, &asked.name, &asked.r#type)?;
     if target.set.rtype == "SOA" {

@@ -5,6 +5,7 @@
 //! /flashdns/rr/{root}/{owner}/{TYPE}           one record set; `root` names one generation of a zone's rows
 //! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
 //! /flashdns/done/{zone id}/{idempotency id}    the answer to a change that its caller may ask for again
+//! /flashdns/owned/{service}                    the names whose address records another service keeps
 //! /flashdns/trash/{id}                         rows that belong to nothing, or will if nobody claims them
 //! ```
 //! An owner is written from the top label down (`example.www`), so that names below each other are beside each
@@ -99,6 +100,11 @@ pub fn parse_row(key: &str) -> Option<RowKey<'_>> {
         return None;
     }
     Some(RowKey { root: root.parse().ok()?, owner: owner_of(path)?, mnemonic })
+}
+
+/// The key of the names that a service owns.
+pub fn owned(service: &str) -> String {
+    format!("/flashdns/owned/{service}")
 }
 
 /// The labels of an uncompressed name in wire form, without the root's.

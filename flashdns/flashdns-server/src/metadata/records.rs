@@ -156,6 +156,18 @@ impl Entity for DoneRecord {
     const SCHEMA: u32 = 1;
 }
 
+/// The names whose address records another service keeps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnedNamesRecord {
+    /// Absolute, in lower case.
+    pub names: std::collections::BTreeSet<String>,
+}
+
+impl Entity for OwnedNamesRecord {
+    const KIND: &'static str = "OwnedNames";
+    const SCHEMA: u32 = 1;
+}
+
 /// Rows that belong to nothing, or will if nobody claims them in time.
 ///
 /// An import notes its new generation here before it writes a row, and claims it in the commit that makes it the

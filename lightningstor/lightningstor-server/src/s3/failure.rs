@@ -136,6 +136,14 @@ impl<E: std::error::Error + Send + Sync + 'static> From<ArrivalError<E>> for S3E
     }
 }
 
+/// The answer when not even the first bytes of an object can be read.
+pub(super) fn unreadable(error: BlockError) -> S3Error {
+    let words = "the object's data cannot be read; operators see why with: photon storage doctor";
+    let mut answer = S3Error::with_message(S3ErrorCode::ServiceUnavailable, words);
+    answer.set_source(Box::new(of_data(error)));
+    answer
+}
+
 /// An error of a stream that has begun; the client sees that it is cut.
 pub(super) fn of_data(error: BlockError) -> Arc<BlockError> {
     tracing::error!(error = %chain(&error), "an object cannot be read");

@@ -27,10 +27,13 @@ impl Balancer {
 impl Layout {
     pub(super) fn balancer_config(&self, balancer: Balancer) -> String {
         format!(
-            "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
+            "data_dir = {}\nsealing_keys_file = {}\n{}{}{}\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
              [octavia]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
             quoted(&self.folder.join(balancer.name())),
             quoted(&self.sealing_keys()),
+            self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
+            self.api_setting("networks_api", self.nets.first().map(|net| net.port)),
+            self.api_setting("instances_api", self.hosts.first().map(|host| host.port)),
             self.common("fiberlb", &balancer.id.to_string(), balancer.port, balancer.admin_port),
             self.metadata("fiberlb"),
             self.machine_of(balancer.id),

@@ -69,6 +69,11 @@ impl Layout {
         )
     }
 
+    /// The line that names another service's control API, if this node has it.
+    pub(super) fn api_setting(&self, key: &str, port: Option<u16>) -> String {
+        port.map(|port| format!("{key} = \"{}\"\n", self.endpoint(port))).unwrap_or_default()
+    }
+
     /// By what a process on this machine is registered; nothing without ChainFire.
     pub(super) fn registry(&self, node: u64) -> String {
         let urls = self.member_urls();

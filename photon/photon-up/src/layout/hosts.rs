@@ -45,7 +45,7 @@ impl Host {
 
 impl Layout {
     /// The key by which PlasmaVMC has its images in LightningSTOR, as `photon` has printed it.
-    fn images_key(&self) -> PathBuf {
+    pub(crate) fn images_key(&self) -> PathBuf {
         self.pki().join("images-key.json")
     }
 

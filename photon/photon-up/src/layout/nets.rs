@@ -29,11 +29,15 @@ impl Layout {
         // Guests ask the network what PlasmaVMC's process of the same machine knows of them.
         let host = self.hosts.iter().find(|host| host.id == net.id && host.has_machine);
         let instances = host.map(|host| format!("instances = \"{}\"\n", self.endpoint(host.port)));
-        let node =
-            format!("[node]\nname = \"{}\"\n{}\n", self.machine_of(net.id), instances.unwrap_or_default());
+        let address = self.machine.as_ref().map(|_| format!("address = \"{}\"\n", self.address));
+        let zones = self.dns.map(|dns| format!("zones = \"127.0.0.1:{}\"\n", dns.dns_port));
+        let s3 = self.storage.first().map(|storage| format!("s3 = \"127.0.0.1:{}\"\n", storage.s3_port));
+        let settings: String = [address, instances, zones, s3].into_iter().flatten().collect();
+        let node = format!("[node]\nname = \"{}\"\n{settings}\n", self.machine_of(net.id));
         format!(
-            "data_dir = {}\n\n{}\n[metadata]\n{}\n{}[neutron]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
+            "data_dir = {}\n{}\n{}\n[metadata]\n{}\n{}[neutron]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
             quoted(&self.folder.join(net.name())),
+            self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
             self.common("prismnet", &net.id.to_string(), net.port, net.admin_port),
             self.metadata("prismnet"),
             if net.has_machine { node.as_str() } else { "" },

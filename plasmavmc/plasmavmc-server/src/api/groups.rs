@@ -4,14 +4,17 @@ use photon_records::Listed;
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, Group, ListGroupsRequest,
-    ListGroupsResponse, groups_server::Groups,
+    ListGroupsResponse, ResolvePortsRequest, ResolvePortsResponse, groups_server::Groups,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Api, Place, caller::Caller, wire};
 use crate::{
-    editor::{CreateGroup, DeleteGroup, Stored},
-    metadata::{keys::Kind, records::GroupRecord},
+    editor::{CreateGroup, DeleteGroup, EditError, Stored},
+    metadata::{
+        keys::Kind,
+        records::{GroupRecord, InstanceRecord},
+    },
 };
 
 #[tonic::async_trait]
@@ -47,5 +50,36 @@ impl Groups for Api {
         let Place { project, id } = self.find(&caller, &project, Kind::Group, &group).await?;
         self.editor.edit(&project, &caller.author(), &DeleteGroup { id }).await?;
         Ok(Response::new(DeleteGroupResponse {}))
+    }
+
+    async fn resolve_ports(
+        &self,
+        request: Request<ResolvePortsRequest>,
+    ) -> Result<Response<ResolvePortsResponse>, Status> {
+        let ResolvePortsRequest { project, instance, group } = request.get_ref();
+        let (caller, mut found) =
+            (Caller::admit_balancer(&request, project)?, ResolvePortsResponse::default());
+        let instances = if group.is_empty() {
+            vec![self.find(&caller, "", Kind::Instance, instance).await?.id]
+        } else {
+            let Place { id, .. } = self.find(&caller, "", Kind::Group, group).await?;
+            let group = self.editor.get::<GroupRecord>(Kind::Group, project, id).await?.record;
+            (found.group_id, found.group_name) = (id.to_string(), group.name);
+            group.members.into_keys().collect()
+        };
+        for id in instances {
+            let instance = match self.editor.get::<InstanceRecord>(Kind::Instance, project, id).await {
+                Err(EditError::Missing { .. }) if !group.is_empty() => continue,
+                stored => stored?.record,
+            };
+            found.instances.extend(
+                instance
+                    .nics
+                    .first()
+                    .filter(|_| !instance.is_going)
+                    .map(|nic| (nic.port.to_string(), instance.name)),
+            );
+        }
+        Ok(Response::new(found))
     }
 }

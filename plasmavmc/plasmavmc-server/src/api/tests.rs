@@ -53,7 +53,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 55, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 56, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -81,8 +81,8 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
-            | "ListOrphanVolumes" | "AdoptVolume" | "DiscardVolume" | "OpenCopy" | "CloseCopy"
-            | "DescribeGuest" => Code::PermissionDenied,
+            | "ListOrphanVolumes" | "ResolvePorts" | "AdoptVolume" | "DiscardVolume" | "OpenCopy"
+            | "CloseCopy" | "DescribeGuest" => Code::PermissionDenied,
             // They are known by their ids alone.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,
             // It names its project in a message within the first one.

@@ -57,7 +57,8 @@ impl Change for CreateInstance<'_> {
         }
         let Origin { new, image, template } = draft.origin(request).await?;
         let name = spec::host_name(self.host_name)?;
-        let keys = draft.keys(&request.key_pairs).await?;
+        let mut keys = draft.keys(&request.key_pairs).await?;
+        keys.extend(new.first_boot.keys.clone());
         let disks = draft.disks(id, request, image.as_ref()).await?;
         draft.held.gain(Quota::Instances, 1)?;
         draft.held.gain(Quota::Cpus, new.cpus.into())?;

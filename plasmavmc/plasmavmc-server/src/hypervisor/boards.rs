@@ -25,8 +25,14 @@ impl Boards {
             let accepted = format!("QEMU's program for x86-64, which can be used; this one cannot: {error}");
             ConfigError::invalid("node.qemu", format!("{qemu:?}"), accepted)
         };
-        let answered = timeout(ANSWERS_WITHIN, command.output()).await;
-        let answered = answered.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into()));
+        // On a very busy node it is slow, which is no fault of the configuration.
+        let mut output = std::pin::pin!(command.output());
+        let answered = loop {
+            match timeout(ANSWERS_WITHIN, &mut output).await {
+                Ok(answered) => break answered,
+                Err(_elapsed) => tracing::warn!(?qemu, "QEMU has not answered yet; still waiting"),
+            }
+        };
         let text = answered.map_err(unusable)?.stdout;
         let boards = Self::parse(&String::from_utf8_lossy(&text));
         boards.ok_or_else(|| unusable(io::Error::other("it knows no computer q35")).into())

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use futures::future::{join_all, try_join_all};
 use plasmavmc_proto::v1::InterfaceSpec;
 use prismnet_proto::v1::{
-    CreatePortRequest, DeletePortRequest, FixedIpSpec, FixedIpSpecs, GetNetworkRequest, GetPortRequest,
-    ListNetworksRequest, Network, Port, PortSpec, Texts, UpdatePortRequest,
+    CreatePortRequest, DeletePortRequest, EnsureDefaultNetworkRequest, FixedIpSpec, FixedIpSpecs,
+    GetNetworkRequest, GetPortRequest, ListNetworksRequest, Network, Port, PortSpec, Texts,
+    UpdatePortRequest, hosts_client::HostsClient,
 };
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -152,14 +153,25 @@ impl Networks {
         self.answer(self.ports().update_port(request).await).map(drop)
     }
 
-    /// A network by its id or name; without either, the only one of the project.
+    /// A network by its id or name; without either, the project's only one, or its default network.
     async fn network(&self, project: &str, named: &str) -> Result<Network, Status> {
         if !named.is_empty() {
-            let request = GetNetworkRequest { project: project.to_owned(), network: named.to_owned() };
-            return self.answer(self.networks().get_network(request).await);
+            return self.named_network(project, named).await;
         }
-        let request = ListNetworksRequest { project: project.to_owned(), page_size: 2, ..Default::default() };
+        let request = ListNetworksRequest { project: project.to_owned(), ..Default::default() };
         let mut found = self.answer(self.networks().list_networks(request).await)?.networks;
+        found.retain(|network| network.shared || !network.external || network.project_id == project);
+        let is_default = |network: &Network| network.name == "default" && network.project_id == project;
+        if found.iter().any(is_default) {
+            found.retain(is_default);
+        }
+        if found.iter().all(|network| network.external && !network.shared) {
+            let request = EnsureDefaultNetworkRequest { project: project.to_owned() };
+            match self.answer(HostsClient::new(self.channel.clone()).ensure_default_network(request).await) {
+                Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) => {}
+                created => return self.named_network(project, &created?.network_id).await,
+            }
+        }
         match (found.pop(), found.is_empty()) {
             (Some(only), true) => Ok(only),
             (Some(_), false) => Err(Status::invalid_argument(
@@ -169,6 +181,11 @@ impl Networks {
                 "the project has no network; create one, or say that the instance has no interface",
             )),
         }
+    }
+
+    async fn named_network(&self, project: &str, named: &str) -> Result<Network, Status> {
+        let request = GetNetworkRequest { project: project.to_owned(), network: named.to_owned() };
+        self.answer(self.networks().get_network(request).await)
     }
 }
 

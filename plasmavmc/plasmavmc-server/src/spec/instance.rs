@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 
-use super::{Invalid, at_most, host_name, in_range, interface::interfaces, quoted, tags, text};
+use super::{
+    Invalid, at_most, host_name, in_range, interface::interfaces, key_pair::public_key, quoted, tags, text,
+};
 use crate::metadata::records::{FirstBootRecord, ImageRecord, InstanceRecord, Power, Stamp};
 
 /// As many as have a number of their own in the interrupt controller that all guests know.
@@ -43,7 +45,10 @@ pub(crate) fn new_instance(
         },
         first_boot: FirstBootRecord {
             host_name: name.clone(),
-            keys: BTreeMap::new(),
+            keys: match request.public_key.as_str() {
+                "" => BTreeMap::new(),
+                key => [("(launch)".to_owned(), public_key(key)?)].into(),
+            },
             user_data: user_data(&request.user_data)?,
         },
         name,
@@ -175,6 +180,7 @@ mod tests {
             (CreateInstanceRequest { cpus: 256, ..named("") }, "cpus"),
             (CreateInstanceRequest { memory_mib: 8, ..named("") }, "memory_mib"),
             (CreateInstanceRequest { volumes: vec![String::new(); 16], ..named("") }, "volumes"),
+            (CreateInstanceRequest { public_key: "no key".to_owned(), ..named("") }, "public_key"),
             (CreateInstanceRequest { key_pairs: vec![String::new(); 101], ..named("") }, "key_pairs"),
             (CreateInstanceRequest { user_data: vec![7; 65_537], ..named("") }, "user_data"),
             (CreateInstanceRequest { tags: [(String::new(), long)].into(), ..named("") }, "tags"),

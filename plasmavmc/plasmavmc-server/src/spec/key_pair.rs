@@ -19,9 +19,17 @@ const ALGORITHMS: [&str; 7] = [
     "sk-ecdsa-sha2-nistp256@openssh.com",
 ];
 
-/// A public key as `authorized_keys` has it, without options.
 pub(crate) fn key_pair(request: &ImportKeyPairRequest) -> Result<KeyPairRecord, Invalid> {
-    let key = request.public_key.trim();
+    Ok(KeyPairRecord {
+        public_key: public_key(&request.public_key)?,
+        name: needed_name(&request.name)?,
+        stamp: Stamp::default(),
+    })
+}
+
+/// A public key as `authorized_keys` has it, without options.
+pub(super) fn public_key(text: &str) -> Result<String, Invalid> {
+    let key = text.trim();
     // Who takes the wrong file gives us the private key. It is not shown, wherever the error goes.
     let refused = || {
         let found = format!("a text of {} bytes", key.len());
@@ -33,11 +41,7 @@ pub(crate) fn key_pair(request: &ImportKeyPairRequest) -> Result<KeyPairRecord, 
     if !ALGORITHMS.contains(&algorithm) || !names(&data, algorithm) {
         return Err(refused());
     }
-    Ok(KeyPairRecord {
-        name: needed_name(&request.name)?,
-        public_key: text_within("public_key", key, KEY_BYTES_MAX).map_err(|_too_much| refused())?,
-        stamp: Stamp::default(),
-    })
+    text_within("public_key", key, KEY_BYTES_MAX).map_err(|_too_much| refused())
 }
 
 /// A key begins with the name of its algorithm, behind the length of that (RFC 4253 §6.6).

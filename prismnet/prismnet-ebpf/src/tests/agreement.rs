@@ -87,7 +87,9 @@ fn is_excused(fabric: &Fabric, packet: &Packet, verdict: Verdict, journey: &Jour
         // The first part was too large, and has stayed at the sender's machine.
         Fate::Dropped(Reason::LostFragment) => is_later,
         // Without ports, only one of them can be answered.
-        Fate::Dropped(Reason::TooManyFlows) => matches!(ip.payload, Payload::Other(_)),
+        Fate::Dropped(Reason::TooManyFlows) => {
+            matches!(ip.payload, Payload::Other(_) | Payload::Ports { .. })
+        }
         _ => {
             verdict == Verdict::Dropped(Reason::NoReceiver)
                 && fabric.networks[&OUTSIDE].gateways.contains(&ip.to)

@@ -115,6 +115,9 @@ fn body(ip: &Ip, room: usize) -> (u8, Vec<u8>, Option<usize>) {
         Payload::Neighbor { is_question, target, mac } => {
             return (protocol, neighbor(*is_question, *target, *mac), Some(2));
         }
+        Payload::Ports { from, to, .. } => {
+            ([from.to_be_bytes(), to.to_be_bytes(), [0, 0], [0, 0]].concat(), None)
+        }
         Payload::Other(_) => (Vec::new(), None),
         // A header of TCP that is cut off.
         Payload::Malformed => return (6, vec![0; 10], None),

@@ -138,7 +138,7 @@ fn payload(dice: &mut StdRng, from: IpAddr, to: IpAddr) -> Payload {
             let about = Ip { from: to, to: from, hops: 1, bytes: BYTES_MIN, fragment: None, payload };
             Payload::Error { kind: if is_ipv4 { 11 } else { 3 }, code: 0, about: Box::new(about) }
         }
-        _ => neighbor(dice, from).unwrap_or(Payload::Other(132)),
+        _ => neighbor(dice, from).unwrap_or(Payload::Ports { protocol: 132, from: client, to: 80 }),
     }
 }
 

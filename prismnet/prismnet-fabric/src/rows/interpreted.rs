@@ -98,6 +98,7 @@ impl Rows {
                 let from = match floats.next() {
                     _ if network == start => from,
                     Some(((_, float), _)) => *float,
+                    None if self.route(network, from) == Some(Way::Network(start)) => shared.unwrap_or(from),
                     None => shared?,
                 };
                 self.networks.get(&network)?;

@@ -1,7 +1,7 @@
 //! Who calls, and what is there for them. What belongs to another project is neither found nor listed, unless it is for everybody.
 
 use photon_projects::DEFAULT_PROJECT;
-use photon_runtime::{Action, Principal, Resource, authorize};
+use photon_runtime::{Action, MemberRole, Principal, Resource, authorize};
 use tonic::{Request, Status};
 
 use crate::{editor::Author, metadata::NAMESPACE};
@@ -30,6 +30,16 @@ impl Caller {
         let caller = Self(photon_runtime::principal(request)?.clone());
         caller.ensure_plugs()?;
         Ok(caller)
+    }
+
+    /// Authorizes whoever may write FiberLB's records. It acts with the rights of an editor of the project.
+    pub(super) fn admit_balancer<T>(request: &Request<T>, project: &str) -> Result<Self, Status> {
+        authorize(photon_runtime::principal(request)?, Action::Write, &Resource::Namespace("fiberlb"))?;
+        Ok(Self(Principal::Member {
+            name: "service fiberlb".to_owned(),
+            project: project.to_owned(),
+            role: MemberRole::Editor,
+        }))
     }
 
     /// Authorizes the process of another machine.

@@ -33,7 +33,10 @@ impl Api {
         if named.parse::<IpAddr>().is_ok() {
             return Ok(End::Address(spec::address(field, named).map_err(EditError::from)?));
         }
-        let Place { project, id } = self.find(caller, project, Kind::Port, named).await?;
+        let Place { project, id } = match self.find(caller, project, Kind::Port, named).await {
+            Err(status) if status.code() == tonic::Code::NotFound && named == "host" => return Ok(End::Host),
+            found => found?,
+        };
         let port: Stored<PortRecord> = self.editor.object(Kind::Port, &project, id).await?;
         Ok(End::Port(port.id))
     }
@@ -97,14 +100,19 @@ impl Explanations for Api {
 }
 
 /// What a request asks about.
-fn traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
+pub(super) fn traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
     let found = u16::try_from(port).ok().filter(|port| *port > 0);
     let found = found.ok_or_else(|| Invalid::new("port", port, "1 to 65535"));
     match protocol {
         1 | 58 => Ok(Traffic::Ping),
         6 => found.map(Traffic::Tcp),
         17 => found.map(Traffic::Udp),
-        _ => Err(Invalid::new("protocol", protocol, "6 (TCP), 17 (UDP), or 1 and 58 (pings)")),
+        33 | 132 | 136 => found.map(|port| Traffic::Ports(protocol.to_le_bytes()[0], port)),
+        _ => Err(Invalid::new(
+            "protocol",
+            protocol,
+            "6 (TCP), 17 (UDP), 132 (SCTP), 33 (DCCP), 136 (UDP-Lite), or 1 and 58 (pings)",
+        )),
     }
 }
 

@@ -21,7 +21,8 @@ impl From<EditError> for Status {
             | EditError::RuleTwice { .. }
             | EditError::AddressTaken { .. }
             | EditError::MacTaken { .. } => Code::AlreadyExists,
-            EditError::InUse { .. }
+            EditError::Conflict(_)
+            | EditError::InUse { .. }
             | EditError::Withheld(Withheld::Closed | Withheld::Going(_) | Withheld::InUse { .. }) => {
                 Code::FailedPrecondition
             }

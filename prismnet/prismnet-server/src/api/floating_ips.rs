@@ -4,7 +4,7 @@ use metadata_store::Version;
 use photon_records::Listed;
 use photon_runtime::Action;
 use prismnet_proto::v1::{
-    CreateFloatingIpRequest, DeleteFloatingIpRequest, DeleteFloatingIpResponse, FloatingIp,
+    CreateFloatingIpRequest, DeleteFloatingIpRequest, DeleteFloatingIpResponse, FloatingIp, FloatingIpSpec,
     GetFloatingIpRequest, ListFloatingIpsRequest, ListFloatingIpsResponse, UpdateFloatingIpRequest,
     floating_ips_server::FloatingIps,
 };
@@ -16,6 +16,28 @@ use crate::{
     metadata::{keys::Kind, records::FloatingIpRecord},
 };
 
+impl Api {
+    async fn with_checked_name(
+        &self,
+        caller: &Caller,
+        mut spec: FloatingIpSpec,
+    ) -> Result<FloatingIpSpec, Status> {
+        if let Some(name) = &mut spec.dns_name {
+            *name = self.dns.check(name, caller.is_operator()).await?;
+        }
+        Ok(spec)
+    }
+
+    /// The names of floating IPs, if this is the first living node, which publishes them.
+    pub(crate) async fn dns_names(self) -> Option<photon_addresses::dns::Names> {
+        let living = self.machines.living().await.ok()?;
+        let plan = self.witness.as_ref()?.plans.borrow();
+        let is_current =
+            plan.version > Version::ABSENT && living.values().all(|node| node.version <= plan.version);
+        (is_current && living.keys().next() == self.machine.as_ref()).then(|| plan.dns_names())
+    }
+}
+
 #[tonic::async_trait]
 impl FloatingIps for Api {
     async fn create_floating_ip(
@@ -24,7 +46,8 @@ impl FloatingIps for Api {
     ) -> Result<Response<FloatingIp>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateFloatingIpRequest { project, spec } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) =
+            (self.project(&caller, &project).await?, self.with_checked_name(&caller, given(spec)?).await?);
         let change = CreateFloatingIp { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))
@@ -62,7 +85,7 @@ impl FloatingIps for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateFloatingIpRequest { project, floating_ip, spec, expected_version } = request.into_inner();
         let Place { project, id } = self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
-        let spec = given(spec)?;
+        let spec = self.with_checked_name(&caller, given(spec)?).await?;
         let change = UpdateFloatingIp { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))

@@ -9,7 +9,7 @@ use prismnet_proto::v1::{
     ListRulesRequest, ListRulesResponse, ListSecurityGroupsRequest, ListSecurityGroupsResponse, Rule,
     SecurityGroup, UpdateSecurityGroupRequest, security_groups_server::SecurityGroups,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::{Api, Place, caller::Caller, given, wire};
@@ -48,6 +48,24 @@ impl Api {
         let id = self.editor.id(Kind::Rule, &own, named).await?;
         let is_anywhere = project.is_empty() && caller.sees_all();
         Ok(self.editor.rule((!is_anywhere).then_some(own.as_str()), id).await?)
+    }
+
+    /// Finds a group. Every project has one called `default` as soon as somebody asks for it.
+    pub(super) async fn find_group(
+        &self,
+        caller: &Caller,
+        project: &str,
+        named: &str,
+    ) -> Result<Place, Status> {
+        match self.find(caller, project, Kind::Group, named).await {
+            Err(status) if status.code() == Code::NotFound && named == "default" => {
+                match self.create_usual_group(caller, project).await {
+                    Err(status) if status.code() != Code::AlreadyExists => Err(status),
+                    _ => self.find(caller, project, Kind::Group, named).await,
+                }
+            }
+            found => found,
+        }
     }
 
     /// Creates the group that ports come into for which none is named. Otherwise the first one of them does.
@@ -132,7 +150,7 @@ impl SecurityGroups for Api {
     ) -> Result<Response<AddRulesResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let AddRulesRequest { project, security_group, rules } = request.into_inner();
-        let Place { project, id: group } = self.find(&caller, &project, Kind::Group, &security_group).await?;
+        let Place { project, id: group } = self.find_group(&caller, &project, &security_group).await?;
         let change = AddRules { group, rules: &rules };
         let (made, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let rule = |(id, record)| wire::rule(group, Stored { project: project.clone(), id, version, record });

@@ -139,9 +139,14 @@ impl Machines for Api {
         let name = request.into_inner().name;
         let (store, key) = (self.editor.store(), keys::machine(&name));
         let found = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        let missing = || Status::not_found(format!("there is no machine {}", quoted(&name)));
-        let mut commit = Commit::delete(&key, found.ok_or_else(missing)?.version);
-        if !self.machines.living().await.map_err(EditError::from)?.contains_key(&name) {
+        // One that was stopped in order has left only its address.
+        if found.is_none()
+            && store.get(&keys::host(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
+        {
+            return Err(Status::not_found(format!("there is no machine {}", quoted(&name))));
+        }
+        let mut commit = found.as_ref().map(|found| Commit::delete(&key, found.version)).unwrap_or_default();
+        if found.is_none() || !self.machines.living().await.map_err(EditError::from)?.contains_key(&name) {
             // Its address may be somebody else's by now. A machine that lives keeps it, since it tells that only when it starts.
             commit.writes.push(Write::Delete { key: keys::host(&name) });
         }

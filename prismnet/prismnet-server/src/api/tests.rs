@@ -185,7 +185,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 54, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 61, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -193,7 +193,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
         assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListMachines" => Code::PermissionDenied,
-            "GetProject" | "AwaitVersion" => Code::Ok,
+            "GetProject" | "GetDefaults" | "AwaitVersion" => Code::Ok,
             list if list.starts_with("List") => Code::Ok,
             // They name nothing.
             get if get.starts_with("Get") || get == "Why" => Code::InvalidArgument,

@@ -44,6 +44,7 @@ pub(super) fn network(
         port_security_enabled: record.guards_ports,
         dns_domain: record.dns_domain,
         flow_records: !record.is_unrecorded,
+        nat: record.has_nat,
         subnet_ids: subnets.iter().map(Uuid::to_string).collect(),
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
@@ -138,6 +139,7 @@ fn binding(BindingRecord { machine, plug }: BindingRecord) -> v1::Binding {
         PlugRecord::Tap { device, user } => {
             Place::Tap(v1::TapPlace { device: device.unwrap_or_default(), user })
         }
+        PlugRecord::Host { .. } => return v1::Binding { machine, place: None },
     };
     v1::Binding { machine, place: Some(place) }
 }
@@ -234,6 +236,7 @@ pub(super) fn floating_ip(stored: Stored<FloatingIpRecord>) -> v1::FloatingIp {
     let Stored { project, id, version, record } = stored;
     let target = record.target.as_ref();
     v1::FloatingIp {
+        dns_name: record.dns_name,
         id: id.to_string(),
         project_id: project,
         address: record.address.to_string(),

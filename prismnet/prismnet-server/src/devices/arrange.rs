@@ -1,20 +1,30 @@
 //! Makes interfaces, and takes them away.
 
-use std::{collections::HashMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+    sync::Arc,
+};
 
-use prismnet_fabric::{Device, Here};
+use photon_addresses::link::is_routable;
+use prismnet_fabric::{Device, Here, Mac, reserved::NAT_NETWORK};
+use prismnet_proto::hosts::alias_interface;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
 
 use super::{
-    Arranged, Devices, OVERLAY, OWN_MTU, Outside, Purpose, TO_ROOM, Trouble, Troubles, Wishes,
+    Arranged, Devices, OVERLAY, OWN_MTU, Outside, Purpose, TO_NAT, TO_ROOM, Trouble, Troubles, Wishes, host,
+    inside,
     links::Link,
     make,
     namespace::Namespace,
     steps::{Form, Steps, steps},
     tap::Tap,
 };
-use crate::{metadata::records::PlugRecord, plan::Plug};
+use crate::{
+    metadata::records::PlugRecord,
+    plan::{Plug, hosts},
+};
 
 const VETH: &str = "veth";
 const TAP: &str = "tun";
@@ -46,14 +56,32 @@ impl Devices {
         if self.settled.len() > wishes.plugs.len() {
             self.settled.retain(|id, _| wishes.plugs.contains_key(id));
         }
-        Ok(self.arranged(wishes, troubles))
+        let mut arranged = self.arranged(wishes, troubles);
+        if !wishes.outsides.is_empty() {
+            arranged.addresses = inside::all_addresses(&mut self.kernel)?
+                .into_keys()
+                .filter(|address| is_routable(*address))
+                .collect();
+        }
+        Ok(arranged)
     }
 
     /// What is wanted, by names. Of two ports with the same one, one is in trouble.
     fn wanted<'a>(&self, wishes: &'a Wishes, troubles: &mut Troubles) -> HashMap<&'a str, Form> {
-        let overlay = Form { purpose: Purpose::Overlay, kind: VXLAN, mtu: OWN_MTU, is_moved: false };
+        let is_moved = self
+            .links
+            .named(OVERLAY)
+            .and_then(|link| link.vxlan_port)
+            .is_some_and(|port| port != wishes.vxlan_port());
+        let overlay = Form { purpose: Purpose::Overlay, kind: VXLAN, mtu: OWN_MTU, is_moved };
         let mut wanted = HashMap::with_capacity(2 + wishes.outsides.len() + wishes.plugs.len());
         wanted.insert(OVERLAY, overlay);
+        if wishes.outsides.contains_key(&NAT_NETWORK) {
+            wanted.insert(
+                TO_NAT,
+                Form { purpose: Purpose::Outside(NAT_NETWORK), kind: VETH, mtu: OWN_MTU, is_moved: false },
+            );
+        }
         if wishes.room.is_some() {
             let is_moved = self.links.named(TO_ROOM).is_some_and(|link| self.to_room != Some(link.index));
             let form = Form { purpose: Purpose::Services, kind: VETH, mtu: OWN_MTU, is_moved };
@@ -91,6 +119,7 @@ impl Devices {
                 is_there.is_ok_and(|is_there| !is_there)
             }
             (None, PlugRecord::Tap { .. }) => false,
+            (None, PlugRecord::Host { index, .. }) => link.other != Some(*index),
         }
     }
 
@@ -116,7 +145,14 @@ impl Devices {
         let failed = |error| Trouble::Make(name.to_owned(), form.kind, error);
         let mut tap = None;
         match form.purpose {
-            Purpose::Overlay => make::overlay(&mut self.kernel, name, form.mtu, self.mark).map_err(failed)?,
+            Purpose::Overlay => {
+                make::overlay(&mut self.kernel, name, wishes.vxlan_port(), form.mtu, self.mark)
+                    .map_err(failed)?
+            }
+            Purpose::Outside(NAT_NETWORK) => {
+                host::create(&mut self.kernel, name, hosts::interface(NAT_NETWORK), Mac::NETWORK, self.mark)
+                    .map_err(failed)?
+            }
             Purpose::Outside(vni) => {
                 let outside = wishes.outsides.get(&vni);
                 let below = outside.and_then(|outside| self.below(outside)).map(|below| below.index);
@@ -153,6 +189,10 @@ impl Devices {
     /// Makes the interface of a port. A device for virtual machines has to be kept.
     fn plug_in(&mut self, plug: &Plug) -> Result<Option<Tap>, Trouble> {
         match &plug.place {
+            PlugRecord::Host { index, .. } => {
+                let made = host::create(&mut self.kernel, &plug.device, *index, plug.mac, self.mark);
+                made.map(|()| None).map_err(|error| Trouble::Make(plug.device.clone(), VETH, error))
+            }
             PlugRecord::Tap { user, .. } => {
                 let made = Tap::create(&plug.device, *user).map(Some);
                 made.map_err(|error| Trouble::Make(plug.device.clone(), TAP, error))
@@ -179,12 +219,15 @@ impl Devices {
     /// What the machine has now.
     fn arranged(&self, wishes: &Wishes, mut troubles: Troubles) -> Arranged {
         let own = |name: &str| self.links.named(name).filter(|link| link.group == self.mark);
-        let mut here = Here::default();
+        let (mut here, mut vips) = (Here::default(), BTreeMap::new());
         for (id, plug) in &wishes.plugs {
             let is_anothers = matches!(troubles.get(&Purpose::Port(*id)), Some(Trouble::Twice(_)));
             if let Some(Link { index, .. }) = own(&plug.device).filter(|_| !is_anothers) {
                 let is_namespace = matches!(plug.place, PlugRecord::Namespace { .. });
                 here.devices.insert(*id, Device { interface: *index, is_namespace });
+                if let PlugRecord::Host { address, .. } = plug.place {
+                    vips.extend(alias_interface(address).map(|index| (index, *id)));
+                }
             }
         }
         for (vni, outside) in &wishes.outsides {
@@ -192,6 +235,15 @@ impl Devices {
                 Some((_, device)) => own(device),
                 None => self.below(outside),
             };
+            if let Some(link) = link
+                && let Some(master) =
+                    link.master.and_then(|master| self.links.all().find(|other| other.index == master))
+                && master.kind != "vrf"
+            {
+                troubles
+                    .insert(Purpose::Outside(*vni), Trouble::Member(link.name.clone(), master.name.clone()));
+                continue;
+            }
             if let Some(link) = link {
                 here.outsides.insert(*vni, link.index);
                 continue;
@@ -204,6 +256,14 @@ impl Devices {
             troubles.entry(Purpose::Outside(*vni)).or_insert_with(trouble);
         }
         let [overlay, services] = [OVERLAY, TO_ROOM].map(|name| own(name).map(|link| link.index));
-        Arranged { here, overlay, services, troubles }
+        Arranged {
+            here,
+            overlay,
+            services,
+            troubles,
+            vips,
+            addresses: Vec::new(),
+            vxlan_port: wishes.vxlan_port(),
+        }
     }
 }

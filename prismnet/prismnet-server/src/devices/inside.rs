@@ -46,7 +46,21 @@ pub(super) fn addresses(kernel: &mut Netlink, interface: u32) -> io::Result<BTre
     Ok(found)
 }
 
+/// All addresses with their interfaces.
+pub(super) fn all_addresses(kernel: &mut Netlink) -> io::Result<BTreeMap<IpAddr, u32>> {
+    let mut found = BTreeMap::new();
+    kernel.list(RouteNetlinkMessage::GetAddress(AddressMessage::default()), |_, body| {
+        found.extend(read_address(body).map(|(address, interface, _)| (address.addr(), interface)));
+    })?;
+    Ok(found)
+}
+
 fn address_of(interface: u32, body: &[u8]) -> Option<IpNet> {
+    read_address(body).filter(|(_, at, is_ours)| *is_ours && *at == interface).map(|(address, ..)| address)
+}
+
+/// An address, its interface, and whether it is from here.
+fn read_address(body: &[u8]) -> Option<(IpNet, u32, bool)> {
     let (head, attributes) = body.split_first_chunk::<ADDRESS_HEAD_BYTES>()?;
     let (mut address, mut is_ours) = (None, false);
     each(attributes, |kind, data| match kind {
@@ -55,8 +69,7 @@ fn address_of(interface: u32, body: &[u8]) -> Option<IpNet> {
         IFA_PROTO => is_ours = data == [MARK],
         _ => {}
     });
-    let is_there = is_ours && number(&head[4..]) == Some(interface);
-    IpNet::new(address.filter(|_| is_there)?, head[1]).ok()
+    Some((IpNet::new(address?, head[1]).ok()?, number(&head[4..])?, is_ours))
 }
 
 /// Gives an address to an interface. IPv6 does not first ask whether somebody else has it, or the first packets would be lost.

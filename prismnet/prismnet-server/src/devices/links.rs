@@ -10,7 +10,7 @@ use rtnetlink::{
     packet_core::NLM_F_ACK,
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkHeader},
+        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkHeader, LinkMessage},
     },
 };
 
@@ -23,9 +23,12 @@ const HEAD_BYTES: usize = 16;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_MTU: u16 = 4;
 const IFLA_LINK: u16 = 5;
+const IFLA_MASTER: u16 = 10;
 const IFLA_LINKINFO: u16 = 18;
 const IFLA_GROUP: u16 = 27;
 const IFLA_INFO_KIND: u16 = 1;
+const IFLA_INFO_DATA: u16 = 2;
+const IFLA_VXLAN_PORT: u16 = 15;
 
 /// An interface.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,6 +43,9 @@ pub(super) struct Link {
     pub(super) is_up: bool,
     /// The interface at the other end of a pair, or below it.
     pub(super) other: Option<u32>,
+    /// The bridge or bond that it is a member of.
+    pub(super) master: Option<u32>,
+    pub(super) vxlan_port: Option<u16>,
 }
 
 /// What has happened to interfaces.
@@ -69,10 +75,17 @@ impl Link {
             IFLA_IFNAME => link.name = text(data),
             IFLA_MTU => link.mtu = number(data).unwrap_or_default(),
             IFLA_LINK => link.other = number(data),
+            IFLA_MASTER => link.master = number(data),
             IFLA_GROUP => link.group = number(data).unwrap_or_default(),
             IFLA_LINKINFO => each(data, |part, data| {
                 if part == IFLA_INFO_KIND {
                     link.kind = text(data);
+                } else if part == IFLA_INFO_DATA && link.kind == "vxlan" {
+                    each(data, |setting, data| {
+                        if setting == IFLA_VXLAN_PORT {
+                            link.vxlan_port = data.first_chunk().copied().map(u16::from_be_bytes);
+                        }
+                    });
                 }
             }),
             _ => {}
@@ -82,7 +95,16 @@ impl Link {
 
     /// The interface of this name.
     pub(super) fn find(kernel: &mut Netlink, name: &str) -> io::Result<Self> {
-        let question = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_name(name).build());
+        Self::ask(kernel, LinkUnspec::new_with_name(name).build())
+    }
+
+    /// The interface with this index.
+    pub(super) fn at(kernel: &mut Netlink, index: u32) -> io::Result<Self> {
+        Self::ask(kernel, LinkUnspec::new_with_index(index).build())
+    }
+
+    fn ask(kernel: &mut Netlink, which: LinkMessage) -> io::Result<Self> {
+        let question = RouteNetlinkMessage::GetLink(which);
         let mut found = None;
         kernel.ask(question, NLM_F_ACK, |_, body| found = Self::read(body))?;
         found.ok_or_else(|| io::ErrorKind::NotFound.into())

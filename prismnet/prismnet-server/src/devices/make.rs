@@ -18,9 +18,6 @@ use rtnetlink::{
 use super::{links::Link, netlink::Netlink};
 use crate::plan::Plug;
 
-/// What VXLAN has (RFC 7348).
-const VXLAN_PORT: u16 = 4789;
-
 /// The machine's end of a port, and the other one in a network namespace. Fails with [`io::ErrorKind::AlreadyExists`] if that has an interface of the
 /// same name.
 pub(super) fn pair(
@@ -37,8 +34,8 @@ pub(super) fn pair(
 }
 
 /// The interface by which machines exchange packets. The program says for each where it goes, so that nothing is learned or flooded.
-pub(super) fn overlay(kernel: &mut Netlink, name: &str, mtu: u32, mark: u32) -> io::Result<()> {
-    let link = LinkMessageBuilder::<LinkVxlan>::new(name).collect_metadata(true).port(VXLAN_PORT);
+pub(super) fn overlay(kernel: &mut Netlink, name: &str, port: u16, mtu: u32, mark: u32) -> io::Result<()> {
+    let link = LinkMessageBuilder::<LinkVxlan>::new(name).collect_metadata(true).port(port);
     let link = link.learning(false).udp_zero_csum6_rx(true);
     create(kernel, link.mtu(mtu).link_group(mark).build())
 }
@@ -64,7 +61,7 @@ pub(super) fn vlan(kernel: &mut Netlink, name: &str, (below, id): (u32, u16), ma
     create(kernel, LinkVlan::new(name, below, id).link_group(mark).build())
 }
 
-fn create(kernel: &mut Netlink, link: LinkMessage) -> io::Result<()> {
+pub(super) fn create(kernel: &mut Netlink, link: LinkMessage) -> io::Result<()> {
     kernel.order(RouteNetlinkMessage::NewLink(link), NLM_F_CREATE | NLM_F_EXCL)
 }
 

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
+use prismnet_fabric::reserved::NAT_NETWORK;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
 
 use super::{
-    Arranged, Devices, OVERLAY, Purpose, Settled, TO_ROOM, Trouble, Wishes,
+    Arranged, Devices, OVERLAY, Purpose, Settled, TO_ROOM, Trouble, Wishes, host,
     namespace::{self, Namespace},
 };
 use crate::{metadata::records::PlugRecord, plan::Plug};
@@ -18,7 +19,7 @@ impl Devices {
             && let Err(error) = self.raise(overlay)
         {
             let trouble = match error.kind() {
-                io::ErrorKind::AddrInUse => Trouble::NoOverlay(error),
+                io::ErrorKind::AddrInUse => Trouble::NoOverlay(wishes.vxlan_port(), error),
                 _ => Trouble::Change(OVERLAY.to_owned(), error),
             };
             arranged.troubles.insert(Purpose::Overlay, trouble);
@@ -27,6 +28,18 @@ impl Devices {
             && let Err(error) = self.raise(services)
         {
             arranged.troubles.insert(Purpose::Services, Trouble::Change(TO_ROOM.to_owned(), error));
+        }
+        match arranged.here.outsides.get(&NAT_NETWORK) {
+            Some(link) => {
+                let ready = self
+                    .nat
+                    .ensure(&mut self.kernel, *link, wishes.vxlan_port())
+                    .and_then(|()| self.raise(*link));
+                arranged
+                    .troubles
+                    .extend(ready.err().map(|error| (Purpose::Outside(NAT_NETWORK), Trouble::Nat(error))));
+            }
+            None => self.nat.remove(),
         }
         for (vni, index) in &arranged.here.outsides {
             let outside = wishes.outsides.get(vni).and_then(|outside| outside.vlan.as_ref());
@@ -60,11 +73,18 @@ impl Devices {
     fn give(&mut self, id: Uuid, plug: &Arc<Plug>, interface: u32) -> Result<(), Trouble> {
         self.raise(interface).map_err(|error| Trouble::Change(plug.device.clone(), error))?;
         let known = self.settled.get(&id).filter(|settled| settled.interface == interface);
-        if known.is_some_and(|settled| Arc::ptr_eq(&settled.plug, plug)) {
+        let is_down = matches!(plug.place, PlugRecord::Host { index, .. } if !self.links.is_up(index));
+        if !is_down && known.is_some_and(|settled| Arc::ptr_eq(&settled.plug, plug)) {
             return Ok(());
         }
         let namespace = match &plug.place {
             PlugRecord::Tap { .. } => None,
+            PlugRecord::Host { index, address } => {
+                let configured =
+                    host::configure(&mut self.kernel, *index, (*address).into(), plug.mtu.into());
+                configured.map_err(|error| Trouble::Change(host::name(*index), error))?;
+                None
+            }
             PlugRecord::Namespace { path, interface: name } => match Namespace::open(path) {
                 Ok(namespace) => {
                     namespace.settle(name, interface, plug)?;
@@ -81,6 +101,7 @@ impl Devices {
 
     /// Takes away all interfaces of the machine's own, and waits until they are gone.
     pub(crate) fn remove(mut self) -> io::Result<()> {
+        self.nat.remove();
         let own = self.links.all().filter(|link| link.group | 1 == self.mark | 1).map(|link| link.index);
         let own: BTreeSet<u32> = own.collect();
         let going = self.graves.buried.clone();

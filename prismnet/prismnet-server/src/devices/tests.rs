@@ -219,7 +219,9 @@ fn guest_is_known_by_its_interface_and_answered_also_when_somebody_has_deleted_t
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let tasks = Tasks::new(Shutdown::default());
         let (instances, metrics) = (Instances::default(), Metrics::new("prismnet"));
-        let start = async { services::start(&room, books, &[], instances, &metrics, &tasks) };
+        let (reception, node) =
+            (services::Reception::new(books, &metrics), crate::config::NodeConfig::default());
+        let start = async { services::listen(&room, reception, &node, instances, &tasks) };
         runtime.block_on(start).unwrap();
         let wishes = Wishes { room: Some(room), ..Wishes::default() };
         let mut kernel = Netlink::open().unwrap();

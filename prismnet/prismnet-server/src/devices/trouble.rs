@@ -29,9 +29,13 @@ pub(crate) enum Trouble {
     #[error("the interface {0} cannot be made; that takes CAP_NET_ADMIN, and {1} in the kernel")]
     Make(String, &'static str, #[source] io::Error),
     #[error(
-        "machines cannot exchange packets, because another VXLAN interface has UDP port 4789 here; delete that"
+        "machines cannot exchange packets, because another VXLAN interface has UDP port {0} here; delete that, or set node.vxlan_port on all nodes"
     )]
-    NoOverlay(#[source] io::Error),
+    NoOverlay(u16, #[source] io::Error),
+    #[error("the interface {0} is a member of {1}; name {1} in node.physical")]
+    Member(String, String),
+    #[error("could not set up NAT, which needs the package nftables")]
+    Nat(#[source] io::Error),
     /// Packets that come by it would be the machine's own business.
     #[error("the interface stays closed")]
     NoProgram(#[source] prismnet_ebpf::Error),

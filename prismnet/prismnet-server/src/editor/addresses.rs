@@ -121,6 +121,16 @@ impl Draft<'_, '_> {
             return Err(Invalid::new("address", address, format!("one of {}", cidrs.join(", "))).into());
         };
         ensure_fits(&subnet.record, address, offer)?;
+        if offer.before.iter().all(|own| own.address != address)
+            && self.reserved_in(subnet).await?.contains(&address)
+        {
+            return Err(Invalid::new(
+                "address",
+                address,
+                "another address; a node of the cloud has this one",
+            )
+            .into());
+        }
         let granted = AddressOfPort { subnet: subnet.id, address };
         self.ensure_free(granted, offer.before).await?;
         Ok(granted)
@@ -154,7 +164,10 @@ impl Draft<'_, '_> {
         taken: &[IpAddr],
     ) -> Result<Option<IpAddr>, EditError> {
         let (id, record, store) = (subnet.id, &subnet.record, self.records.store());
-        let is_reserved = |address: IpAddr| record.gateway == Some(address) || taken.contains(&address);
+        let of_nodes = self.reserved_in(subnet).await?;
+        let is_reserved = |address: IpAddr| {
+            record.gateway == Some(address) || of_nodes.contains(&address) || taken.contains(&address)
+        };
         if let Some(address) = ipam::self_made(record, mac) {
             // Only who has the same MAC address has it, and the commit finds that out.
             return Ok(Some(address).filter(|address| !is_reserved(*address)));

@@ -93,7 +93,7 @@ fn name(record: Option<&PortRecord>) -> &str {
 fn belongings(record: Option<&PortRecord>) -> BTreeSet<String> {
     let Some(record) = record else { return BTreeSet::new() };
     let addresses = record.addresses.iter().map(|own| keys::address(own.subnet, own.address));
-    addresses.chain([keys::mac(record.network, record.mac)]).collect()
+    addresses.chain([keys::mac(record.network, record.mac)]).chain(record.alias.map(keys::alias)).collect()
 }
 
 /// What the port cannot be without.

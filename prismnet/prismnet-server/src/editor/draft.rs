@@ -25,6 +25,8 @@ pub(crate) struct Draft<'a, 's> {
     pub(super) known: &'a Known,
     /// See [`Editor::as_neutron`].
     pub(super) is_neutrons: bool,
+    /// An operator has the router of a single node share that node's address.
+    pub(super) may_share_node_address: bool,
     /// What the project has after the change.
     pub(super) held: Held,
     /// What it has before, and the version of that.
@@ -48,6 +50,7 @@ impl<'a, 's> Draft<'a, 's> {
             author,
             known: &editor.known,
             is_neutrons: editor.is_neutrons,
+            may_share_node_address: false,
             held: before.1.clone(),
             before,
             depends_on_held: false,
@@ -141,6 +144,15 @@ impl<'a, 's> Draft<'a, 's> {
     /// The same for something of the project.
     pub(super) fn keep_own(&mut self, kind: Kind, id: Uuid, version: Version) {
         self.keep(kind, &Stored { project: self.project.to_owned(), id, version, record: () });
+    }
+
+    /// Raises the revision of something whose rules or subnets change, as Neutron's clients expect.
+    pub(super) async fn touch<E: Entity>(&mut self, kind: Kind, id: Uuid) -> Result<(), EditError> {
+        if self.is_neutrons {
+            let (version, record): (_, E) = self.object(kind, id).await?;
+            self.records.replace(keys::object(kind, self.project, id), version, &record)?;
+        }
+        Ok(())
     }
 
     /// If anything comes to the project or goes meanwhile, the change is decided again.

@@ -34,6 +34,7 @@ impl Change for CreateFloatingIp<'_> {
             holder,
             address,
             target: None,
+            dns_name: String::new(),
             description: String::new(),
             stamp: draft.stamp(),
             notes: Notes::default(),

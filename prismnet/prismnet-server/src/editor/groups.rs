@@ -68,6 +68,9 @@ impl Change for UpdateGroup<'_> {
         let (version, before): (_, GroupRecord) = draft.expected(Kind::Group, self.id, self.expected).await?;
         let record = spec::group(self.spec, Some(before.clone()))?;
         let record = GroupRecord { stamp: draft.restamp(&before.stamp), ..record };
+        if draft.is_neutrons && before.name == USUAL_GROUP && record.name != USUAL_GROUP {
+            return Err(EditError::Conflict("the default security group cannot be renamed"));
+        }
         draft.rename(Kind::Group, self.id, &before.name, &record.name).await?;
         draft.records.replace(keys::object(Kind::Group, draft.project, self.id), version, &record)?;
         Ok(record)

@@ -88,6 +88,9 @@ impl Draft<'_, '_> {
             None => self.add_interface(router, &subnet).await?,
         };
         record.interfaces.insert(subnet.id, port);
+        if let Some(outside) = record.outside.as_mut().filter(|_| self.author.is_operator) {
+            outside.routed.insert(subnet.id);
+        }
         Ok(())
     }
 

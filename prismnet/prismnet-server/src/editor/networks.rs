@@ -32,7 +32,15 @@ impl Change for CreateNetwork<'_> {
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
         let record = spec::network(self.spec, None, draft.author.is_operator)?;
-        let record = NetworkRecord { vni: rand::random_range(VNIS), stamp: draft.stamp(), ..record };
+        if record.has_nat {
+            draft.ensure_nat_allowed().await?;
+        }
+        let mtu = if self.spec.mtu.is_some() {
+            record.mtu
+        } else {
+            spec::fitting_mtu(&record, &draft.hosts().await?)
+        };
+        let record = NetworkRecord { mtu, vni: rand::random_range(VNIS), stamp: draft.stamp(), ..record };
         let id = Uuid::now_v7();
         draft.held.gain(Kind::Network, 1)?;
         draft.rename(Kind::Network, id, "", &record.name).await?;
@@ -71,6 +79,9 @@ impl Change for UpdateNetwork<'_> {
             draft.expected(Kind::Network, self.id, self.expected).await?;
         let record = spec::network(self.spec, Some(before.clone()), draft.author.is_operator)?;
         let record = NetworkRecord { stamp: draft.restamp(&before.stamp), ..record };
+        if record.has_nat && !before.has_nat {
+            draft.ensure_nat_allowed().await?;
+        }
         if record.mtu < before.mtu {
             let network =
                 Stored { project: draft.project.to_owned(), id: self.id, version, record: before.clone() };

@@ -55,6 +55,7 @@ impl Draft<'_, '_> {
         wanted: Option<IpAddr>,
     ) -> Result<(Uuid, IpAddr), EditError> {
         let subnets = self.subnets_of(network).await?;
+        self.ensure_may_choose(&network.record, wanted)?;
         let mut port = spec::new_port(network.id, ipam::mac(rand::random()), false);
         let offer = Offer { subnets: &subnets, mac: port.mac, before: &[], may_be_gateway: false };
         let own = self.grant(Wish { subnet: None, address: wanted }, offer, &[]).await?;
@@ -104,6 +105,8 @@ impl Draft<'_, '_> {
             };
         };
         let translates = spec.snat.unwrap_or_else(|| before.as_ref().is_none_or(|before| before.translates));
+        self.may_share_node_address =
+            wanted.is_some() && self.author.is_operator && self.hosts().await?.len() == 1;
         let stays = before.as_ref().filter(|before| before.network == network.id);
         let (port, address) = match (stays, &before) {
             (Some(stays), _) => {
@@ -117,7 +120,17 @@ impl Draft<'_, '_> {
                 self.enter(&network, (owners::GATEWAY, router), wanted).await.map_err(of_router)?
             }
         };
-        record.outside = Some(OutsideRecord { network: network.id, port, address, translates });
+        self.may_share_node_address = false;
+        // Only who names the external network or NAT has looked at what is routed.
+        let routed = match self.author.is_operator && (spec.snat.is_some() || spec.external_network.is_some())
+        {
+            true => record.interfaces.keys().copied().collect(),
+            false => stays
+                .filter(|stays| stays.translates == translates)
+                .map(|stays| stays.routed.clone())
+                .unwrap_or_default(),
+        };
+        record.outside = Some(OutsideRecord { network: network.id, port, address, translates, routed });
         Ok(())
     }
 
@@ -131,6 +144,7 @@ impl Draft<'_, '_> {
         if wanted.is_none_or(|wanted| wanted == now.address) {
             return Ok(now.address);
         }
+        self.ensure_may_choose(&network.record, wanted)?;
         let (version, before): (_, PortRecord) = self.object(Kind::Port, now.port).await?;
         let subnets = self.subnets_of(network).await?;
         let offer =

@@ -92,6 +92,18 @@ impl Change for UpdatePort<'_> {
         draft.ensure_honest(&before, &record).await?;
         record.groups = draft.groups_of(self.spec, &record, Some(&before.groups)).await?;
         let has_another_mac = record.mac != before.mac;
+        if before.alias.is_some() && (has_another_mac || self.spec.fixed_ips.is_some()) {
+            return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
+        }
+        if draft.is_neutrons
+            && !record.is_guarded
+            && !before.groups.is_empty()
+            && self.spec.security_groups.is_none()
+        {
+            return Err(EditError::Conflict(
+                "the port is in security groups; remove them before you turn off port security",
+            ));
+        }
         if has_another_mac {
             draft.ensure_mac_free(&record).await?;
         }
@@ -167,6 +179,9 @@ impl Change for PlugPort {
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, PortRecord) = draft.object(Kind::Port, self.id).await?;
         ensure_free_hand(&before)?;
+        if before.alias.is_some() {
+            return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
+        }
         if before.binding == self.binding {
             return Ok(before);
         }

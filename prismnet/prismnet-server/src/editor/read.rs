@@ -102,6 +102,12 @@ impl Editor {
         Ok(keyed(self.store(), keys::OPEN, keys::id_of).await?.into_iter().collect())
     }
 
+    /// The networks that are a part of physical ones.
+    pub(crate) async fn physical_networks(&self) -> Result<Vec<Uuid>, StoreError> {
+        let segments = self.store().scan(keys::SEGMENTS, 0, None).await?.records;
+        segments.iter().map(|found| found.decode().map(|owner: OwnerRecord| owner.id)).collect()
+    }
+
     /// The subnets of a network, the oldest first.
     pub(crate) async fn of_network(&self, network: Uuid) -> Result<Vec<Uuid>, StoreError> {
         keyed(self.store(), &keys::uses_by(network, Kind::Subnet), keys::id_of).await

@@ -10,7 +10,7 @@ use super::{Change, EditError, draft::Draft};
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{AddressGroupRecord, RemoteRecord, RuleRecord, RulesRecord},
+        records::{AddressGroupRecord, GroupRecord, RemoteRecord, RuleRecord, RulesRecord},
     },
     spec::{self, Named},
 };
@@ -40,6 +40,7 @@ impl Change for AddRules<'_> {
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
         draft.keep_group(self.group).await?;
+        draft.touch::<GroupRecord>(Kind::Group, self.group).await?;
         let rules = draft.read_rules(self.rules).await?;
         draft.add_rules(self.group, rules).await
     }
@@ -66,6 +67,7 @@ impl Change for DeleteRule {
         let (rule, mut page) = taken.ok_or_else(missing)?;
         page.record.versions.remove(&self.id);
         draft.lose_rule(self.group, self.id, &rule);
+        draft.touch::<GroupRecord>(Kind::Group, self.group).await?;
         draft.put_page(page)
     }
 }

@@ -34,6 +34,7 @@ impl Change for CreateSubnet<'_> {
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, record): (_, NetworkRecord) = draft.object(Kind::Network, self.network).await?;
         let network = Stored { project: draft.project.to_owned(), id: self.network, version, record };
+        draft.touch::<NetworkRecord>(Kind::Network, self.network).await?;
         draft.keep(Kind::Network, &network);
         let others = draft.subnets_of(&network).await?;
         if others.len() >= SUBNETS_MAX {
@@ -84,6 +85,7 @@ impl Change for DeleteSubnet {
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
         let subnet: (Version, SubnetRecord) = draft.expected(Kind::Subnet, self.id, self.expected).await?;
         draft.ensure_unused(Kind::Subnet, self.id).await?;
+        draft.touch::<NetworkRecord>(Kind::Network, subnet.1.network).await?;
         draft.remove_subnet(self.id, subnet).await
     }
 }

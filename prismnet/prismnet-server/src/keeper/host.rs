@@ -1,13 +1,16 @@
 //! Writes down where this machine gets packets from others. That stays while the machine is away, since its ports stay as well.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use photon_runtime::{Takeover, errors::chain};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::metadata::{FlareDbMetadataStore, records::HostRecord};
+use crate::{
+    devices::survey,
+    metadata::{FlareDbMetadataStore, records::HostRecord},
+};
 
 /// Between two looks at whether the record is still there, and right. Somebody may have thought that the machine is gone for good.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -15,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Keeps the record as soon as the store is there.
 pub(super) async fn tell(
     key: String,
-    address: IpAddr,
+    (address, physical): (IpAddr, BTreeMap<String, String>),
     store: FlareDbMetadataStore,
     takeover: Takeover,
     draining: CancellationToken,
@@ -24,7 +27,9 @@ pub(super) async fn tell(
         store.opened().await;
         let _turn = takeover.turn().await;
         loop {
-            if let Err(error) = write(&key, &HostRecord { address }, &store).await {
+            if let Err(error) =
+                write(&key, &HostRecord { address, links: survey(address, &physical).ok() }, &store).await
+            {
                 tracing::warn!(error = %chain(&error), "other machines may not know where this one gets packets");
             }
             sleep(LOOK_EVERY).await;

@@ -60,14 +60,19 @@ pub(super) fn hooks(arranged: &Arranged) -> BTreeMap<u32, Hook> {
     });
     let outsides = arranged.here.outsides.values().map(|interface| (*interface, Hook::Outside));
     let guests = arranged.here.devices.values().map(|device| (device.interface, Hook::Guest));
-    own.chain(outsides).chain(guests).collect()
+    let vips = arranged.vips.keys().map(|interface| (*interface, Hook::Vip));
+    own.chain(outsides).chain(guests).chain(vips).collect()
 }
 
 impl Tables {
     /// What the tables are to say from now on.
     pub(super) fn next(&mut self, plan: &Plan, arranged: &Arranged) -> BTreeMap<Part, Arc<Rows>> {
         let (machines, blocks) = (plan.tunnels(), plan.blocks().clone());
-        let machine = Rows { interfaces: roles(arranged), machines, blocks, ..Rows::default() };
+        let mut machine = Rows { interfaces: roles(arranged), machines, blocks, ..Rows::default() };
+        machine.describe_node(arranged.addresses.iter().copied(), plan.successor(), arranged.vxlan_port);
+        for (vni, (outline, _)) in &plan.needed {
+            outline.next_hops.iter().for_each(|(to, gateway)| machine.add_next_hop(*vni, *to, *gateway));
+        }
         if *self.machine != machine {
             self.machine = Arc::new(machine);
         }

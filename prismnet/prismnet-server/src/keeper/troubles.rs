@@ -6,17 +6,23 @@ use std::{
 };
 
 use photon_runtime::errors::chain;
-use prismnet_fabric::{Hop, Vni};
+use prismnet_fabric::{Hop, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use crate::{
-    devices::{Outside, Purpose, Troubles, Wishes},
+    devices::{Outside, Purpose, TO_NAT, Troubles, Wishes},
     plan::{Outline, Plan},
 };
 
 /// What the machine is to have. `physical` are the interfaces by which it gets to networks that are there without the cloud, by their names.
 pub(super) fn wishes(plan: &Plan, physical: &BTreeMap<String, String>) -> Wishes {
     let outside = |outline: &Outline| {
+        if outline.vni == NAT_NETWORK {
+            return Some((
+                NAT_NETWORK,
+                Outside { physical: "NAT".to_owned(), interface: Some(TO_NAT.to_owned()), vlan: None },
+            ));
+        }
         let record = outline.physical.as_ref()?;
         let outside = Outside {
             physical: record.name.clone(),
@@ -28,7 +34,7 @@ pub(super) fn wishes(plan: &Plan, physical: &BTreeMap<String, String>) -> Wishes
     Wishes {
         plugs: plan.plugs().map(|(id, plug)| (id, Arc::clone(plug))).collect(),
         outsides: plan.needed.values().filter_map(|(outline, _)| outside(outline)).collect(),
-        room: None,
+        ..Wishes::default()
     }
 }
 

@@ -9,12 +9,13 @@ use std::{
 };
 
 use metadata_store::Version;
-use photon_runtime::errors::chain;
+use photon_runtime::{Condition, errors::chain};
 use prismnet_ebpf::{Hook, Kernel, Trial};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
+    announcer::Announcer,
     drops::Drops,
     guard::Guard,
     tables::{self, Tables},
@@ -22,8 +23,10 @@ use super::{
     troubles,
 };
 use crate::{
-    devices::{Arranged, Devices, News, Room, Troubles, Wishes},
+    config::NodeConfig,
+    devices::{Arranged, Devices, News, Purpose, Room, Troubles, Wishes},
     flows::Recorder,
+    metadata::records::PlugRecord,
     plan::Plan,
     reports::Reports,
     services::Book,
@@ -42,8 +45,10 @@ pub(super) struct Worker {
     machine: String,
     /// Where the program is kept.
     folder: PathBuf,
-    /// By which interfaces the machine gets to networks that are there without the cloud.
-    physical: BTreeMap<String, String>,
+    config: NodeConfig,
+    announcer: Announcer,
+    /// What `photon status` says of the uplinks.
+    condition: Condition,
     /// Where guests are answered, and who they are.
     room: Option<Arc<Room>>,
     guests: watch::Sender<Arc<Book>>,
@@ -84,7 +89,7 @@ impl Worker {
     pub(super) fn new(
         machine: String,
         folder: PathBuf,
-        physical: BTreeMap<String, String>,
+        (config, announcer, condition): (NodeConfig, Announcer, Condition),
         (room, guests): (Option<Arc<Room>>, watch::Sender<Arc<Book>>),
         (reports, recorder): (Reports, Recorder),
         drops: Drops,
@@ -92,7 +97,9 @@ impl Worker {
         Self {
             machine,
             folder,
-            physical,
+            config,
+            announcer,
+            condition,
             room,
             guests,
             reports,
@@ -128,7 +135,11 @@ impl Worker {
         }
         let mut is_other = is_due || is_new;
         if !is_known {
-            let wishes = Wishes { room: self.room.clone(), ..troubles::wishes(plan, &self.physical) };
+            let wishes = Wishes {
+                room: self.room.clone(),
+                vxlan_port: self.config.vxlan_port,
+                ..troubles::wishes(plan, &self.config.physical)
+            };
             // Most changes are of ports that are plugged in elsewhere.
             is_other |= !wishes.are(&self.wishes);
             (self.wishes, self.plan) = (wishes, Some(Arc::clone(plan)));
@@ -137,17 +148,32 @@ impl Worker {
             self.settled = None;
         }
         let failures = match self.work(plan, news, is_due) {
-            Ok(found) => troubles::failures(plan, &found),
+            Ok(found) => {
+                let shared = found.iter().filter(
+                    |(purpose, _)| !matches!(purpose, Purpose::Port(id) if plan.projects.contains_key(id)),
+                );
+                self.warn(shared.map(|(_, trouble)| chain(trouble).to_string()).next());
+                troubles::failures(plan, &found)
+            }
             Err(failure) => {
                 let why = chain(&failure).to_string();
+                self.warn(Some(why.clone()));
                 self.wishes.plugs.keys().map(|id| (*id, why.clone())).collect()
             }
         };
         troubles::log(&self.told, &failures);
-        self.reports.tell(plan.version, self.wishes.plugs.len(), &failures);
+        let guests = self.wishes.plugs.values().filter(|plug| !matches!(plug.place, PlugRecord::Host { .. }));
+        self.reports.tell(plan.version, guests.count(), &failures);
         self.told = failures;
         if is_due {
             self.tend();
+        }
+    }
+
+    fn warn(&self, problem: Option<String>) {
+        match problem {
+            Some(problem) => self.condition.ok_with(format!("degraded: {problem}")),
+            None => self.condition.ok(),
         }
     }
 
@@ -184,6 +210,7 @@ impl Worker {
         if let Some(devices) = self.devices.as_mut().filter(|_| !is_settled) {
             devices.open(&self.wishes, &mut arranged);
         }
+        self.announcer.announce(plan, &arranged, is_due);
         applied?;
         if !arranged.troubles.is_empty() {
             return Ok(arranged.troubles);

@@ -18,6 +18,8 @@
 //! /prismnet/segments/<name>/<vlan>             which network is this part of a physical one; 0: what has no tag
 //! /prismnet/macs/<network id>/<mac>            which port has the MAC address in its network
 //! /prismnet/addresses/<subnet id>/<address>    which port has the address, in hexadecimal digits, so that they are in order
+//! /prismnet/aliases/<address>                  which load balancer's port has the alias
+//! /prismnet/defaults                           settings of the whole cloud
 //! /prismnet/projects/<id>                      how much a project has, and may have
 //! /prismnet/hosts/<name>                       where a machine gets packets from others
 //! /prismnet/machines/<name>                    what a machine makes of all this
@@ -30,6 +32,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/prismnet/";
+pub(crate) const DEFAULTS: &str = "/prismnet/defaults";
+pub(crate) const SEGMENTS: &str = "/prismnet/segments/";
 pub(crate) const MACHINES: &str = "/prismnet/machines/";
 /// The prefix of all addresses that ports have.
 pub(crate) const ADDRESSES: &str = "/prismnet/addresses/";
@@ -213,7 +217,7 @@ pub(crate) fn vni(number: Vni) -> String {
 }
 
 pub(crate) fn segment(name: &str, vlan: Option<u16>) -> String {
-    format!("{PREFIX}segments/{name}/{}", vlan.unwrap_or(0))
+    format!("{SEGMENTS}{name}/{}", vlan.unwrap_or(0))
 }
 
 /// The prefix of the MAC addresses in a network.
@@ -252,6 +256,10 @@ pub(crate) fn address_of(key: &str) -> Option<IpAddr> {
         32 => u128::from_str_radix(digits, 16).ok().map(|bits| IpAddr::V6(bits.into())),
         _ => None,
     }
+}
+
+pub(crate) fn alias(address: IpAddr) -> String {
+    format!("{PREFIX}aliases/{address}")
 }
 
 pub(crate) fn project(id: &str) -> String {

@@ -8,3 +8,6 @@ pub(crate) const GATEWAY: &str = "network:router_gateway";
 pub(crate) const FLOATING_IP: &str = "network:floatingip";
 
 pub(crate) const ALL: [&str; 3] = [INTERFACE, GATEWAY, FLOATING_IP];
+
+/// The port of a load balancer's address, which is plugged in at every node.
+pub(crate) const BALANCER: &str = "Octavia";

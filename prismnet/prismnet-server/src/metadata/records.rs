@@ -57,6 +57,12 @@ pub(crate) struct NetworkRecord {
     /// Nobody writes down which flows its ports have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unrecorded: bool,
+    /// What no route takes elsewhere leaves from the address of the sender's node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_nat: bool,
+    /// Every node has a port in it, for load balancers and tunnels.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_hosts: bool,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -148,6 +154,12 @@ pub(crate) struct PortRecord {
     /// Empty: it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
+    /// Shared addresses that its guest has announced. Of all ports, the one with the highest number has each.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) claims: BTreeMap<IpAddr, u64>,
+    /// Of a load balancer's port: where every node listens for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) alias: Option<IpAddr>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -184,6 +196,9 @@ pub(crate) enum PlugRecord {
     Namespace { path: String, interface: String },
     /// A virtual machine opens the device. `None`: it is called after the port's id.
     Tap { device: Option<String>, user: u32 },
+    /// The node's own IP stack gets an interface with this index and address. Only plans have it.
+    #[serde(skip)]
+    Host { index: u32, address: IpAddr },
 }
 
 impl Entity for PortRecord {
@@ -304,6 +319,9 @@ pub(crate) struct OutsideRecord {
     pub(crate) address: IpAddr,
     /// Whoever has no floating IP goes outside from the router's address.
     pub(crate) translates: bool,
+    /// Subnets that an operator has allowed to be routed without NAT. Projects choose their prefixes, and could take anybody's.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) routed: BTreeSet<Uuid>,
 }
 
 impl Entity for RouterRecord {
@@ -320,6 +338,9 @@ pub(crate) struct FloatingIpRecord {
     pub(crate) address: IpAddr,
     /// `None`: nobody has it.
     pub(crate) target: Option<TargetRecord>,
+    /// Its name in FlashDNS.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) dns_name: String,
     pub(crate) description: String,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
@@ -364,6 +385,29 @@ impl Entity for OwnerRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostRecord {
     pub(crate) address: IpAddr,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) links: Option<LinksRecord>,
+}
+
+/// What a node's own interfaces have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LinksRecord {
+    pub(crate) addresses: BTreeSet<IpAddr>,
+    /// Of the interface that carries VXLAN.
+    pub(crate) mtu: Option<u32>,
+    /// By the names of physical networks.
+    pub(crate) physical_mtus: BTreeMap<String, u32>,
+}
+
+/// Settings of the whole cloud.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DefaultsRecord {
+    pub(crate) default_networks: bool,
+}
+
+impl Entity for DefaultsRecord {
+    const KIND: &'static str = "Defaults";
+    const SCHEMA: u32 = 1;
 }
 
 impl Entity for HostRecord {

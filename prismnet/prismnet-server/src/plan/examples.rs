@@ -31,7 +31,7 @@ impl Cloud {
         let site = Site::new("host-1".to_owned(), "192.0.2.1".parse().unwrap());
         let mut cloud = Self { wanted: Wanted::default(), plan: Plan::new(site) };
         for (name, address) in [("host-1", "192.0.2.1"), ("host-2", "192.0.2.2")] {
-            cloud.put(&keys::host(name), &HostRecord { address: address.parse().unwrap() });
+            cloud.put(&keys::host(name), &HostRecord { links: None, address: address.parse().unwrap() });
         }
         cloud
     }
@@ -74,6 +74,8 @@ impl Cloud {
 
 pub(crate) fn network(vni: Vni) -> NetworkRecord {
     NetworkRecord {
+        has_hosts: false,
+        has_nat: false,
         name: String::new(),
         description: String::new(),
         is_enabled: true,
@@ -111,6 +113,8 @@ pub(crate) fn subnet(network: Uuid, cidr: &str) -> SubnetRecord {
 pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, machine: &str) -> PortRecord {
     let plug = PlugRecord::Namespace { path: "guest".to_owned(), interface: "eth0".to_owned() };
     PortRecord {
+        alias: None,
+        claims: [].into(),
         network,
         name: String::new(),
         description: String::new(),

@@ -14,6 +14,8 @@ use prismnet_fabric::{Hop, Many, Network, Port};
 use uuid::Uuid;
 
 use super::{
+    claims::{self, Claims},
+    hosts,
     outline::{Outline, everywhere},
     plug::Plug,
     site::Site,
@@ -30,6 +32,11 @@ pub(crate) struct Net {
     pub(super) sets: BTreeMap<BTreeSet<Uuid>, Members>,
     /// Ports that have the address of a gateway, and so forward what is for others.
     forwarders: BTreeMap<Uuid, IpAddr>,
+    /// Who has the addresses that ports share.
+    pub(crate) claims: Claims,
+    claimants: BTreeSet<Uuid>,
+    /// The ports with their own addresses alone.
+    unclaimed: Many<Port>,
     /// What it was made of.
     source: Records<PortRecord>,
 }
@@ -56,7 +63,13 @@ impl Net {
             return Arc::clone(same);
         }
         let mut next = framed.map(|before| Self::clone(before)).unwrap_or_default();
-        let mut ports = next.network.ports.clone();
+        let mut ports = next.unclaimed.clone();
+        if framed.is_none() && outline.has_hosts {
+            for (address, node) in hosts::addresses(site.hosts.keys()) {
+                let (id, record) = hosts::port(outline.vni, address, node);
+                ports.insert(id, Arc::new(next.add((id, &record), before, outline, site)));
+            }
+        }
         let known = mem::replace(&mut next.source, source.clone());
         for (id, old, new) in known.changes(source) {
             if old.is_some() {
@@ -69,6 +82,14 @@ impl Net {
                     id,
                     same.filter(|same| ***same == port).cloned().unwrap_or_else(|| Arc::new(port)),
                 );
+            }
+        }
+        next.unclaimed = ports.clone();
+        next.claims = claims::decide(&next.claimants, source, outline);
+        for (address, (_, id)) in &next.claims {
+            if let Some(mut port) = ports.get(id).cloned() {
+                Arc::make_mut(&mut port).addresses.insert(*address);
+                ports.insert(*id, port);
             }
         }
         let network = next.network(outline, ports);
@@ -100,6 +121,7 @@ impl Net {
             self.plugs.insert(id, same.cloned().unwrap_or_else(|| Arc::new(plug)));
         }
         let addresses: BTreeSet<IpAddr> = record.addresses.iter().map(|own| own.address).collect();
+        self.claimants.extend((!record.claims.is_empty()).then_some(id));
         let gateway = addresses.iter().find(|address| outline.gateways.contains(*address));
         self.forwarders.extend(gateway.map(|gateway| (id, *gateway)));
         Port {
@@ -108,13 +130,18 @@ impl Net {
             addresses,
             pairs: record.pairs.iter().map(|pair| (pair.prefix, pair.mac)).collect(),
             groups: record.is_guarded.then(|| record.groups.clone()),
-            machine: record.binding.as_ref().and_then(|binding| site.address_of(&binding.machine)),
+            machine: record
+                .binding
+                .as_ref()
+                .and_then(|binding| site.address_of(&binding.machine))
+                .or_else(|| record.alias.map(|_| site.address)),
         }
     }
 
     fn forget(&mut self, id: Uuid, port: Option<Arc<Port>>) {
         let is_here = self.plugs.remove(&id).is_some();
         self.forwarders.remove(&id);
+        self.claimants.remove(&id);
         let Some(groups) = port.as_ref().and_then(|port| port.groups.as_ref()) else { return };
         if let Some(members) = self.sets.get_mut(groups) {
             members.all -= 1;

@@ -11,9 +11,10 @@ use std::{
 };
 
 use ipnet::IpNet;
-use prismnet_fabric::{Float, Hop, Vni};
+use prismnet_fabric::{Float, Hop, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
+use super::hosts::{NAT_GUESTS, NAT_HOST};
 use crate::{
     metadata::records::{
         FloatingIpRecord, NetworkRecord, PhysicalRecord, RouteRecord, RouterRecord, SubnetRecord,
@@ -22,7 +23,7 @@ use crate::{
 };
 
 /// A network without its ports.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Outline {
     pub(crate) vni: Vni,
     pub(crate) mtu: u16,
@@ -42,6 +43,12 @@ pub(crate) struct Outline {
     pub(super) routers: BTreeSet<Uuid>,
     /// Ports that are there only so that nobody else gets their addresses.
     pub(super) holders: BTreeSet<Uuid>,
+    /// Every node has a port in it.
+    pub(super) has_hosts: bool,
+    /// The gateways outside that routers' routes lead to; `None`: the usual one, or a neighbour.
+    pub(crate) next_hops: BTreeMap<IpNet, Option<IpAddr>>,
+    /// Of an external network: the networks that are reached from it without NAT.
+    pub(crate) routed: BTreeSet<Vni>,
 }
 
 /// The outlines of all networks, and what they were made of.
@@ -52,7 +59,7 @@ pub(super) struct Outlines {
     networks: Records<NetworkRecord>,
     subnets: Records<SubnetRecord>,
     routers: Records<RouterRecord>,
-    floating_ips: Records<FloatingIpRecord>,
+    pub(super) floating_ips: Records<FloatingIpRecord>,
 }
 
 /// What stands for all addresses of an address's family.
@@ -93,6 +100,15 @@ impl Outlines {
         for router in wanted.routers.values() {
             routers::connect(router, wanted, &mut all);
         }
+        for (id, _) in wanted.networks.iter().filter(|(_, record)| record.has_nat) {
+            all.entry(Uuid::nil()).or_insert_with(Outline::nat);
+            if let Some(outline) = all.get_mut(id) {
+                outline
+                    .routes
+                    .entry(everywhere(NAT_HOST))
+                    .or_insert(Hop::Outside { network: NAT_NETWORK, from: Some(NAT_GUESTS) });
+            }
+        }
         for floating in wanted.floating_ips.values() {
             add_float(floating, wanted, &mut all);
         }
@@ -113,12 +129,21 @@ impl Outline {
             is_enabled: record.is_enabled,
             is_unrecorded: record.is_unrecorded,
             physical: record.physical.clone(),
-            subnets: BTreeMap::new(),
-            gateways: BTreeSet::new(),
-            routes: BTreeMap::new(),
-            floats: BTreeMap::new(),
-            routers: BTreeSet::new(),
-            holders: BTreeSet::new(),
+            has_hosts: record.has_hosts,
+            ..Self::default()
+        }
+    }
+
+    /// The external network whose uplink is the node's own IP stack. That knows what fits from there on.
+    fn nat() -> Self {
+        Self {
+            vni: NAT_NETWORK,
+            mtu: u16::MAX,
+            is_enabled: true,
+            gateways: [NAT_GUESTS].into(),
+            routes: [(everywhere(NAT_HOST), Hop::Outside { network: NAT_NETWORK, from: Some(NAT_HOST) })]
+                .into(),
+            ..Self::default()
         }
     }
 

@@ -31,7 +31,12 @@ pub(crate) struct Plug {
 impl Plug {
     /// `None`: the port is plugged in elsewhere, or nowhere.
     pub(super) fn new(id: Uuid, port: &PortRecord, machine: &str, outline: &Outline) -> Option<Self> {
-        let binding = port.binding.as_ref().filter(|binding| binding.machine == machine)?;
+        let place = match port.alias {
+            Some(address) => {
+                PlugRecord::Host { index: prismnet_proto::hosts::alias_interface(address)?, address }
+            }
+            None => port.binding.as_ref().filter(|binding| binding.machine == machine)?.plug.clone(),
+        };
         let (mut addresses, mut routes) = (BTreeSet::new(), BTreeMap::new());
         for own in &port.addresses {
             let Some(subnet) = outline.subnets.get(&own.subnet) else { continue };
@@ -43,11 +48,12 @@ impl Plug {
                 routes.entry(everywhere(gateway)).or_insert(gateway);
             }
         }
-        let device = match &binding.plug {
+        let device = match &place {
             PlugRecord::Tap { device: Some(device), .. } => device.clone(),
-            PlugRecord::Tap { device: None, .. } | PlugRecord::Namespace { .. } => device_of(id),
+            PlugRecord::Tap { device: None, .. } | PlugRecord::Namespace { .. } | PlugRecord::Host { .. } => {
+                device_of(id)
+            }
         };
-        let place = binding.plug.clone();
         Some(Self { network: outline.vni, device, place, mac: port.mac, mtu: outline.mtu, addresses, routes })
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Site {
     /// Where it gets packets from others.
     pub(super) address: IpAddr,
     /// The same of all machines, by their names.
-    hosts: BTreeMap<String, IpAddr>,
+    pub(super) hosts: BTreeMap<String, IpAddr>,
     /// Which ports of shared addresses the others give out.
     pub(super) blocks: BTreeMap<u32, Block>,
 }

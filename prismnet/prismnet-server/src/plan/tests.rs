@@ -41,6 +41,7 @@ fn shop() -> Shop {
     let ends = ends.map(|(place, address)| (place.1, cloud.own_port(place, address)));
     let address = ip("203.0.113.9");
     let outside = OutsideRecord {
+        routed: [].into(),
         network: external.0,
         port: cloud.own_port(external, "203.0.113.9"),
         address,
@@ -123,6 +124,7 @@ fn machine_needs_what_its_ports_can_reach_and_nothing_else() {
     // Somebody else's port gets a floating IP, and can be reached by that.
     let target = cloud.port(networks[3], "10.0.1.6", "host-2");
     let floating = FloatingIpRecord {
+        dns_name: String::new(),
         network: networks[2].0,
         holder: cloud.own_port(networks[2], "203.0.113.10"),
         address: ip("203.0.113.10"),
@@ -168,7 +170,7 @@ fn change_of_a_port_makes_nothing_else_anew() {
 fn machine_that_moves_takes_its_ports_with_it() {
     let Shop { mut cloud, .. } = shop();
     let first = Arc::clone(&cloud.plan.fabric.networks[&1]);
-    cloud.put(&keys::host("host-2"), &HostRecord { address: ip("192.0.2.7") });
+    cloud.put(&keys::host("host-2"), &HostRecord { links: None, address: ip("192.0.2.7") });
     let plan = cloud.next();
     let moved = plan.fabric.networks[&2].ports.values().map(|port| port.machine);
     assert_eq!(moved.collect::<Vec<_>>(), [Some(ip("192.0.2.7"))]);

@@ -20,7 +20,7 @@ const DOMAIN: &str = "internal";
 #[derive(Debug)]
 pub(super) struct Hosts {
     outline: Arc<Outline>,
-    net: Arc<Net>,
+    pub(super) net: Arc<Net>,
     lists: OnceLock<Lists>,
 }
 
@@ -87,7 +87,7 @@ impl Hosts {
     /// The networks that are reached by this one's routers.
     pub(super) fn neighbors(&self) -> impl Iterator<Item = Vni> {
         self.net.network.routes.values().filter_map(move |hop| match hop {
-            Hop::Network(vni) if *vni != self.outline.vni => Some(*vni),
+            Hop::Network(vni) if *vni != self.outline.vni && !self.outline.routed.contains(vni) => Some(*vni),
             _ => None,
         })
     }
@@ -101,6 +101,16 @@ impl Hosts {
                     lists.addresses.entry(name.clone()).or_default().push(own.address);
                     lists.names.insert(own.address, name);
                 }
+            }
+            for port in
+                self.net.ports().values().filter(|port| {
+                    port.dns_name.is_empty() && !port.name.is_empty() && !port.name.contains('.')
+                })
+            {
+                lists
+                    .addresses
+                    .entry(port.name.to_ascii_lowercase())
+                    .or_insert_with(|| port.addresses.iter().map(|own| own.address).collect());
             }
             lists
         })

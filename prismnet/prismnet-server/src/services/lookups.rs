@@ -28,12 +28,14 @@ const OPEN_OF_ALL: usize = 1_024;
 pub(super) struct Lookups {
     reception: Reception,
     resolvers: Resolvers,
+    /// Where FlashDNS answers.
+    zones: Option<SocketAddr>,
     open: Arc<Places>,
 }
 
 impl Lookups {
-    pub(super) fn new(reception: Reception, resolvers: Resolvers) -> Self {
-        Self { reception, resolvers, open: Places::new(OPEN_OF_GUEST, OPEN_OF_ALL) }
+    pub(super) fn new(reception: Reception, resolvers: Resolvers, zones: Option<SocketAddr>) -> Self {
+        Self { reception, resolvers, zones, open: Places::new(OPEN_OF_GUEST, OPEN_OF_ALL) }
     }
 
     /// Answers what comes to a socket. Whoever has to wait keeps nobody else waiting.
@@ -83,7 +85,7 @@ impl Lookups {
     /// What resolvers say, or that nobody does; and what kind of answer it is.
     async fn ask(&self, interface: u32, query: &[u8], is_whole: bool) -> Option<(&'static str, Vec<u8>)> {
         let reply = match self.open.take(interface) {
-            Some(_place) => self.resolvers.ask(query, is_whole).await,
+            Some(_place) => super::zones::resolve(self.zones, &self.resolvers, query, is_whole).await,
             None => None,
         };
         match reply {

@@ -56,7 +56,14 @@ pub(super) fn answer(book: &Book, guest: &Guest, query: &[u8]) -> Option<Fate> {
     let name = question.qname().to_string().to_ascii_lowercase();
     let found = match address_in(&name) {
         Some(address) => name_of(address, book.hosts(guest)),
-        None => addresses_of(&name, book.hosts(guest)),
+        None => match addresses_of(&name, book.hosts(guest)) {
+            None | Some(Found::Nobody) if name == super::s3::NAME => {
+                let is_usable =
+                    |address: &IpAddr| guest.addresses().any(|(own, _)| own.is_ipv4() == address.is_ipv4());
+                Some(Found::Addresses(prismnet_fabric::SERVICES.into_iter().filter(is_usable).collect()))
+            }
+            found => found,
+        },
     };
     let Some(found) = found else { return Some(Fate::Open) };
     let rcode = if matches!(found, Found::Nobody) { Rcode::NXDOMAIN } else { Rcode::NOERROR };
@@ -139,7 +146,8 @@ fn addresses_of<'a>(name: &str, networks: impl Iterator<Item = &'a Hosts>) -> Op
             return Some(Found::Addresses(Vec::new()));
         }
         let Some(host) = host.strip_suffix('.') else { continue };
-        is_own = true;
+        // Companies have domains of their own below the default one.
+        is_own |= network.domain() != super::domain("") || !host.contains('.');
         let addresses = network.addresses(host);
         if !addresses.is_empty() {
             return Some(Found::Addresses(addresses.to_vec()));

@@ -25,13 +25,13 @@ type Kind = [(&'static str, &'static str); 1];
 
 /// Knows the guests, and counts their answers. Clones are of the same.
 #[derive(Debug, Clone)]
-pub(super) struct Reception {
+pub(crate) struct Reception {
     pub(super) books: watch::Receiver<Arc<Book>>,
     answers: Family<Kind, Counter>,
 }
 
 impl Reception {
-    pub(super) fn new(books: watch::Receiver<Arc<Book>>, metrics: &Metrics) -> Self {
+    pub(crate) fn new(books: watch::Receiver<Arc<Book>>, metrics: &Metrics) -> Self {
         let answers: Family<Kind, Counter> = Family::default();
         let (help, counted) =
             ("Answers to what guests have asked the network itself, by kind", answers.clone());

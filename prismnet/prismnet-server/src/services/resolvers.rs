@@ -73,7 +73,11 @@ fn listed(text: &str) -> Vec<IpAddr> {
     text.lines().filter_map(server).collect()
 }
 
-async fn exchange(resolver: SocketAddr, query: &[u8], is_whole: bool) -> io::Result<Message<Vec<u8>>> {
+pub(super) async fn exchange(
+    resolver: SocketAddr,
+    query: &[u8],
+    is_whole: bool,
+) -> io::Result<Message<Vec<u8>>> {
     let mut asked = Message::from_octets(query.to_vec()).map_err(io::Error::other)?;
     let number = asked.header().id();
     // One that the guest does not know, as little as anybody else who would like to answer.

@@ -15,6 +15,7 @@ const DHCP: u16 = 67;
 const DHCP_6: u16 = 547;
 const NAMES: u16 = 53;
 const METADATA: u16 = 80;
+const S3: u16 = 9000;
 /// The kernel keeps so many connections until they are accepted.
 const BACKLOG: i32 = 128;
 /// Whatever a guest thinks of its network's size, segments of that many bytes reach it.
@@ -32,6 +33,7 @@ pub(super) struct Sockets {
     /// For names that are too long for a datagram.
     pub(super) long_names: Socket,
     pub(super) metadata: Socket,
+    pub(super) s3: Socket,
     /// Of IPv6 alone.
     pub(super) solicitations: Option<Socket>,
 }
@@ -44,6 +46,7 @@ impl Sockets {
             names: datagrams(ip, NAMES)?,
             long_names: streams(ip, NAMES)?,
             metadata: streams(ip, METADATA)?,
+            s3: streams(ip, S3)?,
             solicitations: ip.is_ipv6().then(solicitations).transpose()?,
         })
     }

@@ -14,10 +14,15 @@ use tokio::{
 
 use super::{book::Guest, instances::Instances, metadata::Metadata, places::Places, reception::Reception};
 
-const OPEN_OF_GUEST: usize = 16;
-const OPEN_OF_ALL: usize = 1_024;
-/// However much a guest has to say, after that it has to begin anew.
-const WITHIN: Duration = Duration::from_secs(30);
+/// How many connections there may be, and for how long.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) of_guest: usize,
+    pub(super) of_all: usize,
+    pub(super) lifetime: Duration,
+}
+
+pub(super) const SHORT: Limits = Limits { of_guest: 16, of_all: 1_024, lifetime: Duration::from_secs(30) };
 const HEAD_WITHIN: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
@@ -26,12 +31,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(super) async fn accept<T>(
     listener: TcpListener,
     reception: Reception,
+    limits: Limits,
     talk: impl Fn(TcpStream, u32, Arc<Guest>) -> T,
 ) -> Infallible
 where
     T: Future<Output = ()> + Send + 'static,
 {
-    let (places, mut talks) = (Places::new(OPEN_OF_GUEST, OPEN_OF_ALL), JoinSet::new());
+    let (places, mut talks) = (Places::new(limits.of_guest, limits.of_all), JoinSet::new());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -43,7 +49,7 @@ where
                 let Some(place) = places.take(interface) else { continue };
                 let talk = talk(stream, interface, guest);
                 talks.spawn(async move {
-                    if timeout(WITHIN, talk).await.is_err() {
+                    if timeout(limits.lifetime, talk).await.is_err() {
                         tracing::debug!(interface, "a guest's connection has lasted too long");
                     }
                     drop(place);

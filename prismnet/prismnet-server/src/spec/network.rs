@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use prismnet_proto::v1::NetworkSpec;
 
 use super::{Invalid, TEXT_BYTES_MAX, dns, fixed, in_range, name, notes::notes, quoted, text};
-use crate::metadata::records::{NetworkRecord, Notes, PhysicalRecord, Stamp};
+use crate::metadata::records::{HostRecord, NetworkRecord, Notes, PhysicalRecord, Stamp};
 
 /// IPv4 needs the least of them (RFC 791).
 const MTU: RangeInclusive<u32> = 68..=9_000;
@@ -51,9 +51,39 @@ pub(crate) fn network(
             None => before.dns_domain,
         },
         is_unrecorded: spec.flow_records.map_or(before.is_unrecorded, |is_recorded| !is_recorded),
+        has_nat: match spec.nat {
+            Some(true) if before.physical.is_some() => {
+                return Err(Invalid::new(
+                    "nat",
+                    true,
+                    "false in a physical network, which has its own gateway",
+                ));
+            }
+            wanted => wanted.unwrap_or(before.has_nat),
+        },
         notes: notes(spec.notes.as_ref(), before.notes)?,
         ..before
     })
+}
+
+/// The MTU of a new network, unless the links of the nodes take less.
+pub(crate) fn fitting_mtu(network: &NetworkRecord, hosts: &[HostRecord]) -> u16 {
+    let limits = hosts.iter().filter_map(|host| {
+        let links = host.links.as_ref()?;
+        let tunnel = links.mtu.map(|mtu| mtu.saturating_sub(if host.address.is_ipv4() { 50 } else { 70 }));
+        match &network.physical {
+            // Its ports on two nodes talk by VXLAN as well.
+            Some(physical) => links
+                .physical_mtus
+                .get(&physical.name)
+                .copied()
+                .into_iter()
+                .chain(tunnel.filter(|_| hosts.len() > 1))
+                .min(),
+            None => tunnel,
+        }
+    });
+    limits.filter_map(|mtu| u16::try_from(mtu.max(*MTU.start())).ok()).fold(network.mtu, u16::min)
 }
 
 /// Whether packets of a network may be large enough for a subnet.
@@ -74,6 +104,8 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
         guards_ports: true,
         dns_domain: String::new(),
         is_unrecorded: false,
+        has_nat: false,
+        has_hosts: false,
         stamp: Stamp::default(),
         notes: Notes::default(),
     }

@@ -1,6 +1,9 @@
 //! Ports, as people ask for them.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use prismnet_fabric::Mac;
 use prismnet_proto::v1::{AllowedAddresses, FixedIpSpecs, PortSpec};
@@ -41,6 +44,8 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         device_id: String::new(),
         device_owner: String::new(),
         binding: None,
+        claims: BTreeMap::new(),
+        alias: None,
         dns_name: String::new(),
         stamp: Stamp::default(),
         notes: Notes::default(),

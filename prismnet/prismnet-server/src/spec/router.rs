@@ -40,6 +40,7 @@ pub(crate) fn floating_ip(
     before: FloatingIpRecord,
 ) -> Result<FloatingIpRecord, Invalid> {
     Ok(FloatingIpRecord {
+        dns_name: spec.dns_name.clone().unwrap_or(before.dns_name),
         description: text("description", spec.description.as_deref(), before.description)?,
         notes: notes(spec.notes.as_ref(), before.notes)?,
         ..before

@@ -138,7 +138,10 @@ fn mode(wanted: i32, cidr: IpNet, before: Option<Ipv6Mode>) -> Result<Option<Ipv
 
 fn gateway(wanted: &str, cidr: IpNet) -> Result<Option<IpAddr>, Invalid> {
     let wanted = optional("gateway", wanted, address)?;
-    wanted.map(|wanted| inside("gateway", wanted, cidr)).transpose()
+    match wanted {
+        Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() && cidr.addr().is_ipv6() => Ok(wanted),
+        _ => wanted.map(|wanted| inside("gateway", wanted, cidr)).transpose(),
+    }
 }
 
 /// An address that somebody can have in the subnet.

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use prismnet_fabric::{Explanation, REASONS, Reason, Verdict};
+use prismnet_fabric::{Explanation, REASONS, Reason, Verdict, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use super::{
@@ -69,8 +69,18 @@ impl Sight {
             },
             Verdict::Outside { network, from } => {
                 let dead_end = self.network(network).and_then(|(id, _)| self.dead_end(id));
-                let place = || format!("outside, where it comes from {from}; the rest is not known here");
-                dead_end.map_or_else(|| Fate::Beyond(place()), Fate::Stopped)
+                let from = if network == NAT_NETWORK {
+                    "the address of its node".to_owned()
+                } else {
+                    from.to_string()
+                };
+                match dead_end {
+                    Some(obstacle) => Fate::Stopped(obstacle),
+                    None if self.node_of(trip.sender) == Some(trip.to) => Fate::Reached,
+                    None => Fate::Beyond(format!(
+                        "outside, where it comes from {from}; the rest is not known here"
+                    )),
+                }
             }
             Verdict::Dropped(reason) => Fate::Stopped(self.dropped(trip, reason)),
             Verdict::Ignored => Fate::Stopped(self.dropped(trip, Reason::NoReceiver)),
@@ -92,6 +102,9 @@ impl Sight {
         let refused = |id, is_sent, other| self.refused(id, is_sent, other, trip.traffic);
         match (reason, trip.receiver()) {
             (Reason::RefusedOut, _) => refused(trip.sender, true, trip.to),
+            (Reason::RefusedIn, _) if super::hosts::is_host(trip.to) => {
+                Obstacle::new(format!("a node gets only answers at {}", trip.to), &[])
+            }
             (Reason::RefusedIn, Some(receiver)) => refused(receiver, false, trip.ends.0),
             _ => {
                 let beside = self.wanted.network_of(trip.sender);

@@ -92,7 +92,7 @@ impl Sight {
         let Trip { sender, to, .. } = *trip;
         let port = self.wanted.port(sender)?;
         if SERVICES.contains(&to) {
-            let why = format!("{to} answers tcp:53, udp:53, tcp:80 and pings, and nothing else");
+            let why = format!("{to} answers tcp:53, udp:53, tcp:80, tcp:9000 and pings, and nothing else");
             return Some(Obstacle::new(why, &[]));
         }
         if is_link_local(to) {
@@ -113,6 +113,20 @@ impl Sight {
             }
             Hop::Outside { network, .. } => match self.is_gateway(*network, to) {
                 true => self.unheld(self.network(*network)?.0, to),
+                false if to.is_ipv6() => {
+                    let router = self
+                        .routers(port.network)
+                        .next()
+                        .map_or_else(|| "ROUTER".to_owned(), |(id, router)| called(&router.name, id));
+                    let remedy = [
+                        "router",
+                        "update",
+                        &router,
+                        "--external",
+                        &self.network_name(self.network(*network)?.0),
+                    ];
+                    Obstacle::new("no operator has allowed the subnet to be routed outside", &remedy)
+                }
                 false => {
                     let name = self.port_name(sender);
                     let why = format!("port {name} has no floating IP, and no router lends it an address");

@@ -49,6 +49,7 @@ impl Sight {
         }
         match &port.binding {
             Some(binding) => self.failure(id, &name, binding),
+            None if port.alias.is_some() => None,
             None => {
                 let remedy = ["plug", &name, "--namespace", "NAMESPACE"];
                 Some(Obstacle::new(format!("port {name} is plugged in nowhere"), &remedy))
@@ -92,9 +93,10 @@ impl Sight {
             _ => format!("security groups {}", groups.join(", ")),
         };
         let with = if is_sent { "to" } else { "from" };
+        let typed = traffic.typed(other.is_ipv6());
+        let other = if super::hosts::is_host(other) { "hosts".to_owned() } else { other.to_string() };
         let why = format!("no rule of {whose} lets {lets} {traffic} {with} {other}");
-        let (traffic, other) = (traffic.typed(other.is_ipv6()), other.to_string());
-        Obstacle::new(why, &["group", "allow", first, &traffic, option, &other])
+        Obstacle::new(why, &["group", "allow", first, &typed, option, &other])
     }
 
     /// What the security groups of a port are called.

@@ -60,7 +60,7 @@ fn town() -> Town {
         other: nobody,
         store: nobody,
     };
-    town.put(keys::host("host-1"), &HostRecord { address: ip("192.0.2.1") });
+    town.put(keys::host("host-1"), &HostRecord { links: None, address: ip("192.0.2.1") });
     town.shop =
         town.network(PROJECT, "10.0.1.0/24", NetworkRecord { name: named("shop"), ..examples::network(1) });
     town.db =
@@ -139,7 +139,7 @@ impl Town {
     fn way_out(&mut self) -> Uuid {
         let (network, address) = (self.office.0, ip("203.0.113.9"));
         let port = self.own_port(self.office, address);
-        let outside = OutsideRecord { network, port, address, translates: true };
+        let outside = OutsideRecord { routed: [].into(), network, port, address, translates: true };
         self.router(&[(self.shop, "10.0.1.1")], |router| router.outside = Some(outside))
     }
 
@@ -183,7 +183,7 @@ fn rules_decide_and_are_named() {
 #[test]
 fn packet_that_was_tried_is_told_of_by_each_machine() {
     let mut town = town();
-    town.put(keys::host("host-2"), &HostRecord { address: ip("192.0.2.2") });
+    town.put(keys::host("host-2"), &HostRecord { links: None, address: ip("192.0.2.2") });
     let (groups, port) = (BTreeSet::from([town.group]), examples::port(town.shop, ip("10.0.1.7"), "host-2"));
     let far = town.put_port(PROJECT, PortRecord { name: named("far"), groups, ..port });
     let sight = town.sight.clone().complete(MachineRecords::new());
@@ -285,6 +285,7 @@ fn outside_is_reached_by_a_router_and_reaches_floating_ips() {
     let address = ip("203.0.113.10");
     let target = Some(TargetRecord { port: town.web, address: ip("10.0.1.5"), router });
     let floating = FloatingIpRecord {
+        dns_name: String::new(),
         network: town.office.0,
         holder: town.own_port(town.office, address),
         address,

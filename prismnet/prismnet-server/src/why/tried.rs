@@ -50,6 +50,7 @@ impl Sight {
         let Question { from, to, traffic } = *question;
         let (id, own) = match from {
             End::Port(id) => (id, None),
+            End::Host => return Err(Invalid::new("from", "host", "a port").into()),
             End::Address(address) => {
                 let accepted = "a port: what comes from outside has not been looked at before it is here";
                 let holder = self.holder(address, None)?;
@@ -60,6 +61,7 @@ impl Sight {
         let port = self.found(id)?;
         let targets = match to {
             End::Port(id) => self.targets(id)?,
+            End::Host => self.node_of(id).into_iter().collect(),
             End::Address(address) => vec![address],
         };
         let ends = targets.into_iter().find_map(|to| {
@@ -187,6 +189,7 @@ fn frame(mac: Mac, (from, to): (IpAddr, IpAddr), traffic: Traffic) -> Vec<u8> {
         // A SYN without options.
         Traffic::Tcp(to) => (6, [&ports(to)[..], &[0; 8], &[5 << 4, 2, 0xff, 0xff, 0, 0, 0, 0]].concat()),
         Traffic::Udp(to) => (17, [&ports(to)[..], &[0, 8, 0, 0]].concat()),
+        Traffic::Ports(protocol, to) => (protocol, [&ports(to)[..], &[0; 8]].concat()),
         Traffic::Ping if from.is_ipv6() => (58, vec![128, 0, 0, 0, 0, 1, 0, 1]),
         Traffic::Ping => (1, vec![8, 0, 0, 0, 0, 1, 0, 1]),
     };

@@ -25,6 +25,8 @@ pub(super) const HOPS: u8 = 64;
 pub(crate) enum Traffic {
     Tcp(u16),
     Udp(u16),
+    /// Another protocol with ports.
+    Ports(u8, u16),
     Ping,
 }
 
@@ -48,6 +50,7 @@ impl Traffic {
         match self {
             Self::Tcp(to) => Payload::Tcp { from: CLIENT_PORT, to, flags: 2 },
             Self::Udp(to) => Payload::Udp { from: CLIENT_PORT, to },
+            Self::Ports(protocol, to) => Payload::Ports { protocol, from: CLIENT_PORT, to },
             Self::Ping => Payload::Icmp { kind: if is_ipv6 { 128 } else { 8 }, code: 0, identifier: 1 },
         }
     }
@@ -57,6 +60,7 @@ impl Traffic {
         match self {
             Self::Tcp(port) => format!("tcp:{port}"),
             Self::Udp(port) => format!("udp:{port}"),
+            Self::Ports(protocol, port) => format!("{protocol}:{port}"),
             Self::Ping if is_ipv6 => "icmpv6:128".to_owned(),
             Self::Ping => "icmp:8".to_owned(),
         }

@@ -53,7 +53,7 @@ pub(super) fn of(photon: &Path, tree: &Tree, version: &str) -> Result<Control> {
          Maintainer: PhotonCloud <photon@localhost>\n\
          Installed-Size: {}\n\
          Depends: {}, passwd\n\
-         Recommends: iproute2, qemu-system-x86, qemu-utils\n\
+         Recommends: iproute2, nftables, openssh-client, qemu-system-x86, qemu-utils\n\
          Section: admin\n\
          Priority: optional\n\
          Description: private cloud in one program\n \

@@ -92,14 +92,15 @@ pub(super) fn balancer(standing: Standing<'_>, pools: &AddressPools) -> Value {
         Value::Null => usual.into(),
         noted => noted,
     };
+    let vip = tree.balancer.record.vip;
     // A note may say anything; an address is where it is.
     let place = |name: &str| pool.map_or_else(|| noted(name, MACHINES), |(pool, _)| of_pool(pool).into());
     common.with(json!({
         "description": shown.description,
         "provider": PROVIDER,
         "vip_address": if shown.vip_address.is_empty() { EVERYWHERE } else { shown.vip_address.as_str() },
-        "vip_network_id": place("vip_network_id"),
-        "vip_subnet_id": place("vip_subnet_id"),
+        "vip_network_id": vip.map_or_else(|| place("vip_network_id"), |vip| json!(vip.network)),
+        "vip_subnet_id": vip.map_or_else(|| place("vip_subnet_id"), |vip| json!(vip.subnet)),
         "vip_port_id": noted("vip_port_id", &shown.id),
         "vip_qos_policy_id": null,
         "vip_vnic_type": "normal",
@@ -239,7 +240,7 @@ pub(super) fn member(standing: Standing<'_>, branch: &Branch, seated: &Seated) -
         "protocol_port": shown.protocol_port,
         "weight": shown.weight,
         "backup": shown.backup,
-        "subnet_id": note(shown.notes.as_ref(), "subnet_id"),
+        "subnet_id": if shown.subnet_id.is_empty() { note(shown.notes.as_ref(), "subnet_id") } else { json!(shown.subnet_id) },
         "monitor_address": said(&shown.monitor_address),
         "monitor_port": port,
         "vnic_type": "normal",

@@ -20,7 +20,7 @@ const QUESTION: &[u8] = &[0; 5];
 /// Asks for the server as a whole.
 pub(super) async fn ask(address: SocketAddr) -> io::Result<Result<(), String>> {
     // What keeps a connection from being made is told more clearly without HTTP/2.
-    knock(address).await?;
+    knock(address, None).await?;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(io::Error::other)?;
     let channel = endpoint.connect().await.map_err(io::Error::other)?;
     let answered = HealthClient::new(channel).check(HealthCheckRequest::default()).await;
@@ -31,13 +31,14 @@ pub(super) async fn ask(address: SocketAddr) -> io::Result<Result<(), String>> {
     })
 }
 
-/// The same over TLS, where the library would not believe whom the pool believes.
+/// The same over a connection that the library would not make: with the pool's TLS, or into a subnet.
 pub(super) async fn ask_over(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    scheme: &str,
     address: SocketAddr,
 ) -> io::Result<Result<(), String>> {
     let (requests, connection) = handshake(stream).await.map_err(io::Error::other)?;
-    let mut asked = pin!(asked(requests, address));
+    let mut asked = pin!(asked(requests, scheme, address));
     tokio::select! {
         answered = &mut asked => answered,
         // The answer may have come with the end.
@@ -45,8 +46,12 @@ pub(super) async fn ask_over(
     }
 }
 
-async fn asked(requests: SendRequest<Bytes>, address: SocketAddr) -> io::Result<Result<(), String>> {
-    let request = Request::post(format!("https://{address}{PATH}"));
+async fn asked(
+    requests: SendRequest<Bytes>,
+    scheme: &str,
+    address: SocketAddr,
+) -> io::Result<Result<(), String>> {
+    let request = Request::post(format!("{scheme}://{address}{PATH}"));
     let request = request.header("content-type", "application/grpc").header("te", "trailers");
     let request = request.body(()).map_err(io::Error::other)?;
     let mut requests = requests.ready().await.map_err(io::Error::other)?;

@@ -1,9 +1,9 @@
 //! Whether a port takes TCP connections. It is the default check, which a machine may make thousands of times in a second.
 
-use std::{cell::RefCell, io, net::SocketAddr, time::Duration};
+use std::{cell::RefCell, io, net::SocketAddr, num::NonZeroU32, time::Duration};
 
 use nix::libc::EINPROGRESS;
-use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
+use socket2::{SockAddr, SockAddrStorage, Socket, Type};
 use tokio::{net::TcpStream, task::yield_now};
 
 /// Of each family: more than the checks that 10,000 members have together.
@@ -15,9 +15,14 @@ thread_local! {
 }
 
 /// Connects, and ends the connection before the server has to know of it: its kernel has taken it, which was the question.
-pub(super) async fn knock(address: SocketAddr) -> io::Result<()> {
+pub(super) async fn knock(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<()> {
+    // A socket stays bound to its interface, so it is not kept.
+    if interface.is_some() {
+        return connect(open(address, interface)?, address).await.map(drop);
+    }
     let family = usize::from(address.is_ipv6());
-    let socket = SPARE.with_borrow_mut(|spare| spare[family].pop()).map_or_else(|| open(address), Ok)?;
+    let socket =
+        SPARE.with_borrow_mut(|spare| spare[family].pop()).map_or_else(|| open(address, None), Ok)?;
     socket.set_tcp_quickack(false)?;
     let socket = connect(socket, address).await?;
     SPARE.with_borrow_mut(|spare| {
@@ -29,8 +34,8 @@ pub(super) async fn knock(address: SocketAddr) -> io::Result<()> {
 }
 
 /// A socket that resets its connection when it is closed, so that no port stays in use.
-fn open(address: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
+fn open(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<Socket> {
+    let socket = crate::dial::socket(address, interface, Type::STREAM)?;
     socket.set_linger(Some(Duration::ZERO))?;
     Ok(socket)
 }
@@ -81,12 +86,12 @@ mod tests {
         let [(_first, first), (second, closing)] =
             [1, 2].map(|host| listener(Ipv4Addr::new(127, 0, 0, host)));
         for address in [first, closing, first] {
-            knock(address).await.unwrap();
+            knock(address, None).await.unwrap();
             assert_eq!(SPARE.with_borrow(|spare| spare[0].len()), 1);
         }
         drop(second);
-        assert_eq!(knock(closing).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
-        knock(first).await.unwrap();
+        assert_eq!(knock(closing, None).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        knock(first, None).await.unwrap();
     }
 
     #[tokio::test]
@@ -95,7 +100,7 @@ mod tests {
         let (slow, slow_at) = listener(Ipv4Addr::LOCALHOST);
         socket2::SockRef::from(&slow).listen(0).unwrap();
         let _queued = TcpStream::connect(slow_at).await.unwrap();
-        let mut knocking = knock(slow_at).boxed_local();
+        let mut knocking = knock(slow_at, None).boxed_local();
         assert!(timeout(Duration::from_millis(50), &mut knocking).await.is_err());
         drop(slow.accept().unwrap());
         knocking.await.unwrap();

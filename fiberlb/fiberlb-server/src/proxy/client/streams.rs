@@ -49,7 +49,7 @@ struct Origin {
     secured_for: Option<Uuid>,
     /// Each request under way has one more of it.
     busy: Rc<()>,
-    _places: Option<[Place; 2]>,
+    _places: Option<[Place; 3]>,
 }
 
 /// How far a connection is.

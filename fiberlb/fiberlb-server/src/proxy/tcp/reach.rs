@@ -1,13 +1,10 @@
 //! How a client's connection comes to a member.
 
-use std::{future::poll_fn, io, iter, mem::MaybeUninit, net::SocketAddr, pin::pin, task::Poll};
+use std::{future::poll_fn, io, iter, mem::MaybeUninit, pin::pin, task::Poll};
 
 use fiberlb_balance::Work;
 use socket2::SockRef;
-use tokio::{
-    net::{TcpSocket, TcpStream},
-    time::Instant,
-};
+use tokio::{net::TcpStream, time::Instant};
 
 use crate::{
     plan::Target,
@@ -34,7 +31,7 @@ pub(super) async fn reach(
     desk: &Desk,
     alarm: &mut Alarm,
 ) -> Result<(Reached, Work<Target>), Failure> {
-    desk.retries.earn();
+    route.retries.earn();
     let session = route.session(ends.client, iter::empty());
     let mut tried = Vec::new();
     let mut member = route.choose(ends.client, session, &tried).ok_or(Failure::NoMember)?;
@@ -57,7 +54,7 @@ pub(super) async fn reach(
             return Err(failure);
         }
         // Where there is nobody else, nothing is used up that others may repeat.
-        let other = route.choose(ends.client, session, &tried).filter(|_member| desk.retries.spend());
+        let other = route.choose(ends.client, session, &tried).filter(|_member| route.retries.spend());
         let Some(other) = other else { return Err(failure) };
         route.counters.retries.add(1);
         member = other;
@@ -75,7 +72,7 @@ async fn connect(
     let header = target.proxy.map(|version| proxy_protocol::header(version, ends));
     let sends_at_once = header.is_some() || target.tls.is_some() || has_said_something(client);
     let until = Instant::now() + route.listener.member_connect_timeout;
-    let stream = in_time(dial(target.address, sends_at_once), until, alarm).await?;
+    let stream = in_time(dial(target, sends_at_once), until, alarm).await?;
     if let Some(header) = header {
         // A new connection has room for much more.
         let written = stream.try_write(&header).map_err(Failure::of_connecting)?;
@@ -107,12 +104,12 @@ fn has_said_something(client: &TcpStream) -> bool {
     SockRef::from(client).peek(&mut [MaybeUninit::uninit()]).is_ok_and(|bytes| bytes > 0)
 }
 
-async fn dial(address: SocketAddr, sends_at_once: bool) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+async fn dial(target: &Target, sends_at_once: bool) -> io::Result<TcpStream> {
+    let socket = crate::dial::tcp(target.address, target.interface)?;
     socket.set_nodelay(true)?;
     if sends_at_once {
         // The last packet of the handshake goes along with the data.
         SockRef::from(&socket).set_tcp_quickack(false)?;
     }
-    socket.connect(address).await
+    socket.connect(target.address).await
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, StatusCode,
     header::{
@@ -235,8 +235,11 @@ pub(super) async fn get_object(codec: &Codec, request: S3Request<GetObjectInput>
         Checksums::of_head(&head).tell_get(&mut output);
     }
     let key = codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
-    let data = codec.objects.read(&head, range, key).map_err(failure::of_data);
-    output.body = Some(StreamingBlob::wrap(data));
+    let mut data = Box::pin(codec.objects.read(&head, range, key));
+    // Once the status is sent, data that cannot be read can only break the connection.
+    let first = data.try_next().await.map_err(failure::unreadable)?;
+    output.body =
+        Some(StreamingBlob::wrap(stream::iter(first.map(Ok)).chain(data).map_err(failure::of_data)));
     let mut response = S3Response::with_headers(output, headers(&head, replaced));
     response.headers.extend(encryption::told(head.details.sealed.as_ref(), &request.headers));
     Ok(response)

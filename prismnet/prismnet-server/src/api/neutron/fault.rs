@@ -76,7 +76,9 @@ fn known(error: &EditError) -> Option<Known> {
             (conflict, "SecurityGroupRuleExists", Some(words))
         }
         EditError::RuleTwice { .. } => (conflict, "DuplicateSecurityGroupRuleInPost", None),
-        EditError::Exists { .. } | EditError::Contended => (conflict, CONFLICT, None),
+        EditError::Conflict(_) | EditError::Exists { .. } | EditError::Contended => {
+            (conflict, CONFLICT, None)
+        }
         EditError::InUse { kind, by, .. } => (conflict, in_use(*kind), ports_left(*kind, by)),
         EditError::Changed { .. } => {
             (StatusCode::PRECONDITION_FAILED, "RevisionNumberConstraintFailed", None)

@@ -24,6 +24,7 @@ fn wanted(mut fields: Fields) -> Result<FloatingIpSpec, Fault> {
         fixed_address: fields.said("fixed_ip_address")?,
         description: fields.text("description")?,
         notes: fields.notes(&[])?,
+        dns_name: None,
     };
     fields.end().map(|()| spec)
 }
@@ -87,10 +88,15 @@ impl Resource for FloatingIp {
     }
 
     async fn update(call: &Call<'_>, id: String, fields: Fields) -> Result<Self, Fault> {
+        let mut spec = wanted(fields)?;
+        // To Neutron, an empty update takes the address from its port.
+        if spec == FloatingIpSpec::default() {
+            spec.port = Some(String::new());
+        }
         let request = UpdateFloatingIpRequest {
             project: String::new(),
             floating_ip: id,
-            spec: Some(wanted(fields)?),
+            spec: Some(spec),
             expected_version: call.expected,
         };
         let updated = call.api.update_floating_ip(call.visit.request(request)).await;

@@ -36,6 +36,7 @@ fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
         }
     }
     let spec = NetworkSpec {
+        nat: None,
         name: fields.text("name")?,
         description: fields.text("description")?,
         admin_state_up: fields.flag("admin_state_up")?,

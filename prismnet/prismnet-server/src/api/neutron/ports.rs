@@ -131,7 +131,8 @@ fn status(port: &Port, network: Option<&Network>, machines: &MachineRecords) -> 
         is_enabled: port.admin_state_up,
         is_network_enabled: network.is_none_or(|network| network.admin_state_up),
         machine: port.binding.as_ref().map(|binding| binding.machine.as_str()),
-        owner: &port.device_owner,
+        is_everywhere: (port.device_owner == owners::BALANCER && port.binding.is_none())
+            || owners::ALL.contains(&port.device_owner.as_str()),
     };
     match subject.standing(machines) {
         Standing::Down => DOWN,

@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use prismnet_proto::v1::{
-    AddRulesRequest, DeleteRuleRequest, Direction, EtherType, GetRuleRequest, ListRulesRequest, Rule,
-    RuleSpec, security_groups_server::SecurityGroups as _,
+    AddRulesRequest, DeleteRuleRequest, Direction, EtherType, GetRuleRequest, ListRulesRequest, Note, Notes,
+    Rule, RuleSpec, security_groups_server::SecurityGroups as _,
 };
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use super::{
     fields::Fields,
     protocols::{self, PROTOCOL},
     resource::{Call, Page, Resource},
-    shown::{Common, common, said},
+    shown::{Common, common, note, said},
 };
 
 const FIRST_PORT: &str = "port_range_min";
@@ -27,6 +27,7 @@ fn wanted(mut fields: Fields) -> Result<RuleSpec, Fault> {
         Some(other) => return Err(Fault::value("ethertype", other, "It has to be IPv4 or IPv6.")),
     };
     let protocol = fields.take(PROTOCOL).unwrap_or_default();
+    let prefix = fields.text(PREFIX)?.unwrap_or_default();
     let spec = RuleSpec {
         direction: match direction.as_str() {
             "ingress" => Direction::Ingress.into(),
@@ -37,11 +38,11 @@ fn wanted(mut fields: Fields) -> Result<RuleSpec, Fault> {
         protocol: protocols::read(&protocol)?,
         port_range_min: port(&mut fields, FIRST_PORT)?,
         port_range_max: port(&mut fields, LAST_PORT)?,
-        remote_ip_prefix: fields.text("remote_ip_prefix")?.unwrap_or_default(),
+        remote_ip_prefix: prefix.clone(),
         remote_group: fields.text("remote_group_id")?.unwrap_or_default(),
         remote_address_group: fields.text("remote_address_group_id")?.unwrap_or_default(),
         description: fields.text("description")?.unwrap_or_default(),
-        notes: protocols::noted(&protocol),
+        notes: with_prefix(protocols::noted(&protocol), prefix),
     };
     fields.end().map(|()| spec)
 }
@@ -101,6 +102,16 @@ pub(super) async fn all(call: &Call<'_>, group: &str) -> Result<Vec<Rule>, Fault
     }
 }
 
+const PREFIX: &str = "remote_ip_prefix";
+
+/// A prefix with host bits comes back as it was sent.
+fn with_prefix(mut notes: Option<Notes>, prefix: String) -> Option<Notes> {
+    if prefix.parse().is_ok_and(|prefix: ipnet::IpNet| prefix != prefix.trunc()) {
+        notes.get_or_insert_default().others.push(Note { name: PREFIX.to_owned(), value: prefix });
+    }
+    notes
+}
+
 impl Resource for Rule {
     const ONE: &'static str = "security_group_rule";
     const ALL: &'static str = "security_group_rules";
@@ -119,7 +130,7 @@ impl Resource for Rule {
             PROTOCOL: protocols::show(self),
             FIRST_PORT: self.port_range_min,
             LAST_PORT: self.port_range_max,
-            "remote_ip_prefix": said(&self.remote_ip_prefix),
+            "remote_ip_prefix": said(note(self.notes.as_ref(), PREFIX).unwrap_or(&self.remote_ip_prefix)),
             "normalized_cidr": said(&self.remote_ip_prefix),
             "remote_group_id": said(&self.remote_group_id),
             "remote_address_group_id": said(&self.remote_address_group_id),

@@ -67,6 +67,8 @@ impl Site {
         let machines = Machines::follow(&store, keys::MACHINES, Arc::new(|_: &str| false));
         let records = Editor::new(store.clone(), Known::follow(&store));
         let api = Api {
+            dns: photon_addresses::dns::Publisher::default(),
+            tunnels: Arc::default(),
             editor: records,
             machines,
             projects: projects.clone(),

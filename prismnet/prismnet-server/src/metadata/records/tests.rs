@@ -27,6 +27,8 @@ fn records_are_written_as_they_were_at_first() {
     let text = str::to_owned;
     written(
         &NetworkRecord {
+            has_hosts: false,
+            has_nat: false,
             name: text("office"),
             description: text(""),
             is_enabled: true,
@@ -68,6 +70,7 @@ fn records_are_written_as_they_were_at_first() {
             description: text(""),
             is_enabled: true,
             outside: Some(OutsideRecord {
+                routed: [].into(),
                 network: id,
                 port: id,
                 address: "192.0.2.9".parse().unwrap(),
@@ -83,6 +86,7 @@ fn records_are_written_as_they_were_at_first() {
     let target = TargetRecord { port: id, address: "10.0.0.5".parse().unwrap(), router: id };
     written(
         &FloatingIpRecord {
+            dns_name: String::new(),
             network: id,
             holder: id,
             address: "192.0.2.10".parse().unwrap(),
@@ -98,6 +102,8 @@ fn records_are_written_as_they_were_at_first() {
 #[test]
 fn ports_are_written_as_they_were_at_first() {
     let port = |plug, pairs, dns_name: &str| PortRecord {
+        alias: None,
+        claims: [].into(),
         network: Uuid::nil(),
         name: "web".to_owned(),
         description: String::new(),
@@ -174,5 +180,5 @@ fn what_is_taken_is_written_as_it_was_at_first() {
     written(&UseRecord {}, "{}");
     let owner = OwnerRecord { project: "shop".to_owned(), id: Uuid::nil() };
     written(&owner, r#"{"project":"shop","id":"NIL"}"#);
-    written(&HostRecord { address: "192.0.2.1".parse().unwrap() }, r#"{"address":"192.0.2.1"}"#);
+    written(&HostRecord { links: None, address: "192.0.2.1".parse().unwrap() }, r#"{"address":"192.0.2.1"}"#);
 }

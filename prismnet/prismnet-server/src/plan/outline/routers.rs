@@ -52,6 +52,29 @@ pub(super) fn connect(router: &RouterRecord, wanted: &Wanted, all: &mut BTreeMap
             for (destination, hop) in own {
                 outline.routes.entry(destination).or_insert(hop);
             }
+            let is_outside =
+                |route: &&RouteRecord| outside.iter().any(|(subnet, _)| subnet.contains(&route.next_hop));
+            for RouteRecord { destination, next_hop } in router.routes.iter().filter(is_outside) {
+                outline.next_hops.entry(destination.trunc()).or_insert(Some(*next_hop));
+                outline.next_hops.extend(outside.iter().map(|(subnet, _)| (subnet.trunc(), None)));
+            }
+        }
+    }
+    route_back(router, wanted, all);
+}
+
+/// Gives the external network routes to the subnets that the router does not translate.
+fn route_back(router: &RouterRecord, wanted: &Wanted, all: &mut BTreeMap<Uuid, Outline>) {
+    let Some(outside) = &router.outside else { return };
+    let connected = outside.routed.iter().filter(|subnet| router.interfaces.contains_key(subnet));
+    for subnet in connected.filter_map(|subnet| wanted.subnets.get(subnet)) {
+        let is_translated = outside.translates && subnet.cidr.addr().is_ipv4() == outside.address.is_ipv4();
+        let inside = all.get(&subnet.network).filter(|outline| !is_translated && outline.physical.is_none());
+        if let (Some(vni), Some(external)) =
+            (inside.map(|outline| outline.vni), all.get_mut(&outside.network))
+        {
+            external.routes.entry(subnet.cidr.trunc()).or_insert(Hop::Network(vni));
+            external.routed.insert(vni);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
@@ -56,12 +56,18 @@ impl Files {
     /// # Errors
     /// When something is not installed, or apt does not have it.
     pub(crate) fn make(folder: PathBuf) -> Result<Self> {
+        Self::with(folder, &[])
+    }
+
+    /// The same with more programs of this machine.
+    pub(crate) fn with(folder: PathBuf, programs: &[&Path]) -> Result<Self> {
         fs::create_dir(&folder)?;
         let agent = kept("qemu-guest-agent", |folder| {
             done(folder, Command::new("sh").arg("-c").arg(AGENT)).map(drop)
         })?;
         let agent = agent.join("usr/sbin/qemu-ga");
-        let contents = Contents { init: INIT, arguments: "", modules: MODULES, things: &[&agent] };
+        let contents =
+            Contents { init: INIT, arguments: "", modules: MODULES, things: &[programs, &[&agent]].concat() };
         let kernel = computer::fill(&folder, &contents)?;
         Ok(Self { kernel, initramfs: folder.join("initramfs"), folder })
     }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A node with six disks grows to three voters. Two are lost, and the third becomes a working cloud with all objects.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/../scripts/common.sh"
 
 ip link add lan type bridge && ip address add 192.0.2.100/24 dev lan && ip link set lan up
 for n in 1 2 3; do

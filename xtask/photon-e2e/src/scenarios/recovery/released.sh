@@ -1,7 +1,7 @@
 #!/bin/bash
 # The cloud that commit 24083b26 stored has all its records, objects and volumes.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/../scripts/common.sh"
 
 released=$(dirname "$0")/../../../released/24083b26
 mkdir srv && mount --bind srv /srv

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A cloud that uses all five services is backed up, changed, and restored: in place, and then on a new host.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/../scripts/common.sh"
 
 export PHOTON_PASSPHRASE_FILE=$PWD/passphrase LIGHTNINGSTOR__DISKS__GRACE_S=0
 echo 'correct horse' > passphrase

@@ -19,6 +19,8 @@ if [ -n "$seed" ] && mount -r -t vfat "$seed" /seed; then
     hostname "$(told local-hostname)"
     echo "seed: $(told instance-id)"
     cp /seed/user-data /first-boot
+    mkdir -p /root/.ssh
+    grep -o 'ssh-ed25519 [^"]*' /seed/meta-data > /root/.ssh/authorized_keys
     umount /seed
 fi
 
@@ -85,6 +87,17 @@ for port in /sys/class/virtio-ports/*; do
     mkdir -p /var/run
     /programs/qemu-ga -d -m virtio-serial -p "/dev/${port##*/}" -t /run -f /run/agent.pid
 done 2> /dev/null
+
+# SSH as cloud-init sets it up: root is sent on to the image's user.
+if [ -x /programs/dropbear ]; then
+    ln -s /programs/curl /bin/curl
+    mkdir -p /etc/dropbear /home/debian
+    printf '%s\n' root:x:0:0::/root:/bin/sh debian:x:1000:1000::/home/debian:/bin/sh > /etc/passwd
+    cp -r /root/.ssh /home/debian
+    echo 'Please login as the user "debian" rather than the user "root".' > /etc/not-root
+    sed -i 's|^|command="cat /etc/not-root; sleep 10; exit 142" |' /root/.ssh/authorized_keys
+    /programs/dropbear -R -s
+fi
 
 echo "ready: $(hostname) $(cat /proc/sys/kernel/random/boot_id)"
 case $(head -c 2 /first-boot 2> /dev/null) in

@@ -8,7 +8,7 @@ use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 const REFUSES: u32 = 0x200;
 
 /// The address, of IPv4 if the machine has a default route for that. `None`: there is no default route.
-pub(super) fn find() -> Option<IpAddr> {
+pub fn find() -> Option<IpAddr> {
     let read = |table: &str| fs::read_to_string(table).unwrap_or_default();
     let (ipv4, ipv6) = (read("/proc/net/route"), read("/proc/net/ipv6_route"));
     let of_ipv4 = interface(&ipv4, route_of_ipv4).and_then(|name| address(name, IpAddr::is_ipv4));

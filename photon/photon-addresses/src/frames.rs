@@ -2,10 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-pub(super) type Mac = [u8; 6];
+/// An Ethernet address.
+pub type Mac = [u8; 6];
 
 /// For experiments within a network (IEEE 802, local experimental EtherType 1).
-pub(super) const BEATS: u16 = 0x88b5;
+pub const BEATS: u16 = 0x88b5;
 const ARP: u16 = 0x0806;
 const IPV6: u16 = 0x86dd;
 const EVERYBODY: Mac = [0xff; 6];
@@ -18,18 +19,18 @@ fn frame(to: Mac, from: Mac, kind: u16, data: &[u8]) -> Vec<u8> {
     [&to[..], &from, &kind.to_be_bytes(), data].concat()
 }
 
-/// A beat for all machines.
-pub(super) fn beat(from: Mac, data: &[u8]) -> Vec<u8> {
+/// A heartbeat of FiberLB's for all nodes.
+pub fn beat(from: Mac, data: &[u8]) -> Vec<u8> {
     frame(EVERYBODY, from, BEATS, data)
 }
 
 /// What is in a frame.
-pub(super) fn data(frame: &[u8]) -> &[u8] {
+pub fn data(frame: &[u8]) -> &[u8] {
     frame.get(HEADER_BYTES..).unwrap_or_default()
 }
 
 /// Says that an address is here, to all who have known it elsewhere.
-pub(super) fn announcement(address: IpAddr, here: Mac) -> Vec<u8> {
+pub fn announcement(address: IpAddr, here: Mac) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => arp(address, here),
         IpAddr::V6(address) => advertisement(address, here),
@@ -59,9 +60,11 @@ fn advertisement(address: Ipv6Addr, here: Mac) -> Vec<u8> {
     frame(ALL_NODES, here, IPV6, &packet)
 }
 
-/// The checksum of the internet (RFC 1071), of an even number of bytes.
-fn checksum(data: &[u8]) -> u16 {
-    let words = data.chunks_exact(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])));
+/// The checksum of the internet (RFC 1071).
+pub fn checksum(data: &[u8]) -> u16 {
+    let words = data
+        .chunks(2)
+        .map(|word| u32::from(u16::from_be_bytes([word[0], word.get(1).copied().unwrap_or(0)])));
     let mut sum: u32 = words.sum();
     while let Ok(carry @ 1..) = u16::try_from(sum >> 16) {
         sum = (sum & 0xffff) + u32::from(carry);

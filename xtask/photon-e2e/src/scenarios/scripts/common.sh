@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Helpers of the recovery scenarios. PHOTON is the program; each node has its folder, context and log under its name.
+# Helpers of the scenarios that are scripts. PHOTON is the program; each node has its folder, context and log under its name.
 set -Eeuo pipefail
 trap 'echo "line $LINENO failed: $BASH_COMMAND" >&2' ERR
 declare -A pids

@@ -1,0 +1,132 @@
+//! What FiberLB asks PrismNET and PlasmaVMC. No request of a client ever waits for them.
+
+pub(crate) mod membership;
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    num::NonZeroU32,
+    str::FromStr,
+};
+
+use photon_addresses::{channel, dns::Publisher};
+use photon_runtime::{ConfigError, Context};
+use plasmavmc_proto::v1::{ResolvePortsRequest, ResolvePortsResponse, groups_client::GroupsClient};
+use prismnet_proto::{
+    hosts::ALIASES,
+    v1::{
+        CreateVipRequest, DeleteVipRequest, MemberQuery, ResolveMembersRequest, ResolvedMember,
+        hosts_client::HostsClient,
+    },
+};
+use tonic::{Response, Status, transport::Channel};
+use uuid::Uuid;
+
+use crate::{
+    config::Config,
+    metadata::networks::{GuestRecord, VipRecord},
+};
+
+/// Members of one call.
+const BATCH: usize = 200;
+
+/// The other services. The default has none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cloud {
+    networks: Option<Channel>,
+    instances: Option<Channel>,
+    pub(crate) dns: Publisher,
+}
+
+impl Cloud {
+    pub(crate) fn new(config: &Config, context: &Context) -> Result<Self, ConfigError> {
+        let open =
+            |key, url: &Option<String>| url.as_deref().map(|url| channel(key, url, context)).transpose();
+        Ok(Self {
+            networks: open("networks_api", &config.networks_api)?,
+            instances: open("instances_api", &config.instances_api)?,
+            dns: Publisher::new("fiberlb", config.dns_api.as_deref(), context)?,
+        })
+    }
+
+    pub(crate) fn has_networks(&self) -> bool {
+        self.networks.is_some()
+    }
+
+    fn hosts(&self) -> Result<HostsClient<Channel>, Status> {
+        self.networks
+            .clone()
+            .map(HostsClient::new)
+            .ok_or_else(|| Status::failed_precondition("subnets and ports need the setting networks_api"))
+    }
+
+    /// One answer for each query.
+    pub(crate) async fn resolve(
+        &self,
+        project: &str,
+        queries: &[MemberQuery],
+    ) -> Result<Vec<ResolvedMember>, Status> {
+        let mut members = Vec::new();
+        for batch in queries.chunks(BATCH) {
+            let request = ResolveMembersRequest { project: project.to_owned(), members: batch.to_vec() };
+            members.extend(answer("PrismNET", self.hosts()?.resolve_members(request).await)?.members);
+        }
+        Ok(members)
+    }
+
+    /// The ports of an instance, or of a group.
+    pub(crate) async fn ports(
+        &self,
+        project: &str,
+        instance: &str,
+        group: &str,
+    ) -> Result<ResolvePortsResponse, Status> {
+        let channel = self.instances.clone().ok_or_else(|| {
+            Status::failed_precondition("instances and groups need the setting instances_api")
+        })?;
+        let request = ResolvePortsRequest {
+            project: project.to_owned(),
+            instance: instance.to_owned(),
+            group: group.to_owned(),
+        };
+        answer("PlasmaVMC", GroupsClient::new(channel).resolve_ports(request).await)
+    }
+
+    /// The alias and the address of a load balancer in a subnet.
+    pub(crate) async fn create_vip(&self, request: CreateVipRequest) -> Result<(IpAddr, VipRecord), Status> {
+        let vip = answer("PrismNET", self.hosts()?.create_vip(request).await)?;
+        Ok((
+            parse(&vip.alias)?,
+            VipRecord {
+                address: parse(&vip.address)?,
+                subnet: parse(&vip.subnet_id)?,
+                network: parse(&vip.network_id)?,
+            },
+        ))
+    }
+
+    pub(crate) async fn delete_vip(&self, project: &str, balancer: Uuid) -> Result<(), Status> {
+        let request =
+            DeleteVipRequest { project: project.to_owned(), load_balancer_id: balancer.to_string() };
+        answer("PrismNET", self.hosts()?.delete_vip(request).await).map(drop)
+    }
+}
+
+pub(crate) fn random_alias() -> IpAddr {
+    Ipv4Addr::from_bits(rand::random_range(ALIASES.start().to_bits()..=ALIASES.end().to_bits())).into()
+}
+
+/// Where a member is; `None`: in no network of PrismNET.
+pub(crate) fn guest(member: &ResolvedMember) -> Option<GuestRecord> {
+    let (interface, subnet) = (NonZeroU32::new(member.interface)?, member.subnet_id.parse().ok()?);
+    Some(GuestRecord { interface, subnet, port: member.port_id.parse().ok(), group: None })
+}
+
+pub(crate) fn parse<T: FromStr>(text: &str) -> Result<T, Status> {
+    text.parse().map_err(|_error| Status::internal(format!("another service has answered with {text:?}")))
+}
+
+fn answer<T>(service: &str, answered: Result<Response<T>, Status>) -> Result<T, Status> {
+    answered
+        .map(Response::into_inner)
+        .map_err(|status| Status::new(status.code(), format!("{service}: {}", status.message())))
+}

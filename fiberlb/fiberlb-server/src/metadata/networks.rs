@@ -1,0 +1,34 @@
+//! What records say about PrismNET's networks and PlasmaVMC's instances.
+
+use std::{net::IpAddr, num::NonZeroU32};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A load balancer's address in a subnet. The load balancer's own `address` is then the alias at which nodes listen for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VipRecord {
+    pub(crate) address: IpAddr,
+    pub(crate) subnet: Uuid,
+    pub(crate) network: Uuid,
+}
+
+/// Where a member is in a network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GuestRecord {
+    /// Sockets bind to the interface with this index.
+    pub(crate) interface: NonZeroU32,
+    pub(crate) subnet: Uuid,
+    /// The port that it follows.
+    pub(crate) port: Option<Uuid>,
+    /// The group that it has come with.
+    pub(crate) group: Option<Uuid>,
+}
+
+/// A group whose instances are members of a pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GroupRecord {
+    pub(crate) id: Uuid,
+    pub(crate) name: String,
+    pub(crate) port: u16,
+}

@@ -1,0 +1,199 @@
+//! The `OwnedNames` service. A name is noted as owned before its records are written, and until they are deleted.
+
+use std::collections::BTreeMap;
+
+use flashdns_proto::v1::{self, owned_names_server::OwnedNames};
+use metadata_store::{MetadataStore as _, Version, encode};
+use photon_runtime::{Action, Resource, authorize, principal};
+use tonic::{Code, Request, Response, Status};
+
+use super::{Api, actor, record_sets::change, status};
+use crate::{
+    clock,
+    editor::ZoneName,
+    metadata::{
+        decode, keys,
+        records::{Id, OwnedNamesRecord, RecordSetRecord},
+    },
+    plan::{self, Author},
+    text,
+};
+
+const OWNERS: [&str; 2] = ["fiberlb", "prismnet"];
+/// They fit into one record, however long they are.
+const NAMES_MAX: usize = 3_000;
+const TTL_S: u32 = 10;
+
+/// A name in the closest zone that holds it.
+struct Location {
+    name: ZoneName,
+    zone: ZoneName,
+    root: Id,
+}
+
+/// Authorizes whoever may write the records of the owning service.
+fn author<T>(request: &Request<T>, owner: &str) -> Result<Author, Status> {
+    let caller = principal(request)?;
+    authorize(caller, Action::Write, &Resource::Namespace(owner))?;
+    if !OWNERS.contains(&owner) {
+        return Err(status::invalid("owner", owner, "fiberlb or prismnet"));
+    }
+    Ok(Author { actor: actor(caller), comment: format!("owned by {owner}"), at_unix_ms: clock::unix_ms() })
+}
+
+impl Api {
+    async fn locate(&self, name: &str) -> Result<Location, Status> {
+        let name = text::zone_name(name).map_err(|error| status::bad_text("name", &error))?;
+        let mut rest = name.text.as_str();
+        while let Some((_, parent)) = rest.split_once('.') {
+            if let Ok(zone) = text::zone_name(rest)
+                && let Some(stored) = self.editor.find(&zone).await?
+            {
+                return Ok(Location { name, zone, root: stored.zone.root });
+            }
+            rest = parent;
+        }
+        Err(Status::not_found(format!(
+            "no zone holds {}; create one with: photon dns zone create",
+            name.text
+        )))
+    }
+
+    async fn stored_set(&self, at: &Location, rtype: &str) -> Result<Option<RecordSetRecord>, Status> {
+        let found =
+            self.editor.store().get(&keys::record_set(at.root, &at.name.wire, rtype), Version::ABSENT).await;
+        found.and_then(|found| found.as_ref().map(decode).transpose()).map_err(|error| status::store(&error))
+    }
+
+    async fn owned(&self, owner: &str) -> Result<(Version, OwnedNamesRecord), Status> {
+        let found = self.editor.store().get(&keys::owned(owner), Version::ABSENT).await;
+        let found =
+            found.and_then(|found| found.map(|found| Ok((found.version, decode(&found)?))).transpose());
+        Ok(found.map_err(|error| status::store(&error))?.unwrap_or_default())
+    }
+
+    async fn put_owned(
+        &self,
+        owner: &str,
+        version: Version,
+        record: &OwnedNamesRecord,
+    ) -> Result<Version, Status> {
+        let value = encode(record).map_err(|error| status::store(&error))?;
+        self.editor
+            .store()
+            .compare_and_set(&keys::owned(owner), version, value)
+            .await
+            .map_err(|error| status::store(&error))
+    }
+
+    /// Locates a name that is owned already, or has no address yet.
+    async fn available(&self, name: &str, owned: &OwnedNamesRecord) -> Result<Location, Status> {
+        let at = self.locate(name).await?;
+        for rtype in ["A", "AAAA", "CNAME"] {
+            if !owned.names.contains(&at.name.text) && self.stored_set(&at, rtype).await?.is_some() {
+                return Err(Status::already_exists(format!(
+                    "{} has {rtype} records already; delete them first",
+                    at.name.text
+                )));
+            }
+        }
+        Ok(at)
+    }
+
+    async fn write_addresses(
+        &self,
+        at: &Location,
+        addresses: &[String],
+        author: &Author,
+    ) -> Result<(), Status> {
+        let mut changes = Vec::new();
+        for (rtype, is_ipv6) in [("A", false), ("AAAA", true)] {
+            let data = addresses.iter().filter(|address| address.contains(':') == is_ipv6).cloned().collect();
+            let (name, r#type) = (at.name.text.clone(), rtype.to_owned());
+            let wanted = change(
+                &at.zone,
+                v1::RecordSetChange { name, r#type, ttl_s: TTL_S, data, ..Default::default() },
+            )?;
+            if self.stored_set(at, rtype).await?.map(|set| set.data).unwrap_or_default() != wanted.set.data {
+                changes.push(wanted);
+            }
+        }
+        if !changes.is_empty() {
+            let request = plan::Request {
+                changes,
+                soa: None,
+                expected: Version::ABSENT,
+                author: author.clone(),
+                repeat: None,
+            };
+            self.editor.change(&at.zone, &request).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Notes a failure that is about one name, so that the others go on.
+fn tolerate<T>(result: Result<T, Status>, problems: &mut Vec<String>) -> Result<Option<T>, Status> {
+    result.map(Some).or_else(|status| match status.code() {
+        Code::NotFound | Code::AlreadyExists | Code::InvalidArgument | Code::FailedPrecondition => {
+            problems.push(status.message().to_owned());
+            Ok(None)
+        }
+        _ => Err(status),
+    })
+}
+
+#[tonic::async_trait]
+impl OwnedNames for Api {
+    async fn check_owned_name(
+        &self,
+        request: Request<v1::CheckOwnedNameRequest>,
+    ) -> Result<Response<v1::OwnedName>, Status> {
+        let v1::CheckOwnedNameRequest { owner, name } = request.get_ref();
+        author(&request, owner)?;
+        let (_, owned) = self.owned(owner).await?;
+        if owned.names.len() >= NAMES_MAX {
+            return Err(Status::resource_exhausted(format!(
+                "{owner} owns {NAMES_MAX} names, which is the limit"
+            )));
+        }
+        Ok(Response::new(v1::OwnedName {
+            name: self.available(name, &owned).await?.name.text,
+            addresses: Vec::new(),
+        }))
+    }
+
+    async fn set_owned_names(
+        &self,
+        request: Request<v1::SetOwnedNamesRequest>,
+    ) -> Result<Response<v1::SetOwnedNamesResponse>, Status> {
+        let v1::SetOwnedNamesRequest { owner, names } = request.get_ref();
+        let author = author(&request, owner)?;
+        if names.len() > NAMES_MAX {
+            return Err(status::invalid("names", names.len(), "at most 3,000"));
+        }
+        let (mut version, before) = self.owned(owner).await?;
+        let (mut wanted, mut problems) = (BTreeMap::new(), Vec::new());
+        for v1::OwnedName { name, addresses } in names {
+            let found = tolerate(self.available(name, &before).await, &mut problems)?;
+            wanted.extend(found.map(|at| (at.name.text.clone(), (at, addresses))));
+        }
+        let after = OwnedNamesRecord { names: wanted.keys().cloned().collect() };
+        let both = OwnedNamesRecord { names: &before.names | &after.names };
+        if both != before {
+            version = self.put_owned(owner, version, &both).await?;
+        }
+        for (at, addresses) in wanted.values() {
+            tolerate(self.write_addresses(at, addresses, &author).await, &mut problems)?;
+        }
+        for name in before.names.difference(&after.names) {
+            if let Some(at) = tolerate(self.locate(name).await, &mut Vec::new())? {
+                self.write_addresses(&at, &[], &author).await?;
+            }
+        }
+        if both != after {
+            self.put_owned(owner, version, &after).await?;
+        }
+        Ok(Response::new(v1::SetOwnedNamesResponse { problems }))
+    }
+}

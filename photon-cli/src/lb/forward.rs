@@ -1,0 +1,90 @@
+//! `photon vm forward`: a port of the nodes that leads to a guest, as a load balancer with one member.
+
+use std::net::IpAddr;
+
+use anyhow::Result;
+use clap::Args;
+use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec, PoolSpec};
+use photon_runtime::output::remark;
+
+use super::{
+    Session, balancer,
+    change::Wait,
+    given::{self, Port},
+    https::Protocol,
+    streams,
+    target::{self, Target},
+};
+
+/// A port that is forwarded.
+#[derive(Debug, Args)]
+pub(crate) struct Forward {
+    /// The instance's name or id.
+    instance: String,
+    /// The nodes' port and the guest's, such as 2222:22 or 5353:53/udp. One number stands for both.
+    #[arg(value_name = "PORT[:GUEST_PORT][/udp]", value_parser = mapping)]
+    ports: (Port, u16),
+    /// Listen at this address alone. Default: at all addresses of every node.
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// An idle SSH session or database connection stays open for a day.
+const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60 * 1_000;
+
+fn mapping(text: &str) -> Result<(Port, u16), String> {
+    let (numbers, transport) = text.split_once('/').unwrap_or((text, "tcp"));
+    let (outer, inner) = numbers.split_once(':').unwrap_or((numbers, numbers));
+    match (given::port(&format!("{outer}/{transport}")), given::port(inner)) {
+        (Ok(outer @ Port { protocol: Some(Protocol::Tcp | Protocol::Udp), .. }), Ok(inner)) => {
+            Ok((outer, inner.number))
+        }
+        _ => Err("expected ports from 1 to 65535, such as 8080, 2222:22 or 5353:53/udp".to_owned()),
+    }
+}
+
+/// Creates the load balancer.
+///
+/// # Errors
+/// As for `photon lb create`.
+pub(crate) async fn run(wanted: Forward, session: &Session) -> Result<()> {
+    let Forward { instance, ports: (outer, inner), address, wait } = wanted;
+    let name = outer.listener(&instance);
+    let idle_ms = (!outer.is_udp()).then_some(IDLE_TIMEOUT_MS);
+    let listener = ListenerSpec {
+        name: Some(name.clone()),
+        protocol: Protocol::number(outer.protocol),
+        timeout_client_data_ms: idle_ms,
+        timeout_member_data_ms: idle_ms,
+        ..streams::listener(outer, &name, &[outer])
+    };
+    let pool = PoolSpec { name: Some(name.clone()), ..target::pool(&[Target::Instance(instance, inner)]) };
+    let spec = LoadBalancerSpec {
+        name: Some(name.clone()),
+        vip_address: address.map(|address| address.to_string()),
+        listeners: vec![listener],
+        pools: streams::pools(pool, None, &[outer]),
+        ..LoadBalancerSpec::default()
+    };
+    balancer::submit(spec, false, wait, session).await?;
+    remark(&format!("to end it: {}", session.command(&["delete", &name, "--cascade"])));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_mapped_as_in_docker() {
+        let read = |text| mapping(text).ok().map(|(outer, inner)| format!("{outer} {inner}"));
+        assert_eq!(read("8080").unwrap(), "8080 8080");
+        assert_eq!(read("2222:22/tcp").unwrap(), "2222 22");
+        assert_eq!(read("5353:53/UDP").unwrap(), "5353/udp 53");
+        for text in ["", "0:22", "22:", "1:2:3", "80/http", "53/udp:53"] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Members as people name them: by address, or as guests.
+
+use std::{fmt, net::SocketAddr};
+
+use fiberlb_proto::v1::{Member, MemberGroup, MemberSpec, PoolSpec};
+
+use super::given;
+
+/// A member, or a group of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Target {
+    Address(SocketAddr),
+    InSubnet(SocketAddr, String),
+    Instance(String, u16),
+    Port(String, u16),
+    Group(String, u16),
+}
+
+impl Target {
+    /// Reads `ADDRESS:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or `group:NAME:PORT`.
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        let (kind, rest) = text.split_once(':').unwrap_or_default();
+        let named = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
+            ("instance", _) => Self::Instance,
+            ("port", _) => Self::Port,
+            ("group", _) => Self::Group,
+            (_, Some((_, ""))) => return Err("the subnet is missing, as in 10.0.0.5:8080@shop"),
+            (_, Some((address, subnet))) => {
+                return Ok(Self::InSubnet(given::member(address)?, subnet.to_owned()));
+            }
+            (_, None) => return given::member(text).map(Self::Address),
+        };
+        match rest.rsplit_once(':').map(|(name, port)| (name, port.parse())) {
+            Some((name, Ok(port @ 1..))) if !name.is_empty() => Ok(named(name.to_owned(), port)),
+            _ => Err("expected a name and a port from 1 to 65535, such as instance:web-1:80 or group:web:80"),
+        }
+    }
+
+    /// What the API has for it, unless it is a group.
+    pub(super) fn member(&self) -> Option<MemberSpec> {
+        let on = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
+        let at = |address: SocketAddr| MemberSpec {
+            address: Some(address.ip().to_string()),
+            ..on(address.port())
+        };
+        Some(match self.clone() {
+            Self::Address(address) => at(address),
+            Self::InSubnet(address, subnet) => MemberSpec { subnet, ..at(address) },
+            Self::Instance(instance, number) => MemberSpec { instance, ..on(number) },
+            Self::Port(port, number) => MemberSpec { port, ..on(number) },
+            Self::Group(..) => return None,
+        })
+    }
+
+    /// What the API has for it, if it is a group.
+    pub(super) fn group(&self) -> Option<MemberGroup> {
+        let Self::Group(group, port) = self.clone() else { return None };
+        Some(MemberGroup { group, protocol_port: port.into() })
+    }
+
+    /// Whether this is the guest that a member was added as.
+    pub(super) fn is_guest(&self, member: &Member) -> bool {
+        let (Self::Instance(name, port) | Self::Port(name, port)) = self else { return false };
+        [&member.name, &member.port_id].contains(&name) && member.protocol_port == u32::from(*port)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => write!(f, "{address}"),
+            Self::InSubnet(address, subnet) => write!(f, "{address}@{subnet}"),
+            Self::Instance(name, port) => write!(f, "instance:{name}:{port}"),
+            Self::Port(name, port) => write!(f, "port:{name}:{port}"),
+            Self::Group(name, port) => write!(f, "group:{name}:{port}"),
+        }
+    }
+}
+
+/// A pool with these members, and nothing else set.
+pub(super) fn pool(targets: &[Target]) -> PoolSpec {
+    PoolSpec {
+        members: targets.iter().filter_map(Target::member).collect(),
+        add_groups: targets.iter().filter_map(Target::group).collect(),
+        ..PoolSpec::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_is_shown_as_it_was_typed() {
+        for text in [
+            "10.0.0.5:80",
+            "[fd00::5]:80",
+            "10.0.0.5:80@shop",
+            "instance:web:80",
+            "port:a:b@c:1",
+            "group:web:65535",
+        ] {
+            assert_eq!(Target::parse(text).unwrap().to_string(), text);
+        }
+        assert_eq!(Target::parse("Group:Web:80"), Ok(Target::Group("Web".to_owned(), 80)));
+    }
+
+    #[test]
+    fn missing_parts_are_refused() {
+        for text in [
+            "",
+            "web:80",
+            "group:web",
+            "group::80",
+            "port:web:0",
+            "instance:web:65536",
+            "10.0.0.5:80@",
+            "10.0.0.5@shop",
+        ] {
+            assert!(Target::parse(text).is_err(), "{text}");
+        }
+    }
+}

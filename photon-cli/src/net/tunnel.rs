@@ -1,0 +1,71 @@
+//! `photon net connect`: a TCP connection to a guest through the control API.
+
+use std::{
+    io::{self, Read as _},
+    thread,
+};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use futures::{Stream, StreamExt as _, stream};
+use photon_runtime::output::bytes;
+use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse};
+use tokio::sync::mpsc;
+use tonic::{Response, Status, Streaming};
+
+use super::{Session, answer};
+use crate::connect::PrismNet;
+
+const CHUNK_BYTES: usize = 32 << 10;
+const CHUNKS_AHEAD: usize = 16;
+
+/// Where a tunnel leads.
+#[derive(Debug, Args)]
+pub(crate) struct Connect {
+    /// The guest's port in its network: the name or id.
+    pub(crate) port: String,
+    /// The TCP port, such as 22.
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) number: u16,
+}
+
+impl Connect {
+    /// Sends `input` to the guest, and returns what it answers.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when nothing listens there, `FAILED_PRECONDITION` when the network blocks it.
+    pub(crate) async fn open(
+        &self,
+        client: &PrismNet,
+        project: &str,
+        input: impl Stream<Item = Vec<u8>> + Send + 'static,
+    ) -> Result<Response<Streaming<OpenTunnelResponse>>, Status> {
+        let first = OpenTunnelRequest {
+            project: project.to_owned(),
+            port: self.port.clone(),
+            protocol_port: self.number.into(),
+            data: Vec::new(),
+        };
+        let rest = input.map(|data| OpenTunnelRequest { data, ..OpenTunnelRequest::default() });
+        client.hosts().open_tunnel(stream::iter([first]).chain(rest)).await
+    }
+}
+
+/// Copies between the standard streams and a guest until the guest closes the connection.
+pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
+    let (sender, mut receiver) = mpsc::channel(CHUNKS_AHEAD);
+    // Tokio's own stdin would keep the process alive in its last read.
+    thread::spawn(move || {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let Ok(count @ 1..) = io::stdin().read(&mut chunk)
+            && sender.blocking_send(chunk[..count].to_vec()).is_ok()
+        {}
+    });
+    let input = stream::poll_fn(move |context| receiver.poll_recv(context));
+    let failed = || format!("there is no connection to {}:{}", target.port, target.number);
+    let mut output = answer(target.open(&session.client, &session.project, input).await, failed)?;
+    while let Some(more) = output.message().await.with_context(failed)? {
+        bytes(&more.data)?;
+    }
+    Ok(())
+}

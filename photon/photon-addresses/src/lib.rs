@@ -1,0 +1,26 @@
+//! How FiberLB and PrismNET announce where an address is: to the LAN by gratuitous ARP, and to everybody by records in FlashDNS.
+
+pub mod default_route;
+pub mod dns;
+pub mod frames;
+pub mod link;
+
+use std::time::Duration;
+
+use photon_runtime::{ConfigError, Context, errors::chain};
+use tonic::transport::Channel;
+
+/// How long another service may take for a call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A lazy connection to the control API of another service, made with this process's certificate.
+///
+/// # Errors
+/// When the value of the setting `key` is no URL.
+pub fn channel(key: &str, url: &str, context: &Context) -> Result<Channel, ConfigError> {
+    let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
+    let endpoint = tls.endpoint(url).map_err(|error| {
+        ConfigError::invalid(key, format!("{url:?} ({})", chain(&error)), "the URL of a control API")
+    })?;
+    Ok(endpoint.timeout(CALL_TIMEOUT).connect_lazy())
+}

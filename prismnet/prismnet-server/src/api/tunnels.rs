@@ -1,0 +1,107 @@
+//! TCP connections to guests through the control API, for `photon vm ssh`.
+
+use std::{
+    collections::HashMap,
+    io,
+    net::SocketAddr,
+    num::NonZeroU32,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use futures::{
+    StreamExt as _,
+    future::pending,
+    stream::{self, BoxStream},
+};
+use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse, ResolvedMember};
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpSocket, TcpStream},
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
+use tonic::{Status, Streaming};
+
+use super::{Api, caller::Caller};
+use crate::{metadata::keys::Kind, why::Traffic};
+
+const PER_PROJECT_MAX: usize = 256;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CHUNK_BYTES: usize = 32 << 10;
+
+/// Counts the open tunnels of each project.
+#[derive(Debug, Default)]
+pub(crate) struct Tunnels(Mutex<HashMap<String, Arc<Semaphore>>>);
+
+impl Tunnels {
+    fn admit(&self, project: &str) -> Result<OwnedSemaphorePermit, Status> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = Arc::clone(
+            all.entry(project.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(PER_PROJECT_MAX))),
+        );
+        own.try_acquire_owned().map_err(|_full| {
+            Status::resource_exhausted(format!("the project has {PER_PROJECT_MAX} tunnels open at this node"))
+        })
+    }
+}
+
+impl Api {
+    pub(super) async fn tunnel(
+        &self,
+        caller: &Caller,
+        mut requests: Streaming<OpenTunnelRequest>,
+    ) -> Result<BoxStream<'static, Result<OpenTunnelResponse, Status>>, Status> {
+        let first = requests.message().await?.unwrap_or_default();
+        let place = self.find(caller, &first.project, Kind::Port, &first.port).await?;
+        let port = u16::try_from(first.protocol_port).ok().filter(|port| *port > 0);
+        let port = port.ok_or_else(|| Status::invalid_argument("protocol_port: 1 to 65535 is accepted"))?;
+        if self.witness.is_none() {
+            return Err(Status::failed_precondition(
+                "this PrismNET process has no [node], and so reaches no guest",
+            ));
+        }
+        let permit = self.tunnels.admit(&place.project)?;
+        let target = self.resolve_port(&place, caller, None).await?;
+        let (reader, mut writer) = match connect(&target, port).await {
+            Ok(stream) => stream.into_split(),
+            Err(error) => {
+                let blocker = self
+                    .blocker(&self.sight(caller, place.project).await?, &target, Traffic::Tcp(port))
+                    .await?;
+                let silent =
+                    || Status::unavailable(format!("{}:{port} does not answer: {error}", target.address));
+                return Err(blocker.map_or_else(silent, Status::failed_precondition));
+            }
+        };
+        // Ends only if the caller is gone: a guest may still answer after the last byte.
+        let upload = async move {
+            let (_permit, mut next) = (permit, Some(first));
+            while let Some(request) = next
+                && writer.write_all(&request.data).await.is_ok()
+            {
+                let Ok(more) = requests.message().await else { return };
+                next = more;
+            }
+            drop(writer);
+            pending::<()>().await;
+        };
+        let download = stream::try_unfold(reader, async |mut reader| {
+            let mut data = Vec::with_capacity(CHUNK_BYTES);
+            Ok((reader.read_buf(&mut data).await? > 0).then_some((OpenTunnelResponse { data }, reader)))
+        });
+        Ok(download.take_until(upload).boxed())
+    }
+}
+
+async fn connect(target: &ResolvedMember, port: u16) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    SockRef::from(&socket).bind_device_by_index_v4(NonZeroU32::new(target.interface))?;
+    socket.set_nodelay(true)?;
+    timeout(
+        CONNECT_TIMEOUT,
+        socket.connect(SocketAddr::new(target.address.parse().map_err(io::Error::other)?, port)),
+    )
+    .await?
+}

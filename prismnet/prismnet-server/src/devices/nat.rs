@@ -1,0 +1,96 @@
+//! Outbound NAT through the node's own address.
+//!
+//! The program gives all guests one address on a link to the node, which forwards and masquerades that like any other traffic. So the node's routes
+//! apply, and networks with the same addresses never meet in its connection tracking.
+
+use std::{
+    env, fs, io,
+    path::PathBuf,
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use ipnet::IpNet;
+use prismnet_fabric::reserved::NAT_NETWORK;
+
+use super::{OWN_MTU, host, netlink::Netlink};
+use crate::plan::hosts::{self, NAT_GUESTS, NAT_HOST};
+
+/// The program's end of the link.
+pub(crate) const TO_NAT: &str = "pn-nat";
+/// Firewall rules that somebody has flushed are back after this time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+
+/// The node's side of NAT.
+#[derive(Debug, Default)]
+pub(super) struct Nat {
+    /// For which link it was last found complete, and when.
+    checked: Option<(u32, Instant)>,
+}
+
+impl Nat {
+    /// Sets up whatever is missing.
+    pub(super) fn ensure(&mut self, kernel: &mut Netlink, link: u32, vxlan_port: u16) -> io::Result<()> {
+        if self.checked.is_some_and(|(known, at)| known == link && at.elapsed() < CHECK_INTERVAL) {
+            return Ok(());
+        }
+        if self.checked.is_none() || run("nft", &["list chain ip prismnet postrouting"]).is_err() {
+            run("nft", &[&ruleset(vxlan_port)])?;
+        }
+        // Docker and ufw make iptables drop what no rule accepts. Where iptables does not work, neither does its policy.
+        for direction in ["-i", "-o"] {
+            if let Err(error) = iptables("-C", direction).or_else(|_missing| iptables("-A", direction)) {
+                tracing::debug!(%error, "iptables has no rule for NAT");
+            }
+        }
+        if fs::read_to_string(FORWARDING)?.trim() == "0" {
+            fs::write(FORWARDING, "1")?;
+        }
+        host::configure(kernel, hosts::interface(NAT_NETWORK), IpNet::new_assert(NAT_HOST, 30), OWN_MTU)?;
+        self.checked = Some((link, Instant::now()));
+        Ok(())
+    }
+
+    /// Removes the rules. Forwarding stays on, as others may need it by now.
+    pub(super) fn remove(&mut self) {
+        if self.checked.take().is_some() {
+            // Those that stay match no packet.
+            drop((run("nft", &["delete table ip prismnet"]), iptables("-D", "-i"), iptables("-D", "-o")));
+        }
+    }
+}
+
+/// With the node's address, a guest's VXLAN packets would be trusted by other nodes.
+fn ruleset(vxlan_port: u16) -> String {
+    format!(
+        "add table ip prismnet; flush table ip prismnet; \
+         add chain ip prismnet postrouting {{ type nat hook postrouting priority srcnat; }}; \
+         add rule ip prismnet postrouting ip saddr {NAT_GUESTS} masquerade; \
+         add chain ip prismnet forward {{ type filter hook forward priority filter; }}; \
+         add rule ip prismnet forward ip saddr {NAT_GUESTS} udp dport {vxlan_port} drop; \
+         add rule ip prismnet forward ip saddr {NAT_GUESTS} ct state invalid drop"
+    )
+}
+
+fn iptables(verb: &str, direction: &str) -> io::Result<()> {
+    run(
+        "iptables",
+        &["-w", "1", verb, "FORWARD", direction, &host::name(hosts::interface(NAT_NETWORK)), "-j", "ACCEPT"],
+    )
+}
+
+fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let folders = env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    let file = folders.map(|folder| folder.join(program)).find(|file| file.is_file());
+    let file = file.ok_or_else(|| io::Error::other(format!("{program} is not installed")))?;
+    let output = Command::new(file).args(arguments).stdin(Stdio::null()).output()?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(format!(
+            "{program}: {}",
+            String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()
+        ))),
+    }
+}

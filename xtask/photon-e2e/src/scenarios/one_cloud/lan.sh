@@ -1,0 +1,76 @@
+# shellcheck shell=bash
+# A mock LAN, 192.168.1.0/24. The script's own namespace is the node n1 (.10). There are a router (.1), a pc (.20) and, behind the
+# router, far (198.51.100.7).
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../scripts/common.sh"
+unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
+
+at() { nsenter "--net=/run/netns/$1" "${@:2}"; }
+namespace() { ip netns add "$1" && at "$1" ip link set lo up; }
+fails() { ! "$@"; }
+# cable NAMESPACE LAST_BYTE
+cable() {
+    at router ip link add "to-$1" master lan up type veth peer name eth0 netns "$1"
+    at "$1" sh -ec "ip link set eth0 up; ip address add 192.168.1.$2/24 dev eth0; ip route add default via 192.168.1.1"
+}
+
+ip netns attach n1 $$
+for name in router pc far; do namespace $name; done
+at router sh -ec 'ip link add lan address 02:00:00:00:00:01 up type bridge mcast_snooping 0; ip address add 192.168.1.1/24 dev lan
+    ip link add wan up type veth peer name eth0 netns far; ip address add 198.51.100.1/24 dev wan
+    echo 1 > /proc/sys/net/ipv4/ip_forward'
+at far sh -ec 'ip link set eth0 up; ip address add 198.51.100.7/24 dev eth0; ip route add default via 198.51.100.1'
+cable n1 10
+cable pc 20
+echo 'nameserver 192.168.1.1' > resolv.conf
+mount --bind resolv.conf /etc/resolv.conf
+
+# Ends what runs in the namespaces that were made here, but for the script's own.
+end_all() { [[ $1 == n1 ]] || ip netns pids "$1" | xargs -r kill -KILL 2> /dev/null || true; }
+# shellcheck disable=SC2154 # It is common.sh's.
+trap 'kill -KILL "${pids[@]}" $(jobs -p) 2> /dev/null || true; for name in /run/netns/*; do end_all "${name##*/}"; done' EXIT
+
+up() { start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10; }
+# join N [--voter]: the node nN, at .(9 + N).
+join() {
+    namespace "n$1" && cable "n$1" $((9 + $1))
+    start "n$1" ip netns exec "n$1" sh -c 'mount -t bpf bpf /sys/fs/bpf && exec "$@"' - "$PHOTON" up --data "n$1" --name "n$1" \
+        --join "$(photon token create --join "${@:2}" | grep -oE '[^ ]{60,}' | tail -1)"
+    export PHOTON_CONFIG=$PWD/n1.toml
+    eventually prints "n$1" photon net machine list
+}
+
+# serve NAMESPACE PORT: answers with its name and the client's address.
+serve() {
+    nsenter "--net=/run/netns/$1" socat "TCP4-LISTEN:$2,fork,reuseaddr" "SYSTEM:echo $1 sees \$SOCAT_PEERADDR" &> /dev/null &
+    eventually ask "$1" "127.0.0.1:$2"
+}
+# ask NAMESPACE ADDRESS:PORT
+ask() { at "$1" socat -T2 -u "TCP:$2,connect-timeout=2" - | grep -a -m1 .; }
+
+# guest NAME NODE PROJECT NETWORK ADDRESS [OPTIONS]: a namespace with a port, which serves TCP port 80.
+guest() {
+    namespace "$1"
+    photon net port create "$4" --project "$3" --name "$1" --address "$5" "${@:6}"
+    photon net plug "$1" --project "$3" --namespace "$1" --machine "$2"
+    serve "$1" 80
+}
+
+# tenant NAME: a project, whose editor types `as NAME ...` at the pc.
+tenant() {
+    [[ $1 == default ]] || photon project create "$1"
+    (umask 077 && photon token create "$1" --project "$1" --role editor > "$1.token")
+    as "$1" context set remote --ca n1/pki/ca.crt --token-file "$1.token" --fiberlb-endpoint https://192.168.1.10:7203 \
+        --prismnet-endpoint https://192.168.1.10:7204 --plasmavmc-endpoint https://192.168.1.10:7205
+    eventually as "$1" net list
+    eventually as "$1" lb list
+}
+as() { PHOTON_CONFIG=$PWD/$1.toml at pc "$PHOTON" --timeout-s 60 "${@:2}"; }
+
+# tutorial LANGUAGE: its blocks of commands.
+tutorial() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "$(dirname "$0")/../../../../../docs/getting-started.md"; }
+type_tutorial() {
+    ln -s guest/disk.qcow2 debian-13-genericcloud-amd64.qcow2
+    tutorial sh > typed.sh
+    . typed.sh < /dev/null
+}

@@ -1,0 +1,29 @@
+#!/bin/bash
+# The tutorial on one host with one card, whose firewall drops forwarded packets as Docker's does.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/lan.sh"
+
+iptables --policy FORWARD DROP
+up
+type_tutorial
+(($(grep -c 'photon ' typed.sh) + 1 <= 12))
+visit() { at pc bash -ec "$(tutorial bash)"; }
+eventually prints 'The shop is open' visit
+for name in web-1 web-2; do eventually prints "from $name" visit; done
+printf 'one teapot' > order
+has "shop/orders/$(visit | tail -1 | cut -d' ' -f1)" order
+
+# From another computer, with a project's token: the guest is online, and knows its neighbour and the zone.
+serve far 7
+tenant default
+eventually as default vm list
+as default vm ssh web-1 -- 'id -un; sleep 1 | nc 198.51.100.7 7; wget -qO- web-2/cgi-bin/who; nslookup -type=a shop.example.org' > seen
+for text in debian 'far sees 192.168.1.10' web-2 'Address: 192.168.1.10'; do prints "$text" cat seen; done
+
+as default vm forward web-2 2222:22
+prints SSH-2.0 ask pc 192.168.1.10:2222
+photon vm delete web-2 --yes
+eventually prints "['web-1']" field '[row["name"] for row in it]' lb member list shop
+photon lb delete shop --cascade --yes
+eventually prints NXDOMAIN dig @192.168.1.10 -p 5300 shop.example.org
+stop n1 TERM
