@@ -42,7 +42,7 @@ join() {
 
 # serve NAMESPACE PORT: answers with its name and the client's address.
 serve() {
-    nsenter "--net=/run/netns/$1" socat "TCP4-LISTEN:$2,fork,reuseaddr" "SYSTEM:echo $1 sees \$SOCAT_PEERADDR" &> /dev/null &
+    nsenter "--net=/run/netns/$1" socat "TCP4-LISTEN:$2,fork,reuseaddr" "SYSTEM:echo $1 sees \$SOCAT_PEERADDR,nofork" &> /dev/null &
     eventually ask "$1" "127.0.0.1:$2"
 }
 # ask NAMESPACE ADDRESS:PORT
