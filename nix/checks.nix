@@ -86,8 +86,24 @@ let
     word-that-is-none-of-them = { log.format = "xml"; };
   };
   accepted = lib.filter (name: !isRefused mistakes.${name}) (lib.attrNames mistakes);
+
+  joining.node = {
+    enable = true;
+    address = "10.0.0.2";
+    ports.dns = 53;
+    environmentFile = /run/secrets/photon;
+  };
+  unit = (machine joining).systemd.services.photon.serviceConfig;
+  described = import ./descriptions.nix {
+    inherit lib;
+    service = "fiberlb";
+  };
 in
 assert !isRefused { };
+assert !isRefused { tls = tls // { ca = ./checks.nix; }; };
+assert unit.ExecStart == ''${photoncloud}/bin/photon up "--address=10.0.0.2" "--port=dns=53"'';
+assert unit.EnvironmentFile == "/run/secrets/photon";
+assert described ? "node.workers" && described ? "server.listen" && !(described ? "node.physical");
 {
   inherit photoncloud;
   image = images.flashdns;

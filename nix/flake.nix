@@ -31,7 +31,8 @@
       overlays.default = final: prev: { photoncloud = final.callPackage ./package.nix { }; };
 
       nixosModules = lib.genAttrs services module // {
-        default.imports = map module services;
+        node = ./node.nix;
+        default.imports = map module services ++ [ ./node.nix ];
       };
 
       devShells.${system}.default = pkgs.mkShell {

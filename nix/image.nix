@@ -1,5 +1,6 @@
 # A container image of one server. It reads /etc/photon/SERVICE.toml, and keeps its data in /var/lib/SERVICE.
 {
+  cacert,
   dockerTools,
   photoncloud,
   service,
@@ -12,7 +13,10 @@ in
 dockerTools.buildLayeredImage {
   name = "photoncloud/${service}";
   tag = photoncloud.version;
-  contents = [ photoncloud ];
+  contents = [
+    cacert
+    photoncloud
+  ];
   # A new volume takes over the folder's owner.
   fakeRootCommands = ''
     mkdir -p .${data}
@@ -21,6 +25,7 @@ dockerTools.buildLayeredImage {
   '';
   config = {
     User = "${user}:${user}";
+    Env = [ "SSL_CERT_FILE=/etc/ssl/certs/ca-bundle.crt" ];
     Entrypoint = [ "/bin/${service}" ];
     Cmd = [
       "serve"

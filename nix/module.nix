@@ -9,7 +9,10 @@ service:
 let
   own = config.services.photoncloud.${service};
   schema = lib.importJSON (./settings + "/${service}.json");
-  settings = import ./settings.nix { inherit lib; };
+  settings = import ./settings.nix {
+    inherit lib;
+    descriptions = import ./descriptions.nix { inherit lib service; };
+  };
 
   # What a service calls the variable of a setting.
   variable = path: lib.toUpper (lib.concatStringsSep "__" ([ service ] ++ path));
@@ -52,7 +55,7 @@ in
     };
 
     environmentFile = lib.mkOption {
-      type = lib.types.nullOr lib.types.str;
+      type = lib.types.nullOr (lib.types.either lib.types.str lib.types.path);
       default = null;
       example = "/run/secrets/${service}";
       description = "A file of variables for what must not be in the Nix store, as systemd reads it.";
@@ -72,7 +75,7 @@ in
           ""
           "${own.package}/bin/${service} serve --config ${file}"
         ];
-        EnvironmentFile = lib.mkIf (own.environmentFile != null) own.environmentFile;
+        EnvironmentFile = lib.mkIf (own.environmentFile != null) (toString own.environmentFile);
       };
     };
 

@@ -1,5 +1,8 @@
 # Makes options of what a service says of its settings: `SERVICE serve --print-schema`, a JSON Schema.
-{ lib }:
+{
+  lib,
+  descriptions ? { },
+}:
 let
   inherit (lib) mkOption types;
 
@@ -16,7 +19,8 @@ let
     path: isNeeded: setting:
     let
       type = typeOf path setting;
-      description = "The setting `${lib.concatStringsSep "." path}`.";
+      key = lib.concatStringsSep "." path;
+      description = "`${key}`: ${descriptions.${key} or "see `docs/configuration.md`"}.";
     in
     if isAlways setting then
       options path setting
@@ -52,7 +56,8 @@ let
             types.submodule { options = options path setting; }
           else
             types.attrsOf (typeOf path setting.additionalProperties);
-        string = types.str;
+        # Public files may come from the Nix store.
+        string = if lib.elem (toString path) [ "tls ca" "tls cert" ] then types.either types.str types.path else types.str;
       }
       .${setting.type};
 

@@ -1,4 +1,4 @@
-# The options of NixOS that nix/module.nix defines.
+# The options of NixOS that our modules define.
 { lib, ... }:
 let
   inherit (lib) mkOption types;
@@ -18,6 +18,9 @@ in
     networking.firewall.allowedUDPPorts = of (types.listOf types.port) [ ];
     systemd.packages = of (types.listOf types.package) [ ];
     systemd.services = of (set {
+      after = of (types.listOf types.str) [ ];
+      wants = of (types.listOf types.str) [ ];
+      preStop = of types.str "";
       path = of (types.listOf types.package) [ ];
       serviceConfig = of (types.attrsOf (types.either simple (types.listOf simple))) { };
       wantedBy = of (types.listOf types.str) [ ];

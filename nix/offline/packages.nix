@@ -36,6 +36,7 @@ let
 
     inherit lib;
     runCommand = script;
+    cacert = script "cacert" { } ''install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$out/etc/ssl/certs/ca-bundle.crt"'';
 
     # The program is built already: there is no compiler here, and no registry of crates.
     rustPlatform = {

@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Output, line, remark},
+    output::{Output, remark},
 };
 use photon_up::{
     Servers,
@@ -30,6 +30,7 @@ use self::{
     holds::{BackupRow, Holds},
     location::{Location, S3Options},
 };
+use crate::outcome::report;
 
 /// The file that a restore in place has in the data folder while the records are incomplete.
 pub(crate) const RESTORE_JOURNAL: &str = "unfinished-restore.json";
@@ -118,7 +119,7 @@ pub(crate) async fn run(Backup { data, verb }: Backup, servers: Servers, output:
         Verb::Verify { backup, access } => {
             let Manifest { name, created_unix_ms, .. } =
                 Archive::open(&workspace, &backup, &access).await?.manifest;
-            Ok(line(&format!("{name} of {} is intact", shown_time(created_unix_ms)))?)
+            Ok(report(&format!("{name} of {} is intact", shown_time(created_unix_ms)))?)
         }
         Verb::Delete { name, keep_file, yes, s3 } => {
             let holds = Holds::open(&workspace.admin()?).await?;
@@ -131,7 +132,7 @@ pub(crate) async fn run(Backup { data, verb }: Backup, servers: Servers, output:
                 Location::parse(&backup.location, &s3)?.delete().await?;
             }
             holds.remove(&name).await?;
-            Ok(line(&format!("deleted {name}"))?)
+            Ok(report(&format!("deleted {name}"))?)
         }
     }
 }
@@ -168,6 +169,14 @@ pub(crate) async fn create(
             "the failed backup is still listed; remove it with: photon backup delete {}",
             backup.name
         ));
+    }
+    if written.is_ok()
+        && let Err(error) = std::fs::write(
+            workspace.data().join(photon_join::LAST_BACKUP_FILE),
+            backup.created_unix_ms.to_string(),
+        )
+    {
+        remark(&format!("`photon doctor` will not know of this backup: {error}"));
     }
     written.map(|()| backup).with_context(|| format!("no backup was written to {folder}"))
 }

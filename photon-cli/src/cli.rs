@@ -8,8 +8,8 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    backup, cluster, context, dns, image, lb, migrate, net, node, output::Output, pki, project, restore,
-    status, storage, token, vm,
+    backup, cluster, context, dns, doctor, image, lb, login, migrate, net, node, outcome::report,
+    output::Output, pki, project, restore, status, storage, token, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -27,7 +27,7 @@ const UP_EXAMPLES: &str = "Examples:
   photon up --join pcj_...
 
 Ctrl-C stops everything, and the next `photon up` continues with the same data. After --install, systemd runs the cloud:
-`systemctl stop photon.target` stops it.";
+`photon down` stops it.";
 
 const STATUS_EXAMPLES: &str = "Examples:
   photon status
@@ -114,17 +114,19 @@ const PROJECT_EXAMPLES: &str = "Examples:
 const TOKEN_EXAMPLES: &str = "Examples:
   photon token create ci --project shop --role editor > ci.token
   photon token create ada --role admin > ada.token
-  photon token create --join
+  photon token create bob --role editor --login
+  photon token create --join --voter
   photon token list
   photon token revoke ci";
 
 const NODE_EXAMPLES: &str = "Examples:
   photon node list
+  photon node maintenance m2
   photon node drain m2
   photon node remove m2
   photon node promote m4
 
-`photon token create --join` prints the command that adds a machine.";
+`photon token create --join --voter` prints the command that adds a machine.";
 
 const STORAGE_EXAMPLES: &str = "Examples:
   photon storage key create --comment backups
@@ -163,6 +165,16 @@ enum Verb {
     /// Start the whole cloud on this machine, and keep it running.
     #[command(after_help = UP_EXAMPLES)]
     Up(Options),
+    /// Shut this node's instances down, and stop its services.
+    Down(photon_up::stop::Down),
+    /// Show the logs of this node's services.
+    Logs(photon_up::logs::Logs),
+    /// Stop this node, and remove the units of `photon up --install`. Data and configuration stay.
+    Uninstall,
+    /// Work with a cloud from this computer: paste the line that `photon token create --login` has printed.
+    Login(login::Login),
+    /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and say how to fix each finding.
+    Doctor,
     /// Show every process of the cloud: its role, its health and, if it is not ready, why.
     #[command(after_help = STATUS_EXAMPLES)]
     Status {
@@ -177,8 +189,8 @@ enum Verb {
     #[command(subcommand, after_help = DNS_EXAMPLES)]
     Dns(dns::Verb),
     /// Manage buckets, objects, access keys and disks of the object storage.
-    #[command(subcommand, after_help = STORAGE_EXAMPLES)]
-    Storage(storage::Verb),
+    #[command(after_help = STORAGE_EXAMPLES)]
+    Storage(Box<storage::Storage>),
     /// Manage load balancers: where they listen, and who answers.
     #[command(after_help = LB_EXAMPLES)]
     Lb(Box<lb::Lb>),
@@ -235,8 +247,28 @@ enum Verb {
 /// # Errors
 /// Whatever the verb failed with; [`crate::failure`] turns it into words and an exit code.
 pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
+    if matches!(
+        cli.verb,
+        Verb::Status { .. }
+            | Verb::Doctor
+            | Verb::Dns(_)
+            | Verb::Storage(_)
+            | Verb::Lb(_)
+            | Verb::Net(_)
+            | Verb::Vm(_)
+            | Verb::Image(_)
+            | Verb::Node(_)
+    ) {
+        // The nodes that are known already have to do if this fails.
+        block_on(login::refresh(cli.context.as_deref())).ok();
+    }
     match cli.verb {
         Verb::Up(options) => photon_up::run(&options, servers),
+        Verb::Down(down) => Ok(report(down.run()?)?),
+        Verb::Logs(logs) => logs.run(),
+        Verb::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
+        Verb::Login(wanted) => block_on(login::run(wanted, cli.context.as_deref(), cli.timeout_s)),
+        Verb::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Status { wait_s } => {
             let wait = Duration::from_secs(wait_s);
             block_on(status::run(cli.context.as_deref(), cli.output, cli.timeout_s, wait))
@@ -246,7 +278,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         }
         Verb::Dns(verb) => block_on(dns::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Storage(verb) => {
-            block_on(storage::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+            block_on(storage::run(*verb, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Verb::Lb(lb) => block_on(lb::run(*lb, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Net(net) => block_on(net::run(*net, cli.context.as_deref(), cli.output, cli.timeout_s)),

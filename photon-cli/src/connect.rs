@@ -1,5 +1,7 @@
 //! How a verb reaches the cloud: the endpoints and credentials of a context, and a deadline on every call.
 
+pub(crate) mod failover;
+pub(crate) mod nodes;
 mod plasmavmc;
 mod prismnet;
 
@@ -52,6 +54,9 @@ pub(crate) struct FlashDns {
 /// LightningSTOR's control API.
 #[derive(Clone, Debug)]
 pub(crate) struct LightningStor {
+    /// As `--project` names it; empty: the caller's own.
+    pub(crate) project: String,
+    pub(crate) ca: std::path::PathBuf,
     caller: Caller,
     timeout: Duration,
 }
@@ -138,7 +143,7 @@ impl FlashDns {
     pub(crate) fn connect(context: Option<&str>, timeout_s: u64) -> Result<Self> {
         let context = context::load(context)?;
         let endpoint = named(context.flashdns_endpoint.as_deref(), "FlashDNS", "--flashdns-endpoint")?;
-        let caller = Credentials::read(&context)?.caller(endpoint)?;
+        let caller = failover::caller(&context, endpoint)?;
         Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
     }
 
@@ -174,8 +179,18 @@ impl LightningStor {
     pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = context.lightningstor_endpoint.as_deref();
         let endpoint = named(endpoint, "LightningSTOR", "--lightningstor-endpoint")?;
-        let caller = Credentials::read(context)?.caller(endpoint)?;
-        Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
+        let caller = failover::caller(context, endpoint)?;
+        Ok(Self {
+            project: String::new(),
+            ca: context.ca.clone(),
+            caller,
+            timeout: Duration::from_secs(timeout_s),
+        })
+    }
+
+    /// Whether lists show what belongs to the project of this id and name.
+    pub(crate) fn lists(&self, id: &str, name: &str) -> bool {
+        ["", id, name].contains(&self.project.as_str())
     }
 
     /// Calls on access keys.
@@ -224,7 +239,7 @@ impl FiberLb {
     /// When it has no FiberLB, or its files cannot be used.
     pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = named(context.fiberlb_endpoint.as_deref(), "FiberLB", "--fiberlb-endpoint")?;
-        let caller = Credentials::read(context)?.caller(endpoint)?;
+        let caller = failover::caller(context, endpoint)?;
         Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
     }
 

@@ -12,7 +12,10 @@ use photon_runtime::{
 };
 use serde::Serialize;
 
-use crate::output::{Output, Row, line, remark};
+use crate::{
+    outcome::report,
+    output::{Output, Row, remark},
+};
 
 /// Verbs on contexts.
 #[derive(Debug, Subcommand)]
@@ -184,7 +187,7 @@ pub(crate) fn run(verb: Verb, named: Option<&str>, output: Output) -> Result<()>
         }
     }
     contexts.write(&path)?;
-    Ok(line(&format!("wrote {}", path.display()))?)
+    Ok(report(&format!("wrote {}", path.display()))?)
 }
 
 /// The context called `name`, or the current one.

@@ -8,13 +8,14 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Output, line},
+    output::Output,
 };
 use plasmavmc_proto::v1::{DeleteImageRequest, GetImageRequest, Image as Found, ListImagesRequest};
 
 use self::row::ImageRow;
 use crate::{
     connect::PlasmaVmc,
+    outcome::report,
     service::{Owner, all, names::Names},
     vm::{Session, answer, facts, given::Expected},
 };
@@ -83,7 +84,7 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
             let request = DeleteImageRequest { project, image: image.clone(), expected_version };
             let deleted = session.client.images().delete_image(session.request(request)).await;
             answer(deleted, || format!("image {image} was not deleted"))?;
-            Ok(line(&format!("deleted {image}"))?)
+            Ok(report(&format!("deleted {image}"))?)
         }
     }
 }

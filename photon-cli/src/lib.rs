@@ -6,18 +6,22 @@
 //!
 //! Start at [`cli`] for the verbs; each service has a module of its own.
 
+mod aliases;
 mod backup;
 mod cli;
 mod cluster;
 mod connect;
 mod context;
 mod dns;
+mod doctor;
 mod failure;
 mod image;
 mod lb;
+mod login;
 mod migrate;
 mod net;
 mod node;
+mod outcome;
 mod pki;
 mod project;
 mod restore;
@@ -29,18 +33,20 @@ mod vm;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use photon_runtime::output;
 pub use photon_up::Servers;
 
 /// The whole `main` of `photon`, which starts servers from where they are.
 #[must_use]
 pub fn main(servers: Servers) -> ExitCode {
-    let cli = match cli::Cli::try_parse_from(dns::behind_spaces(std::env::args_os())) {
+    let matches =
+        aliases::add(cli::Cli::command()).try_get_matches_from(dns::behind_spaces(std::env::args_os()));
+    let cli = match matches.and_then(|matches| cli::Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return failure::usage(&error),
     };
-    match cli::run(cli, servers) {
+    match outcome::in_format(cli.output, || cli::run(cli, servers)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error),
     }

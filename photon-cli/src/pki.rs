@@ -22,7 +22,7 @@ use photon_runtime::{
     read_text,
 };
 
-use crate::{failure::Misuse, output::line};
+use crate::{failure::Misuse, outcome::report};
 
 /// Verbs on the certificate authority.
 #[derive(Debug, Subcommand)]
@@ -307,12 +307,12 @@ fn read_authority(dir: &Path, file: &str) -> Result<String> {
 fn write_private(path: &Path, text: &str) -> Result<()> {
     pki::write_private(path, text.as_bytes())
         .with_context(|| format!("{} cannot be written", path.display()))?;
-    Ok(line(&format!("wrote {}", path.display()))?)
+    Ok(report(&format!("wrote {}", path.display()))?)
 }
 
 fn write_public(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))?;
-    Ok(line(&format!("wrote {}", path.display()))?)
+    Ok(report(&format!("wrote {}", path.display()))?)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use photon_projects::{EditError, Editor, NAMESPACE, Project};
 use serde::Serialize;
 
 use crate::{
-    connect::Credentials,
+    connect::{Credentials, failover},
     context::{self, Context},
     failure::Misuse,
     output::{Output, Row},
@@ -135,7 +135,14 @@ async fn connect(context: &Context, timeout_s: u64, create: bool) -> Result<Resu
 
 /// The FlareDB of a context.
 pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
-    let endpoints = context.flaredb_endpoints.clone();
+    let voters = failover::roster(context).into_iter().filter(|node| node.voter);
+    let endpoints = failover::extended(context.flaredb_endpoints.clone(), voters);
+    if endpoints.is_empty() && crate::login::is_login(context) {
+        return Err(Misuse(
+            "this takes an operator; to log in as one, type at a voter: photon login --print".to_owned(),
+        )
+        .into());
+    }
     if endpoints.is_empty() {
         let words = "the context has no FlareDB, which keeps projects and their tokens. A cloud without it has the project \
                      default alone, and operators by photon pki token. If it has one: photon context update NAME \

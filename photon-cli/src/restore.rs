@@ -10,10 +10,7 @@ use std::{net::IpAddr, path::PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 use photon_up::{
     Servers,
     admin::Workspace,
@@ -23,6 +20,7 @@ use photon_up::{
 use crate::{
     backup::{Access, archive::Archive, shown_time},
     failure::Misuse,
+    outcome::report,
 };
 
 pub(crate) const EXAMPLES: &str = "Examples:
@@ -81,7 +79,7 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
     let time = shown_time(archive.manifest.created_unix_ms);
     if is_in_place {
         in_place::run(&workspace, &archive, &restore).await?;
-        return Ok(line(&format!("The cloud is as it was at {time}.\n{ORPHANS}"))?);
+        return Ok(report(&format!("The cloud is as it was at {time}.\n{ORPHANS}"))?);
     }
     if workspace.has_cloud() {
         confirm(
@@ -93,7 +91,7 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
         )?;
     }
     rebuild(&workspace, &archive, &restore).await?;
-    Ok(line(&format!("This node has the cloud as it was at {time}. {NEXT}\n{ORPHANS}"))?)
+    Ok(report(&format!("This node has the cloud as it was at {time}. {NEXT}\n{ORPHANS}"))?)
 }
 
 async fn rebuild(workspace: &Workspace, archive: &Archive, restore: &Restore) -> Result<()> {
@@ -127,5 +125,5 @@ pub(crate) async fn recover(Recover { data, yes }: Recover, servers: Servers) ->
     records::forget_pending_uploads(&recovery.admin).await?;
     nodes::replace_voters(&recovery.admin, None).await?;
     recovery.finish()?;
-    Ok(line(&format!("This node is the only voter. {NEXT} Then join two more."))?)
+    Ok(report(&format!("This node is the only voter. {NEXT} Then join two more."))?)
 }

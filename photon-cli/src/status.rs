@@ -5,10 +5,12 @@
 
 mod ask;
 mod machines;
+mod quorum;
 mod report;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     time::Duration,
 };
 
@@ -19,10 +21,10 @@ use photon_up::ends::{self, Ends};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::ask::role_in_chainfire;
 use self::ask::{Answer, Kind};
+pub(crate) use self::{ask::role_in_chainfire, quorum::Quorum};
 use crate::{
-    connect::Credentials,
+    connect::{Credentials, failover},
     context,
     failure::{Misuse, Unhealthy},
     output::{Output, Row, remark},
@@ -33,9 +35,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// One process.
 #[derive(Debug, Serialize)]
-struct ProcessRow {
+pub(crate) struct ProcessRow {
     process: String,
-    endpoint: String,
+    /// Its node, in a cloud with an address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<String>,
+    pub(crate) endpoint: String,
     role: String,
     health: Health,
     version: String,
@@ -43,7 +48,7 @@ struct ProcessRow {
     applied: Option<u64>,
     /// FlareDB and ChainFire: committed log entries, by the furthest node, that are not applied here.
     lag: Option<u64>,
-    why: String,
+    pub(crate) why: String,
     /// How often it has ended by itself, if that is known here.
     #[serde(skip_serializing_if = "Option::is_none")]
     ends: Option<u32>,
@@ -69,6 +74,20 @@ impl Health {
     }
 }
 
+impl ProcessRow {
+    pub(crate) fn service(&self) -> &str {
+        self.process.split('/').next().unwrap_or_default()
+    }
+
+    pub(crate) fn name(&self) -> String {
+        self.node.as_ref().map_or_else(|| self.process.clone(), |node| format!("{}/{node}", self.service()))
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.health == Health::Ready
+    }
+}
+
 impl Row for ProcessRow {
     const COLUMNS: &'static [&'static str] =
         &["PROCESS", "ENDPOINT", "ROLE", "HEALTH", "VERSION", "APPLIED", "LAG", "WHY"];
@@ -76,7 +95,7 @@ impl Row for ProcessRow {
     fn cells(&self) -> Vec<String> {
         let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
         vec![
-            self.process.clone(),
+            self.name(),
             self.endpoint.clone(),
             self.role.clone(),
             self.health.words().to_owned(),
@@ -94,28 +113,9 @@ impl Row for ProcessRow {
 /// When one of them is not ready, after all have been shown; or when the context cannot be used.
 pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, wait: Duration) -> Result<()> {
     let context = context::load(context)?;
-    let credentials = Credentials::read(&context)?;
-    let databases = context.flaredb_endpoints.iter().map(|endpoint| (Kind::FlareDb, endpoint.clone()));
-    let dns = context.flashdns_endpoint.iter().map(|endpoint| (Kind::FlashDns, endpoint.clone()));
-    let members = context.chainfire_endpoints.iter().map(|endpoint| (Kind::ChainFire, endpoint.clone()));
-    let storage = context.lightningstor_endpoint.iter();
-    let storage = storage.map(|endpoint| (Kind::LightningStor, endpoint.clone()));
-    let balancing = context.fiberlb_endpoint.iter().map(|endpoint| (Kind::FiberLb, endpoint.clone()));
-    let networks = context.prismnet_endpoint.iter().map(|endpoint| (Kind::PrismNet, endpoint.clone()));
-    let machines = context.plasmavmc_endpoint.iter().map(|endpoint| (Kind::PlasmaVmc, endpoint.clone()));
-    let services = dns.chain(storage).chain(balancing).chain(networks).chain(machines);
-    let named: BTreeSet<_> = members.chain(databases).chain(services).collect();
-    if named.is_empty() {
-        let words = "the context has no endpoints: photon context update NAME --flaredb-endpoint URL …";
-        return Err(Misuse(words.to_owned()).into());
-    }
-    let named = machines::of_cloud(named, &context.ca);
     let (until, mut told) = (Instant::now() + wait, String::new());
     let rows = loop {
-        let asking = ask_all(&credentials, named.clone(), Duration::from_secs(timeout_s));
-        let answers = operator::told(asking, || "not all processes have answered yet".to_owned()).await;
-        let mut rows = rows(&answers);
-        add_ends(&mut rows, &ends::of_cloud(&context.ca));
+        let rows = survey(&context, timeout_s).await?;
         let missing = unready(&rows);
         if missing.is_empty() || Instant::now() >= until {
             break rows;
@@ -127,10 +127,51 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
         sleep(LOOK_EVERY).await;
     };
     output.rows(&rows)?;
+    if let Some(quorum) = Quorum::of(&rows, &context).filter(|_| output == Output::Table) {
+        remark(&quorum.to_string());
+    }
     match rows.iter().filter(|row| row.health != Health::Ready).count() {
         0 => Ok(()),
         unwell => Err(Unhealthy { unwell, all: rows.len() }.into()),
     }
+}
+
+/// Asks every process of a context once.
+pub(crate) async fn survey(context: &context::Context, timeout_s: u64) -> Result<Vec<ProcessRow>> {
+    let credentials = Credentials::read(context)?;
+    let roster = failover::roster(context);
+    let databases = failover::extended(
+        context.flaredb_endpoints.clone(),
+        roster.iter().filter(|node| node.voter).cloned(),
+    );
+    let databases = databases.into_iter().map(|endpoint| (Kind::FlareDb, endpoint));
+    let dns = context.flashdns_endpoint.iter().map(|endpoint| (Kind::FlashDns, endpoint.clone()));
+    let members = context.chainfire_endpoints.iter().map(|endpoint| (Kind::ChainFire, endpoint.clone()));
+    let storage = context.lightningstor_endpoint.iter();
+    let storage = storage.map(|endpoint| (Kind::LightningStor, endpoint.clone()));
+    let balancing = context.fiberlb_endpoint.iter().map(|endpoint| (Kind::FiberLb, endpoint.clone()));
+    let networks = context.prismnet_endpoint.iter().map(|endpoint| (Kind::PrismNet, endpoint.clone()));
+    let machines = context.plasmavmc_endpoint.iter().map(|endpoint| (Kind::PlasmaVmc, endpoint.clone()));
+    let services = dns.chain(storage).chain(balancing).chain(networks).chain(machines);
+    let services =
+        services.flat_map(|(kind, urls)| failover::split(&urls).map(|url| (kind, url)).collect::<Vec<_>>());
+    let named: BTreeSet<_> = members.chain(databases).chain(services).collect();
+    if named.is_empty() {
+        let words = "the context has no endpoints: photon context update NAME --flaredb-endpoint URL …";
+        return Err(Misuse(words.to_owned()).into());
+    }
+    let named = machines::of_cloud(named, &context.ca);
+    let asking = ask_all(&credentials, named, Duration::from_secs(timeout_s));
+    let mut rows = rows(&operator::told(asking, || "not all processes have answered yet".to_owned()).await);
+    add_ends(&mut rows, &ends::of_cloud(&context.ca));
+    for row in &mut rows {
+        let socket =
+            row.endpoint.strip_prefix("https://").and_then(|socket| socket.parse::<SocketAddr>().ok());
+        row.node = socket
+            .and_then(|socket| roster.iter().find(|node| node.address == socket.ip()))
+            .map(|node| node.name.clone());
+    }
+    Ok(rows)
 }
 
 /// Tells of the processes of this machine how often they have ended by themselves, and why.
@@ -149,7 +190,7 @@ fn add_ends(rows: &mut [ProcessRow], ends: &[Ends]) {
 /// The processes that are not ready, in words.
 fn unready(rows: &[ProcessRow]) -> String {
     let unready = rows.iter().filter(|row| row.health != Health::Ready);
-    unready.map(|row| format!("{} ({})", row.process, row.endpoint)).collect::<Vec<_>>().join(", ")
+    unready.map(|row| format!("{} ({})", row.name(), row.endpoint)).collect::<Vec<_>>().join(", ")
 }
 
 /// Asks the processes that were named, then those that they name, until there are no others.

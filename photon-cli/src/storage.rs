@@ -14,6 +14,7 @@ mod policy;
 mod progress;
 mod quota;
 mod size;
+mod spellings;
 pub(crate) mod upload;
 mod usage;
 
@@ -22,7 +23,7 @@ use clap::Subcommand;
 use lightningstor_client::{Account, S3, S3Error, Trusted};
 use photon_runtime::{operator::Misuse, output::Output};
 
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, service::Owner};
 
 pub(crate) use self::{import::secrets, progress::Progress, size::parse_size};
 
@@ -57,6 +58,15 @@ const QUOTA_EXAMPLES: &str = "Examples:
   photon storage quota set backups --size 100GiB
   photon storage quota set backups --size 1.5TiB --objects 1000000
   photon storage quota remove backups";
+
+/// Verbs on object storage, and whose it is.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Storage {
+    #[command(flatten)]
+    owner: Owner,
+    #[command(subcommand)]
+    verb: Verb,
+}
 
 /// Verbs on object storage.
 #[derive(Debug, Subcommand)]
@@ -95,8 +105,17 @@ pub(crate) enum Verb {
 ///
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let client = LightningStor::connect(context, timeout_s)?;
+pub(crate) async fn run(
+    Storage { owner, verb }: Storage,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
+    if !owner.project.is_empty() && matches!(verb, Verb::Disk(_) | Verb::Doctor(_) | Verb::Orphan(_)) {
+        return Err(Misuse("this is about the disks of all projects; leave out --project".to_owned()).into());
+    }
+    let mut client = LightningStor::connect(context, timeout_s)?;
+    client.project = owner.project;
     match verb {
         Verb::Key(verb) => key::run(verb, &client, output).await,
         Verb::Disk(verb) => disk::run(verb, &client, output).await,

@@ -2,6 +2,8 @@
 //!
 //! A token is printed when it is made, and never again: the cloud has its hash alone.
 
+mod join;
+
 use std::collections::HashMap;
 
 use anyhow::Result;
@@ -12,7 +14,7 @@ use serde::Serialize;
 use crate::{
     context::{self, Context},
     failure::Misuse,
-    node,
+    outcome::report,
     output::{Output, Row, line, remark},
     project,
 };
@@ -23,11 +25,18 @@ pub(crate) enum Verb {
     /// Create a token and print it, this once, e.g. `photon token create ci --project shop --role editor > ci.token`.
     Create(Create),
     /// List the tokens: their names, not the tokens themselves.
-    List,
+    List {
+        /// List the join tokens that still work instead.
+        #[arg(long)]
+        join: bool,
+    },
     /// Revoke a token. Within seconds, no service accepts it any more.
     Revoke {
-        /// Its name.
+        /// Its name; of a join token, its id.
         name: String,
+        /// It is a join token.
+        #[arg(long)]
+        join: bool,
     },
 }
 
@@ -46,8 +55,11 @@ pub(crate) struct Create {
     /// Let a new machine in, and not a person: print the command to type there.
     #[arg(long, conflicts_with_all = ["name", "project", "role"])]
     join: bool,
+    /// Print the line that logs its owner in at another computer, in place of the bare token.
+    #[arg(long, conflicts_with = "join")]
+    login: bool,
     #[command(flatten)]
-    ticket: node::Ticket,
+    ticket: join::Ticket,
 }
 
 /// What a token's owner may do.
@@ -68,6 +80,8 @@ struct Created {
     /// The project's id.
     project: Option<String>,
     token: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    login: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -107,20 +121,25 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
     let context = context::load(context)?;
     match verb {
         Verb::Create(wanted) => create(wanted, &context, output, timeout_s).await,
-        Verb::List => Ok(output.rows(&list(&context, timeout_s).await?)?),
-        Verb::Revoke { name } => {
+        Verb::List { join: true } => join::list(&context, output, timeout_s).await,
+        Verb::List { join: false } => Ok(output.rows(&list(&context, timeout_s).await?)?),
+        Verb::Revoke { name, join } => {
             let editor = project::open(&context, timeout_s).await?;
             let editor = editor.ok_or_else(|| EditError::Missing { what: "token", name: name.clone() })?;
-            editor.revoke_token(&name).await?;
-            Ok(line(&format!("revoked {name}; services refuse it within seconds"))?)
+            if join {
+                editor.revoke_join_token(&name).await?
+            } else {
+                editor.revoke_token(&name).await?
+            }
+            Ok(report(&format!("revoked {name}; services refuse it within seconds"))?)
         }
     }
 }
 
 async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let Create { name, project, role, join, ticket } = wanted;
+    let Create { name, project, role, join, login, ticket } = wanted;
     if join {
-        return node::create_token(&ticket, context, output, timeout_s).await;
+        return join::create(&ticket, context, output, timeout_s).await;
     }
     let (Some(name), Some(role)) = (name, role) else {
         return Err(Misuse("whose is it? Give a name and --role, or --join".to_owned()).into());
@@ -129,6 +148,7 @@ async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u6
         let words = "an admin works in all projects; leave out --project, or choose --role editor";
         return Err(Misuse(words.to_owned()).into());
     }
+    let command = login.then(|| crate::login::command(context, &name)).transpose()?;
     let editor = project::create(context, timeout_s).await?;
     let project = editor.project(project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?.id;
     let grant = match role {
@@ -137,14 +157,20 @@ async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u6
         Role::Admin => Grant::Admin,
     };
     let token = editor.create_token(&name, grant.clone()).await?.expose().to_owned();
+    let login = command.map(|command| command + &token);
+    let next = match login {
+        Some(_) => "The line is shown this once, and holds the token. Its owner pastes it at their computer."
+            .to_owned(),
+        None => next(&name, context),
+    };
     match output {
-        Output::Table => line(&token)?,
+        Output::Table => line(login.as_ref().unwrap_or(&token))?,
         Output::Json => {
             let (role, project) = (grant.role(), grant.project().map(str::to_owned));
-            line(&serde_json::to_string_pretty(&Created { name: name.clone(), role, project, token })?)?;
+            line(&serde_json::to_string_pretty(&Created { name, role, project, token, login })?)?;
         }
     }
-    remark(&next(&name, context));
+    remark(&next);
     Ok(())
 }
 
@@ -164,6 +190,9 @@ fn next(name: &str, context: &Context) -> String {
 
 async fn list(context: &Context, timeout_s: u64) -> Result<Vec<TokenRow>> {
     let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
+    if let count @ 1.. = editor.join_tokens().await?.len() {
+        remark(&format!("join tokens that still work: {count}; see: photon token list --join"));
+    }
     let projects = editor.projects().await?.into_iter();
     let names = projects.map(|project| (project.id, project.name)).collect();
     let mut rows: Vec<_> =

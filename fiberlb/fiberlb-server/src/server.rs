@@ -142,7 +142,8 @@ fn balance(
 async fn open_port(config: &OctaviaConfig, context: &Context) -> Result<OpenPort, StartError> {
     let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
     let tls = config.tls.unwrap_or(usual);
-    OpenPort::bind("octavia.listen", config.listen, tls, TlsVersion::V1_2, context).await
+    let port = OpenPort::bind("octavia.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
+    port.with_tls_at("octavia.tls_listen", config.tls_listen, context).await
 }
 
 /// Octavia's API, with the login that its clients need.

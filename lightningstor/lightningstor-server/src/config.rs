@@ -50,6 +50,8 @@ pub struct S3Config {
     pub listen: SocketAddr,
     /// `off` for plaintext, `server` for TLS. Default: TLS if the process has a certificate.
     pub tls: Option<OpenTls>,
+    /// A second address, which always speaks TLS: for other computers, while `listen` is plaintext on loopback.
+    pub tls_listen: Option<SocketAddr>,
     /// The region that requests are signed for.
     pub region: String,
     /// Names that clients know the port by. Under each, buckets are hosts of their own.
@@ -195,6 +197,7 @@ impl Default for S3Config {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 9000)),
             tls: None,
+            tls_listen: None,
             region: "us-east-1".to_owned(),
             domains: Vec::new(),
         }

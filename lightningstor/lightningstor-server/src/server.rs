@@ -128,7 +128,11 @@ async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, St
     let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
     let tls = config.tls.unwrap_or(usual);
     let port = OpenPort::bind("s3.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
-    let endpoint = config.endpoint(tls, port.address());
+    let port = port.with_tls_at("s3.tls_listen", config.tls_listen, context).await?;
+    let endpoint = match port.tls_address() {
+        Some(address) => config.endpoint(OpenTls::Server, address),
+        None => config.endpoint(tls, port.address()),
+    };
     Ok((port, endpoint))
 }
 

@@ -21,6 +21,7 @@ let
     );
     str = plain "str" "string" lib.isString;
     port = between 0 65535;
+    path = plain "path" "path" (value: builtins.isPath value || (lib.isString value && builtins.substring 0 1 value == "/"));
     package = plain "package" "package" lib.isDerivation;
     enum =
       values: plain "enum" "one of ${lib.concatStringsSep ", " (map builtins.toJSON values)}" (

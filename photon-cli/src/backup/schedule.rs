@@ -5,10 +5,7 @@ use std::{fs, io::Write as _, path, time::Duration};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use photon_records::unix_ms;
-use photon_runtime::{
-    WholeFile,
-    output::{line, remark},
-};
+use photon_runtime::{WholeFile, output::remark};
 use photon_up::{admin::Workspace, schedule::FILE};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +17,7 @@ use super::{
     location::Location,
     shown_time,
 };
-use crate::{failure::Misuse, service::span::span};
+use crate::{failure::Misuse, outcome, service::span::span};
 
 const KIND: &str = "scheduled";
 /// A failed backup is tried again after this time at the latest.
@@ -104,7 +101,7 @@ pub(super) fn remove(workspace: &Workspace) -> Result<()> {
     if file.exists() {
         fs::remove_file(file)?;
     }
-    Ok(line("this node takes no scheduled backups")?)
+    Ok(outcome::report("this node takes no scheduled backups")?)
 }
 
 /// Says when the next backup is due, and fails if the last one has.
@@ -132,7 +129,7 @@ pub(super) async fn run_if_due(workspace: &Workspace) -> Result<()> {
     };
     let taken = take(workspace, &settings).await;
     Schedule::write(workspace, settings, now, taken.as_ref().err().map(|error| format!("{error:#}")))?;
-    Ok(line(&format!("wrote {}", taken?.location))?)
+    Ok(outcome::report(&format!("wrote {}", taken?.location))?)
 }
 
 /// Takes a backup, and only then deletes the oldest. Files are counted, so a failed attempt displaces no good one.

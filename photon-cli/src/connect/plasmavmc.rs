@@ -11,7 +11,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::Request;
 
-use super::{ANSWER_BYTES_MAX, Caller, Credentials, named, request};
+use super::{ANSWER_BYTES_MAX, Caller, failover, named, request};
 use crate::context::{self, Context};
 
 /// What a program has printed may be as long as that by itself.
@@ -39,7 +39,7 @@ impl PlasmaVmc {
     /// When it has no PlasmaVMC, or its files cannot be used.
     pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = named(context.plasmavmc_endpoint.as_deref(), "PlasmaVMC", "--plasmavmc-endpoint")?;
-        let caller = Credentials::read(context)?.caller(endpoint)?;
+        let caller = failover::caller(context, endpoint)?;
         Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
     }
 

@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 };
 use tonic::Request;
 
-use super::{ANSWER_BYTES_MAX, Caller, Credentials, named, request};
+use super::{ANSWER_BYTES_MAX, Caller, failover, named, request};
 use crate::context::{self, Context};
 
 /// PrismNET's control API.
@@ -37,7 +37,7 @@ impl PrismNet {
     /// When it has no PrismNET, or its files cannot be used.
     pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = named(context.prismnet_endpoint.as_deref(), "PrismNET", "--prismnet-endpoint")?;
-        let caller = Credentials::read(context)?.caller(endpoint)?;
+        let caller = failover::caller(context, endpoint)?;
         Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
     }
 

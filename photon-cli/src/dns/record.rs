@@ -8,7 +8,8 @@ use serde::Serialize;
 use super::{absolute, owner, told, within};
 use crate::{
     connect::FlashDns,
-    output::{self, Output, Row},
+    outcome::report,
+    output::{Output, Row},
 };
 
 /// How many rows one page of a listing asks for.
@@ -167,7 +168,7 @@ async fn delete(client: &FlashDns, which: &Which, if_version: u64, comment: Stri
     let gone = change(which, Precondition::Present, if_version);
     let words = format!("deleted {} {}", within(&gone.name, &which.zone), gone.r#type);
     commit(client, &which.zone, gone, comment).await?;
-    Ok(output::line(&words)?)
+    Ok(report(&words)?)
 }
 
 async fn show(client: &FlashDns, which: &Which, output: Output) -> Result<()> {

@@ -11,6 +11,7 @@ use super::{absolute, import, told, whole};
 use crate::{
     connect::FlashDns,
     failure::Misuse,
+    outcome::report,
     output::{self, Output, Row},
 };
 
@@ -322,7 +323,7 @@ async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Re
     let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version };
     let deleted = client.zones().delete_zone(client.request(request)).await;
     deleted.with_context(|| format!("zone {zone} was not deleted"))?;
-    Ok(output::line(&format!("deleted {}", absolute(zone)))?)
+    Ok(report(&format!("deleted {}", absolute(zone)))?)
 }
 
 async fn export(client: &FlashDns, zone: &str) -> Result<()> {

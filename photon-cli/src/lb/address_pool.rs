@@ -6,11 +6,14 @@ use fiberlb_proto::v1::{
     AddressAnnouncement, AddressPool, CreateAddressPoolRequest, DeleteAddressPoolRequest,
     ListAddressPoolsRequest, UpdateAddressPoolRequest,
 };
-use photon_runtime::output::{Row, line};
+use photon_runtime::output::Row;
 use serde::Serialize;
 
 use super::{Session, answer, change::Wait};
-use crate::service::addresses::{Range, range};
+use crate::{
+    outcome::report,
+    service::addresses::{Range, range},
+};
 
 /// Verbs on address pools.
 #[derive(Debug, Subcommand)]
@@ -161,7 +164,7 @@ pub(super) async fn run(verb: AddressPoolVerb, session: &Session) -> Result<()> 
             let request = DeleteAddressPoolRequest { name: pool.clone() };
             let deleted = pools.delete_address_pool(session.request(request)).await;
             answer(deleted, || format!("address pool {pool} was not deleted"))?;
-            Ok(line(&format!("deleted {pool}"))?)
+            Ok(report(&format!("deleted {pool}"))?)
         }
     }
 }

@@ -10,7 +10,7 @@ use fiberlb_proto::v1::{
 };
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use serde::Serialize;
 use tonic::Code;
@@ -30,6 +30,7 @@ use super::{
     target::{self, Target},
     tls::Members,
 };
+use crate::outcome::report;
 
 /// A load balancer as it shall be.
 #[derive(Debug, Args)]
@@ -102,7 +103,7 @@ pub(super) struct Delete {
     /// Its name or id.
     balancer: String,
     /// Delete its listeners, pools and members as well.
-    #[arg(long)]
+    #[arg(long, short = 'r', alias = "recursive")]
     cascade: bool,
     /// Do not ask.
     #[arg(long)]
@@ -283,7 +284,7 @@ pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
         false => format!("load balancer {balancer} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {balancer}"))?)
+    Ok(report(&format!("deleted {balancer}"))?)
 }
 
 #[cfg(test)]

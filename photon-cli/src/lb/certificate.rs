@@ -10,7 +10,7 @@ use fiberlb_proto::v1::{
 };
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -22,6 +22,7 @@ use super::{
     https,
     issue::{self, AcmeRow},
 };
+use crate::outcome::report;
 
 /// Verbs on certificates.
 #[derive(Debug, Subcommand)]
@@ -269,5 +270,5 @@ async fn delete(named: &str, yes: bool, terms: &Terms, session: &Session) -> Res
         false => format!("certificate {named} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {named}"))?)
+    Ok(report(&format!("deleted {named}"))?)
 }

@@ -8,10 +8,7 @@ use fiberlb_proto::v1::{
     CreateListenerRequest, DeleteListenerRequest, ListListenersRequest, Listener, ListenerSpec,
     UpdateListenerRequest,
 };
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 
 use super::{
     Session, all, answer, called,
@@ -24,6 +21,7 @@ use super::{
     streams::{KernelPath, Proxies},
     tls::Clients,
 };
+use crate::outcome::report;
 
 /// Verbs on listeners.
 #[derive(Debug, Subcommand)]
@@ -151,7 +149,7 @@ pub(super) async fn run(verb: ListenerVerb, session: &Session) -> Result<()> {
             let deleted = session.client.listeners().delete_listener(session.request(request)).await;
             let deleted = answer(deleted, || format!("listener {listener} was not deleted"))?;
             session.until_served(deleted.version, &terms.wait).await?;
-            Ok(line(&format!("deleted {listener}"))?)
+            Ok(report(&format!("deleted {listener}"))?)
         }
     }
 }

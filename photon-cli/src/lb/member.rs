@@ -8,7 +8,7 @@ use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, GetMemberRequest, GetPoolRequest, ListMembersRequest, Member,
     MemberSpec, PoolSpec, UpdateMemberRequest, UpdatePoolRequest,
 };
-use photon_runtime::output::{line, remark};
+use photon_runtime::output::remark;
 use tonic::Status;
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     rows::MemberRow,
     target::Target,
 };
-use crate::failure::Misuse;
+use crate::{failure::Misuse, outcome::report};
 
 /// Verbs on members.
 #[derive(Debug, Subcommand)]
@@ -263,7 +263,7 @@ async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Resul
     session.until_served(version, &wait).await?;
     for (member, weight) in members.iter().zip(&weights) {
         let next = session.command(&["member", "update", &pool, member, "--weight", weight]);
-        line(&format!("{member} gets no new requests; to use it again: {next}"))?;
+        report(&format!("{member} gets no new requests; to use it again: {next}"))?;
     }
     ensure_read(&pool, &wait, session).await
 }
@@ -289,5 +289,5 @@ async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Resu
         version = answer(deleted, what)?.version;
     }
     session.until_served(version, &wait).await?;
-    members.iter().try_for_each(|member| Ok(line(&format!("removed {member}"))?))
+    members.iter().try_for_each(|member| Ok(report(&format!("removed {member}"))?))
 }

@@ -9,10 +9,7 @@ use fiberlb_proto::v1::{
     Listener, ListenerProtocol, Policy, PolicyAction, PolicyRule, PolicyRules, PolicySpec,
     UpdatePolicyRequest,
 };
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 use tonic::Code;
 
 use self::row::PolicyRow;
@@ -22,7 +19,7 @@ use super::{
     condition::condition,
     listener,
 };
-use crate::failure::Misuse;
+use crate::{failure::Misuse, outcome::report};
 
 /// What every request matches.
 const EVERYTHING: &str = "path starts with /";
@@ -159,7 +156,7 @@ pub(super) async fn run(verb: PolicyVerb, session: &Session) -> Result<()> {
             let deleted = session.client.policies().delete_policy(session.request(request)).await;
             let deleted = answer(deleted, || format!("policy {policy} was not deleted"))?;
             session.until_served(deleted.version, &terms.wait).await?;
-            Ok(line(&format!("deleted {policy}"))?)
+            Ok(report(&format!("deleted {policy}"))?)
         }
     }
 }

@@ -6,10 +6,7 @@ use fiberlb_proto::v1::{
     CreatePoolRequest, DeletePoolRequest, HealthMonitorSpec, LbAlgorithm, ListPoolsRequest, Pool, PoolSpec,
     SessionPersistence, UpdatePoolRequest,
 };
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 use tonic::Code;
 
 use super::{
@@ -23,6 +20,7 @@ use super::{
     target::{self, Target},
     tls::Members,
 };
+use crate::outcome::report;
 
 /// Verbs on pools.
 #[derive(Debug, Subcommand)]
@@ -234,5 +232,5 @@ async fn delete(pool: &str, yes: bool, terms: &Terms, session: &Session) -> Resu
         false => format!("pool {pool} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {pool}"))?)
+    Ok(report(&format!("deleted {pool}"))?)
 }

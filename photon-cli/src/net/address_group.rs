@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Output, Row, line},
+    output::{Output, Row},
 };
 use prismnet_proto::v1::{
     AddressGroup, AddressGroupSpec, Addresses, CreateAddressGroupRequest, DeleteAddressGroupRequest,
@@ -18,6 +18,7 @@ use super::{
     given,
     names::Names,
 };
+use crate::outcome::report;
 
 /// So many addresses are shown in a list.
 const LISTED_MAX: usize = 4;
@@ -158,7 +159,7 @@ pub(super) async fn run(verb: AddressGroupVerb, session: &Session) -> Result<()>
                 session.client.address_groups().delete_address_group(session.request(request)).await;
             let deleted = answer(deleted, || format!("address group {group} was not deleted"))?;
             session.until_served(deleted.version, &terms.wait).await?;
-            Ok(line(&format!("deleted {group}"))?)
+            Ok(report(&format!("deleted {group}"))?)
         }
     }
 }

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use prismnet_proto::v1::{
     CreateFloatingIpRequest, DeleteFloatingIpRequest, FloatingIp, FloatingIpSpec, ListFloatingIpsRequest,
@@ -18,6 +18,7 @@ use super::{
     change::{Terms, Wait},
     given, network, port,
 };
+use crate::outcome::report;
 
 /// Verbs on floating IPs.
 #[derive(Debug, Subcommand)]
@@ -174,7 +175,7 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
             let released = floating_ips.delete_floating_ip(session.request(request)).await;
             let released = answer(released, || format!("{address} was not released"))?;
             session.until_served(released.version, &terms.wait).await?;
-            Ok(line(&format!("released {address}"))?)
+            Ok(report(&format!("released {address}"))?)
         }
     }
 }

@@ -21,6 +21,7 @@ use self::{
     picture::{Lists, Picture},
 };
 use super::{Session, answer, floating_ip, network, port, router, subnet};
+use crate::outcome::report;
 
 /// Where the picture goes.
 #[derive(Debug, Args)]
@@ -41,7 +42,7 @@ pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
         (Some(file), _) => {
             let name = file.display();
             fs::write(&file, svg::draw(&cards)).with_context(|| format!("{name} cannot be written"))?;
-            Ok(line(&format!("drew {name}"))?)
+            Ok(report(&format!("drew {name}"))?)
         }
         (None, Output::Json) => Ok(line(&serde_json::to_string_pretty(&picture)?)?),
         (None, Output::Table) if cards.cards.is_empty() => {

@@ -20,6 +20,7 @@ use super::{
     names::Names,
     rule::{self, Remote, RuleRow, Traffic},
 };
+use crate::outcome::report;
 
 /// Verbs on security groups.
 #[derive(Debug, Subcommand)]
@@ -271,7 +272,7 @@ async fn delete(group: &str, yes: bool, terms: &Terms, session: &Session) -> Res
         false => format!("security group {group} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {group}"))?)
+    Ok(report(&format!("deleted {group}"))?)
 }
 
 async fn allow(wanted: Allow, session: &Session) -> Result<()> {
@@ -331,7 +332,7 @@ async fn disallow(rules: &[String], wait: &Wait, session: &Session) -> Result<()
         version = answer(answered, || format!("rule {rule} was not deleted{}", after(deleted)))?.version;
     }
     session.until_served(version, wait).await?;
-    rules.iter().try_for_each(|rule| Ok(line(&format!("deleted rule {rule}"))?))
+    rules.iter().try_for_each(|rule| Ok(report(&format!("deleted rule {rule}"))?))
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_runtime::output::{Row, line};
+use photon_runtime::output::Row;
 use prismnet_proto::v1::{DroppedPackets, ListMachinesRequest, Machine, RemoveMachineRequest};
 use serde::Serialize;
 
 use super::{Session, answer};
+use crate::outcome::report;
 
 /// Verbs on machines.
 #[derive(Debug, Subcommand)]
@@ -80,7 +81,7 @@ pub(super) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
             let request = session.request(RemoveMachineRequest { name: machine.clone() });
             let removed = machines.remove_machine(request).await;
             answer(removed, || format!("machine {machine} was not removed"))?;
-            Ok(line(&format!("removed {machine}"))?)
+            Ok(report(&format!("removed {machine}"))?)
         }
     }
 }

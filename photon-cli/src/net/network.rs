@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line, remark},
+    output::{Row, remark},
 };
 use prismnet_proto::v1::{
     AddressRange, AddressRanges, CreateNetworkRequest, DeleteNetworkRequest, ListNetworksRequest, Network,
@@ -22,6 +22,7 @@ use super::{
     names::Names,
     subnet,
 };
+use crate::outcome::report;
 
 /// A network as it shall be.
 #[derive(Debug, Args)]
@@ -324,7 +325,7 @@ pub(super) async fn delete(Delete { network, yes, terms }: Delete, session: &Ses
         false => format!("network {network} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {network}"))?)
+    Ok(report(&format!("deleted {network}"))?)
 }
 
 /// The networks of a project; all that the caller may know of, if none is named.

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use photon_runtime::output::line;
 use prismnet_proto::v1::{
     Binding, NamespacePlace, PlugPortRequest, PortSpec, TapPlace, UnplugPortRequest, binding::Place,
 };
 
 use super::{Session, Unserved, answer, change::Wait, given, port, show};
+use crate::outcome::report;
 
 /// Who gets a port.
 #[derive(Debug, Args)]
@@ -106,7 +106,7 @@ pub(super) async fn unplug(Unplug { port, wait }: Unplug, session: &Session) -> 
     let unplugged = session.client.ports().unplug_port(session.request(request)).await;
     let unplugged = answer(unplugged, || format!("port {port} was not unplugged"))?;
     session.until_served(unplugged.version, &wait).await?;
-    Ok(line(&format!("unplugged {port}"))?)
+    Ok(report(&format!("unplugged {port}"))?)
 }
 
 #[cfg(test)]

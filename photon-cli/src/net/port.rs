@@ -4,10 +4,7 @@ pub(super) mod row;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 use prismnet_proto::v1::{
     AllowedAddress, AllowedAddresses, Binding, CreatePortRequest, DeletePortRequest, FixedIpSpec,
     FixedIpSpecs, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
@@ -22,6 +19,7 @@ use super::{
     names::Names,
     network, show,
 };
+use crate::outcome::report;
 
 /// Verbs on ports.
 #[derive(Debug, Subcommand)]
@@ -59,6 +57,9 @@ pub(super) struct Create {
     /// The network's name or id.
     network: String,
     /// Its name.
+    #[arg(value_name = "NAME", conflicts_with = "name")]
+    called: Option<String>,
+    /// The same as an option.
     #[arg(long)]
     name: Option<String>,
     /// Let it send from any address, and put it into no security groups.
@@ -140,9 +141,9 @@ impl Settings {
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn run(verb: PortVerb, session: &Session) -> Result<()> {
     match verb {
-        PortVerb::Create(Create { network, name, no_port_security, settings, wait }) => {
+        PortVerb::Create(Create { network, called, name, no_port_security, settings, wait }) => {
             let port_security_enabled = no_port_security.then_some(false);
-            let spec = PortSpec { name, port_security_enabled, ..settings.spec() };
+            let spec = PortSpec { name: name.or(called), port_security_enabled, ..settings.spec() };
             let created = create(&network, spec, None, session).await?;
             session.until_served(created.version, &wait).await?;
             print(created, session).await
@@ -160,7 +161,7 @@ pub(super) async fn run(verb: PortVerb, session: &Session) -> Result<()> {
             let deleted = session.client.ports().delete_port(session.request(request)).await;
             let deleted = answer(deleted, || format!("port {port} was not deleted"))?;
             session.until_served(deleted.version, &terms.wait).await?;
-            Ok(line(&format!("deleted {port}"))?)
+            Ok(report(&format!("deleted {port}"))?)
         }
     }
 }

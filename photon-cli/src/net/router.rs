@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use prismnet_proto::v1::{
     ConnectSubnetRequest, CreateRouterRequest, DeleteRouterRequest, DisconnectSubnetRequest,
@@ -20,6 +20,7 @@ use super::{
     names::Names,
     network, subnet,
 };
+use crate::outcome::report;
 
 /// Verbs on routers.
 #[derive(Debug, Subcommand)]
@@ -321,7 +322,7 @@ async fn delete(router: &str, yes: bool, terms: &Terms, session: &Session) -> Re
         false => format!("router {router} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {router}"))?)
+    Ok(report(&format!("deleted {router}"))?)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use prismnet_proto::v1::{
     AddressRange, AddressRanges, CreateSubnetRequest, DeleteSubnetRequest, Ipv6Mode, ListSubnetsRequest,
@@ -20,6 +20,7 @@ use super::{
     names::Names,
     network,
 };
+use crate::outcome::report;
 
 /// Verbs on subnets.
 #[derive(Debug, Subcommand)]
@@ -324,7 +325,7 @@ async fn delete(subnet: &str, yes: bool, terms: &Terms, session: &Session) -> Re
         false => format!("subnet {subnet} was not deleted"),
     })?;
     session.until_served(deleted.version, &terms.wait).await?;
-    Ok(line(&format!("deleted {subnet}"))?)
+    Ok(report(&format!("deleted {subnet}"))?)
 }
 
 #[cfg(test)]

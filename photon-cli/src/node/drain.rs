@@ -2,35 +2,39 @@
 
 use std::net::SocketAddr;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use lightningstor_proto::v1::DrainDiskRequest;
 use photon_projects::Machine;
 
-use super::Meant;
+use super::{Meant, maintenance};
 use crate::{
-    connect::{LightningStor, PlasmaVmc},
-    output::{Output, line},
+    connect::LightningStor,
+    outcome::report,
+    output::Output,
     storage::disk::{self, DiskVerb},
-    vm::{
-        Session,
-        machine::{self, MachineVerb},
-    },
 };
 
-/// Moves instances first: their images come from the disks.
-pub(super) async fn run(Meant { machine, context, timeout_s, .. }: &Meant<'_>, cancel: bool) -> Result<()> {
-    let client = PlasmaVmc::of(context, *timeout_s)?;
-    let session = Session { client, project: String::new(), output: Output::Table };
-    let name = machine.name.clone();
-    if machine::all(&session).await?.iter().any(|known| known.name == name) {
-        let verb = if cancel {
-            MachineVerb::Uncordon { machine: name }
-        } else {
-            MachineVerb::Drain { machine: name }
-        };
-        machine::run(verb, &session).await?;
+/// Asks the disks first: if their data has no other place, nothing changes.
+pub(super) async fn run(meant: &Meant<'_>, cancel: bool) -> Result<()> {
+    let (machine, storage) = (&meant.machine, LightningStor::of(meant.context, meant.timeout_s)?);
+    let ids = disks(machine, &storage).await?;
+    let ask = async |id: &String, is_cancelled| {
+        let request = DrainDiskRequest { id: id.clone(), is_cancelled, ..DrainDiskRequest::default() };
+        storage.disks().drain_disk(storage.request(request)).await
+    };
+    for (begun, id) in ids.iter().enumerate() {
+        if let Err(refusal) = ask(id, cancel).await {
+            for id in &ids[..begun] {
+                ask(id, true).await?;
+            }
+            let name = &machine.name;
+            return Err(refusal).context(format!(
+                "{name} is not drained; to switch it off for a while: photon node maintenance {name}"
+            ));
+        }
     }
-    let storage = LightningStor::of(context, *timeout_s)?;
-    for id in disks(machine, &storage).await? {
+    maintenance::move_instances(meant, cancel).await?;
+    for id in ids {
         disk::run(
             DiskVerb::Drain { id, no_wait: false, cancel, reduce_redundancy: false },
             &storage,
@@ -40,8 +44,8 @@ pub(super) async fn run(Meant { machine, context, timeout_s, .. }: &Meant<'_>, c
     }
     let name = &machine.name;
     match cancel {
-        true => Ok(line(&format!("{name} is used again"))?),
-        false => Ok(line(&format!("{name} is empty; to remove it: photon node remove {name}"))?),
+        true => Ok(report(&format!("{name} is used again"))?),
+        false => Ok(report(&format!("{name} is empty; to remove it: photon node remove {name}"))?),
     }
 }
 

@@ -13,7 +13,8 @@ use tonic::{Code, Response, Status};
 use super::{Meant, drain, voters};
 use crate::{
     connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
-    output::{line, remark},
+    outcome::report,
+    output::remark,
 };
 
 /// After so long, every roster that can be renewed has been, and the machine tells no service of itself again.
@@ -30,7 +31,7 @@ pub(super) async fn run(meant: &Meant<'_>) -> Result<()> {
     let number = machine.number.to_string();
     meant.editor.remove_machine(&number, successor.map(|successor| successor.number)).await?;
     let refused = Instant::now() + REFUSED_WITHIN;
-    line(&format!("removed {}; its certificates no longer count", machine.name))?;
+    report(&format!("removed {}; its certificates no longer count", machine.name))?;
     let promoted = match successor {
         Some(successor) => voters::until_promoted(successor, meant).await,
         None => Ok(()),

@@ -19,7 +19,8 @@ use crate::{
     cluster,
     connect::{Credentials, request},
     failure::Misuse,
-    output::{line, remark},
+    outcome::report,
+    output::remark,
     project,
 };
 
@@ -61,7 +62,7 @@ pub(super) async fn until_promoted(machine: &Machine, meant: &Meant<'_>) -> Resu
         }
         sleep(LOOK_EVERY).await;
     }
-    Ok(line(&format!("{name} holds the data of FlareDB and ChainFire"))?)
+    Ok(report(&format!("{name} holds the data of FlareDB and ChainFire"))?)
 }
 
 /// The first machine that stands by and runs.
@@ -71,13 +72,19 @@ pub(super) async fn successor<'a>(meant: &'a Meant<'_>) -> Option<&'a Machine> {
     standing.into_iter().zip(run).find_map(|(other, runs)| runs.then_some(other))
 }
 
-/// Takes a machine's nodes out of both clusters, whether they run or not.
-pub(super) async fn dismiss(meant: &Meant<'_>) -> Result<()> {
+/// How many other voters there are, and which of them are away.
+pub(super) async fn others<'a>(meant: &'a Meant<'_>) -> (usize, Vec<&'a str>) {
     let voters: Vec<_> = meant.others.iter().filter(|other| other.voter).collect();
     let run = voters.iter().map(async |it| listens(it, DATABASE).await && listens(it, PEERS).await);
     let away = voters.iter().zip(join_all(run).await).filter(|(_, runs)| !runs);
     let away: Vec<_> = away.map(|(voter, _)| voter.name.as_str()).collect();
-    check_quorum(&meant.machine.name, voters.len(), &away)?;
+    (voters.len(), away)
+}
+
+/// Takes a machine's nodes out of both clusters, whether they run or not.
+pub(super) async fn dismiss(meant: &Meant<'_>) -> Result<()> {
+    let (voters, away) = others(meant).await;
+    check_quorum(&meant.machine.name, voters, &away)?;
     let database = project::database(meant.context, meant.timeout_s)?.cluster();
     if database.members().await?.iter().any(|member| member.node_id == meant.machine.number) {
         database.remove(meant.machine.number).await?;
@@ -129,7 +136,7 @@ fn member_of<'a>(machine: &Machine, members: &'a [Member]) -> Option<&'a Member>
     members.iter().find(|member| member.peer_ur_ls.contains(&own))
 }
 
-async fn listens(machine: &Machine, port: u16) -> bool {
+pub(super) async fn listens(machine: &Machine, port: u16) -> bool {
     matches!(timeout(THERE_WITHIN, TcpStream::connect((machine.address, port))).await, Ok(Ok(_)))
 }
 

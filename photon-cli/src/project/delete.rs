@@ -16,7 +16,7 @@ use super::{database, open};
 use crate::{
     connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
     context::Context,
-    output::line,
+    outcome::report,
 };
 
 /// Who may have something of a project; `None`: the cloud has no such service.
@@ -90,7 +90,7 @@ pub(super) async fn run(named: &str, yes: bool, context: &Context, timeout_s: u6
     close(false).await?;
     let deleted = editor.delete_project(&project.id).await;
     deleted.with_context(|| format!("{what} cannot be deleted yet, but gets nothing new; try again"))?;
-    Ok(line(&format!("deleted {what}"))?)
+    Ok(report(&format!("deleted {what}"))?)
 }
 
 /// Whether a service that the context does not name has records in the database, and so perhaps something of a project.

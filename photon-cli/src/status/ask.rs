@@ -150,6 +150,7 @@ impl Answer {
             lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
             why: self.why(),
             ends: None,
+            node: None,
         }
     }
 

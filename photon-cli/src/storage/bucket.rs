@@ -5,16 +5,17 @@ use clap::Subcommand;
 use lightningstor_client::{Bucket, S3, S3Error};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Output, Row, line},
+    output::{Output, Row},
 };
 use serde::Serialize;
 
 use super::{
     clear::clear,
     own::{Cloud, with_s3},
+    spellings::BothSpellings,
     time,
 };
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// Verbs on buckets.
 #[derive(Debug, Subcommand)]
@@ -31,7 +32,7 @@ pub(crate) enum BucketVerb {
         /// Its name.
         bucket: String,
         /// Delete all objects in it first, with their versions; on a terminal it asks.
-        #[arg(long, short)]
+        #[arg(long, short, alias = "cascade")]
         recursive: bool,
         /// Do not ask.
         #[arg(long)]
@@ -70,7 +71,7 @@ pub(super) async fn run(
             let cloud = Cloud::open_to_read(client, context).await?;
             let listed = async { cloud.s3.buckets().await.context("the buckets cannot be listed") };
             let row = |Bucket { name, created }| BucketRow { name, creation_date: created };
-            let rows: Vec<_> = cloud.during(listed).await?.into_iter().map(row).collect();
+            let rows: Vec<_> = cloud.during(listed).await?.into_iter().map(row).map(BothSpellings).collect();
             Ok(output.rows(&rows)?)
         }
         BucketVerb::Create { bucket } => {
@@ -80,7 +81,7 @@ pub(super) async fn run(
                 created.with_context(|| format!("bucket {bucket} was not created"))
             };
             cloud.during(created).await?;
-            Ok(line(&format!("created {bucket}"))?)
+            Ok(report(&format!("created {bucket}"))?)
         }
         BucketVerb::Delete { bucket, recursive, yes } => {
             if recursive {
@@ -90,7 +91,7 @@ pub(super) async fn run(
             let what = format!("bucket {bucket} was not deleted");
             let deleted = async |s3: &S3| delete(s3, &bucket, recursive).await;
             with_s3(client, context, &bucket, &what, deleted).await?;
-            Ok(line(&format!("deleted {bucket}"))?)
+            Ok(report(&format!("deleted {bucket}"))?)
         }
     }
 }

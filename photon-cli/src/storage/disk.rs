@@ -8,13 +8,13 @@ use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, ListDisksRequest, RemoveDiskRequest};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Output, Row, line},
+    output::{Output, Row},
 };
 use serde::Serialize;
 use tokio::time::sleep;
 use tonic::Status;
 
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// Between two looks at how far a disk is.
 const EVERY: Duration = Duration::from_secs(1);
@@ -142,20 +142,20 @@ pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) 
             let drained = drain(client, request.clone()).await;
             drained.with_context(|| format!("nothing was changed about disk {id}"))?;
             if cancel {
-                return Ok(line(&format!("disk {id} is used"))?);
+                return Ok(report(&format!("disk {id} is used"))?);
             }
             if no_wait {
-                return Ok(line(&format!("disk {id} is being drained"))?);
+                return Ok(report(&format!("disk {id} is being drained"))?);
             }
             until_empty(client, &request).await?;
-            Ok(line(&format!("disk {id} is empty; to forget it: photon storage disk remove {id}"))?)
+            Ok(report(&format!("disk {id} is empty; to forget it: photon storage disk remove {id}"))?)
         }
         DiskVerb::Remove { id, yes } => {
             confirm(&format!("This forgets disk {id} and what only it has."), yes, Alone::Refused)?;
             let removed =
                 client.disks().remove_disk(client.request(RemoveDiskRequest { id: id.clone() })).await;
             removed.with_context(|| format!("disk {id} was not removed"))?;
-            Ok(line(&format!("removed {id}"))?)
+            Ok(report(&format!("removed {id}"))?)
         }
     }
 }

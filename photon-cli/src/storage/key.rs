@@ -1,5 +1,7 @@
 //! `photon storage key`: access keys, which S3's clients sign their requests with.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use lightningstor_proto::v1::{
@@ -9,7 +11,7 @@ use photon_runtime::output::{Output, Row, line};
 use serde::Serialize;
 
 use super::known;
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// Verbs on access keys.
 #[derive(Debug, Subcommand)]
@@ -31,9 +33,6 @@ pub(crate) struct Create {
     /// What it is for; the list shows it.
     #[arg(long, default_value = "")]
     comment: String,
-    /// The project whose buckets it may use: its name or id. Default: your own; for operators, the one named `default`.
-    #[arg(long, value_name = "NAME", default_value = "")]
-    project: String,
 }
 
 /// What a client needs.
@@ -55,12 +54,22 @@ impl Row for Created {
 
 impl Created {
     /// A section of `~/.aws/config`, with a line on how to use it.
-    fn section(&self) -> String {
+    fn section(&self, ca: &Path) -> String {
         let Self { endpoint, region, access_key, secret_key } = self;
+        let trust = if endpoint.starts_with("https:") {
+            format!("\nca_bundle = {}", ca.display())
+        } else {
+            String::new()
+        };
+        // Where S3 has its usual port, EC2 is expected at its own.
+        let ec2 = endpoint.strip_suffix(":9000").map(|host| {
+            format!("\nservices = photon\n[services photon]\nec2 =\n  endpoint_url = {host}:8773")
+        });
+        let ec2 = ec2.filter(|_| !trust.is_empty()).unwrap_or_default();
         format!(
             "# Put this into ~/.aws/config, and use it by: aws --profile photon s3 ls\n\
              [profile photon]\nendpoint_url = {endpoint}\nregion = {region}\n\
-             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}"
+             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}{trust}{ec2}"
         )
     }
 }
@@ -106,7 +115,7 @@ pub(super) async fn run(verb: KeyVerb, client: &LightningStor, output: Output) -
             let request = client.request(DeleteAccessKeyRequest { id: id.clone() });
             let deleted = client.access_keys().delete_access_key(request).await;
             deleted.with_context(|| format!("access key {id} was not deleted"))?;
-            Ok(line(&format!("deleted {id}"))?)
+            Ok(report(&format!("deleted {id}"))?)
         }
     }
 }
@@ -127,10 +136,10 @@ pub(super) async fn new_key(client: &LightningStor, wanted: CreateAccessKeyReque
 }
 
 async fn create(client: &LightningStor, create: Create, output: Output) -> Result<()> {
-    let Create { comment, project } = create;
+    let (comment, project) = (create.comment, client.project.clone());
     let created = new_key(client, CreateAccessKeyRequest { project, comment, is_read_only: false }).await?;
     match output {
-        Output::Table => Ok(line(&created.section())?),
+        Output::Table => Ok(line(&created.section(&client.ca))?),
         Output::Json => Ok(output.row(&created)?),
     }
 }
@@ -141,7 +150,12 @@ async fn list(client: &LightningStor, output: Output) -> Result<()> {
         let request = ListAccessKeysRequest { page_token, ..ListAccessKeysRequest::default() };
         let page = client.access_keys().list_access_keys(client.request(request)).await;
         let page = page.context("the access keys cannot be listed")?.into_inner();
-        rows.extend(page.keys.into_iter().map(KeyRow::from));
+        rows.extend(
+            page.keys
+                .into_iter()
+                .map(KeyRow::from)
+                .filter(|row| client.lists(&row.project, &row.project_name)),
+        );
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(output.rows(&rows)?);

@@ -14,16 +14,17 @@ use clap::Subcommand;
 use lightningstor_client::{At, Listed, Pages, S3, S3Error};
 use photon_runtime::{
     operator::{Alone, Misuse, confirm},
-    output::{Output, Row, line},
+    output::{Output, Row},
 };
 use serde::Serialize;
 
 use super::{
     clear::clear,
     own::{Cloud, with_s3},
+    spellings::BothSpellings,
     time,
 };
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// Verbs on objects.
 #[derive(Debug, Subcommand)]
@@ -118,19 +119,19 @@ pub(super) async fn run(
                 let deleted = async |s3: &S3| clear(s3, bucket, &folder, false).await;
                 let count = with_s3(client, context, bucket, &what, deleted).await?;
                 ensure!(count > 0, "there is nothing below {bucket}/{folder}");
-                return Ok(line(&format!("deleted {count} objects"))?);
+                return Ok(report(&format!("deleted {count} objects"))?);
             }
             let deleted = async |s3: &S3| delete(s3, At::new(bucket, key)).await;
             with_s3(client, context, bucket, &what, deleted).await?;
-            Ok(line(&format!("deleted {bucket}/{key}"))?)
+            Ok(report(&format!("deleted {bucket}/{key}"))?)
         }
     }
 }
 
-async fn list(s3: &S3, bucket: &str, prefix: &str) -> Result<Vec<ObjectRow>, S3Error> {
+async fn list(s3: &S3, bucket: &str, prefix: &str) -> Result<Vec<BothSpellings<ObjectRow>>, S3Error> {
     let (mut pages, mut rows) = (Pages::new(s3, bucket, prefix, false), Vec::new());
     while let Some(page) = pages.next().await? {
-        rows.extend(page.into_iter().map(ObjectRow::from));
+        rows.extend(page.into_iter().map(ObjectRow::from).map(BothSpellings));
     }
     Ok(rows)
 }

@@ -43,8 +43,11 @@ impl<'a> Cloud<'a> {
 
     async fn with_key(client: &'a LightningStor, context: Option<&str>, is_read_only: bool) -> Result<Self> {
         let ca: PathBuf = context::load(context)?.ca;
-        let wanted =
-            CreateAccessKeyRequest { project: String::new(), comment: COMMENT.to_owned(), is_read_only };
+        let wanted = CreateAccessKeyRequest {
+            project: client.project.clone(),
+            comment: COMMENT.to_owned(),
+            is_read_only,
+        };
         let Created { endpoint, region, access_key, secret_key } = new_key(client, wanted).await?;
         let key = access_key.clone();
         let account = Account { endpoint, region, access_key, secret_key, session_token: None };

@@ -18,7 +18,7 @@ use photon_runtime::{
 use serde_json::{Map, Value, json};
 
 use super::own::{Cloud, with_s3};
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// What S3 calls the settings.
 const POLICY: &str = "policy";
@@ -88,13 +88,13 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
             let what = format!("the policy of bucket {bucket} was not set");
             let set = async |s3: &S3| s3.set(&bucket, POLICY, &text).await;
             with_s3(client, context, &bucket, &what, set).await?;
-            Ok(line(&format!("set the policy of {bucket}"))?)
+            Ok(report(&format!("set the policy of {bucket}"))?)
         }
         PolicyVerb::Delete { bucket } => {
             let what = format!("the policy of bucket {bucket} was not deleted");
             let deleted = async |s3: &S3| s3.unset(&bucket, POLICY).await;
             with_s3(client, context, &bucket, &what, deleted).await?;
-            Ok(line(&format!("deleted the policy of {bucket}"))?)
+            Ok(report(&format!("deleted the policy of {bucket}"))?)
         }
         PolicyVerb::Public { bucket, prefix } => {
             let what = format!("bucket {bucket} was not made public");
@@ -105,7 +105,7 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
                     "warning: other statements of its policy let everybody in as well: photon storage policy show {bucket}"
                 ));
             }
-            Ok(line(&format!(
+            Ok(report(&format!(
                 "everybody can read what is under {address}\n\
                  to take that back: photon storage policy private {bucket}"
             ))?)
@@ -114,7 +114,7 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
             let what = format!("bucket {bucket} was not made private");
             let closed = async |s3: &S3| close(s3, &bucket).await;
             with_s3(client, context, &bucket, &what, closed).await?;
-            Ok(line(&format!("public access to {bucket} is blocked"))?)
+            Ok(report(&format!("public access to {bucket} is blocked"))?)
         }
     }
 }

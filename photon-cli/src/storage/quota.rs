@@ -3,10 +3,9 @@
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_proto::v1::{Quota, SetBucketQuotaRequest};
-use photon_runtime::output::line;
 
 use super::size::parse_size;
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, outcome::report};
 
 /// Verbs on quotas.
 #[derive(Debug, Subcommand)]
@@ -42,5 +41,5 @@ pub(super) async fn run(verb: QuotaVerb, client: &LightningStor) -> Result<()> {
     let request = client.request(SetBucketQuotaRequest { bucket: bucket.clone(), quota });
     let answered = client.buckets().set_bucket_quota(request).await;
     answered.with_context(|| format!("the quota of bucket {bucket} was not {done}"))?;
-    Ok(line(&format!("{done} the quota of {bucket}"))?)
+    Ok(report(&format!("{done} the quota of {bucket}"))?)
 }

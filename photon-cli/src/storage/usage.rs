@@ -64,7 +64,12 @@ pub(super) async fn run(client: &LightningStor, output: Output) -> Result<()> {
         let request = ListBucketsRequest { page_token, ..ListBucketsRequest::default() };
         let page = client.buckets().list_buckets(client.request(request)).await;
         let page = page.context("the buckets cannot be listed")?.into_inner();
-        rows.extend(page.buckets.into_iter().map(UsageRow::from));
+        rows.extend(
+            page.buckets
+                .into_iter()
+                .map(UsageRow::from)
+                .filter(|row| client.lists(&row.project, &row.project_name)),
+        );
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(output.rows(&rows)?);

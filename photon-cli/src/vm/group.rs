@@ -2,13 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use photon_runtime::output::{Row, line};
+use photon_runtime::output::Row;
 use plasmavmc_proto::v1::{
     CreateGroupRequest, DeleteGroupRequest, Group, GroupPlace, GroupRule, ListGroupsRequest,
 };
 use serde::Serialize;
 
 use super::{Session, all, answer, called, instance, names::Names};
+use crate::outcome::report;
 
 /// Verbs on groups.
 #[derive(Debug, Subcommand)]
@@ -137,7 +138,7 @@ pub(super) async fn run(verb: GroupVerb, session: &Session) -> Result<()> {
             let request = DeleteGroupRequest { project: session.project(), group: group.clone() };
             let deleted = session.client.groups().delete_group(session.request(request)).await;
             answer(deleted, || format!("group {group} was not deleted"))?;
-            Ok(line(&format!("deleted {group}"))?)
+            Ok(report(&format!("deleted {group}"))?)
         }
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{line, remark},
+    output::remark,
 };
 use plasmavmc_proto::v1::{
     DeleteInstanceRequest, GetInstanceRequest, Instance, ListInstancesRequest, Power, Tags,
@@ -24,7 +24,7 @@ use super::{
     operation::{self, Wait},
     volume,
 };
-use crate::image;
+use crate::{image, outcome::report};
 
 /// What changes of an instance while it runs.
 #[derive(Debug, Args)]
@@ -192,7 +192,7 @@ pub(super) async fn delete(wanted: Delete, session: &Session) -> Result<()> {
     let gone = operation::until_gone(begun, &wait, session).await;
     gone.with_context(|| format!("instance {instance} is not gone yet"))?;
     let done = if wait.no_wait { "deleting" } else { "deleted" };
-    Ok(line(&format!("{done} {instance}"))?)
+    Ok(report(&format!("{done} {instance}"))?)
 }
 
 /// The instances of a project, or all that the caller may know of; with a machine, those that are there.

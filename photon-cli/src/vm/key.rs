@@ -7,12 +7,12 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use photon_runtime::output::{Row, line};
+use photon_runtime::output::Row;
 use plasmavmc_proto::v1::{DeleteKeyPairRequest, ImportKeyPairRequest, KeyPair, ListKeyPairsRequest};
 use serde::Serialize;
 
 use super::{Session, all, answer, called, given};
-use crate::failure::Misuse;
+use crate::{failure::Misuse, outcome::report};
 
 /// What `ssh-keygen` calls the files, the best one first.
 const USUAL: [&str; 3] = ["id_ed25519.pub", "id_ecdsa.pub", "id_rsa.pub"];
@@ -98,7 +98,7 @@ pub(super) async fn run(verb: KeyVerb, session: &Session) -> Result<()> {
             let request = DeleteKeyPairRequest { project: session.project(), key_pair: key.clone() };
             let deleted = key_pairs.delete_key_pair(session.request(request)).await;
             answer(deleted, || format!("key {key} was not deleted"))?;
-            Ok(line(&format!("deleted {key}"))?)
+            Ok(report(&format!("deleted {key}"))?)
         }
     }
 }

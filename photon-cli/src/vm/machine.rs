@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_runtime::output::{Row, line};
+use photon_runtime::output::Row;
 use plasmavmc_proto::v1::{
     CordonMachineRequest, ListMachinesRequest, Machine, RemoveMachineRequest, Resources,
 };
@@ -13,6 +13,7 @@ use super::{
     given::{GIB, MIB, shown},
     moves,
 };
+use crate::outcome::report;
 
 /// Verbs on machines.
 #[derive(Debug, Subcommand)]
@@ -140,7 +141,7 @@ pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
         MachineVerb::Remove { machine } => {
             let request = session.request(RemoveMachineRequest { machine: machine.clone() });
             answer(machines.remove_machine(request).await, || format!("machine {machine} was not removed"))?;
-            Ok(line(&format!("removed {machine}"))?)
+            Ok(report(&format!("removed {machine}"))?)
         }
     }
 }
@@ -156,7 +157,7 @@ async fn cordon(machine: String, is_cancelled: bool, session: &Session) -> Resul
     let cordoned = session.client.machines().cordon_machine(session.request(request)).await;
     answer(cordoned, || format!("machine {machine} is as it was"))?;
     let news = if is_cancelled { "gets new instances again" } else { "gets no new instances" };
-    Ok(line(&format!("{machine} {news}"))?)
+    Ok(report(&format!("{machine} {news}"))?)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use photon_runtime::output::{line, remark};
+use photon_runtime::output::remark;
 use plasmavmc_proto::v1::{Instance, MoveInstanceRequest};
 
 use super::{
@@ -10,6 +10,7 @@ use super::{
     operation::{self, Wait},
     power::{Which, WhichEnds},
 };
+use crate::outcome::report;
 
 /// Which instance goes where.
 #[derive(Debug, Args)]
@@ -48,7 +49,7 @@ pub(super) async fn drain(machine: &str, session: &Session) -> Result<()> {
         match go(request, &Wait { no_wait: false }, session).await {
             Ok(moved) => {
                 let machine = moved.map(|instance| instance.machine).unwrap_or_default();
-                line(&format!("moved {name} to {machine}"))?;
+                report(&format!("moved {name} to {machine}"))?;
             }
             Err(error) => {
                 remark(&format!("{name} stays: {error:#}"));
@@ -57,7 +58,7 @@ pub(super) async fn drain(machine: &str, session: &Session) -> Result<()> {
         }
     }
     match left.as_slice() {
-        [] => Ok(line(&format!("no instances are left at {machine}"))?),
+        [] => Ok(report(&format!("no instances are left at {machine}"))?),
         left => bail!("{} of its instances are still at machine {machine}: {}", left.len(), left.join(", ")),
     }
 }

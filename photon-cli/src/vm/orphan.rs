@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use photon_runtime::{
     operator::{Alone, confirm},
-    output::{Row, line},
+    output::Row,
 };
 use plasmavmc_proto::v1::{AdoptVolumeRequest, DiscardVolumeRequest, ListOrphanVolumesRequest, OrphanVolume};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 use super::{Session, answer};
-use crate::{backup::shown_time, failure::Misuse};
+use crate::{backup::shown_time, failure::Misuse, outcome::report};
 
 /// Verbs on orphans.
 #[derive(Debug, Subcommand)]
@@ -94,7 +94,7 @@ pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
             let volume = answer(machines.adopt_volume(session.request(request)).await, || {
                 format!("volume {id} was not adopted")
             })?;
-            Ok(line(&format!("volume {id} is on {}", volume.machine))?)
+            Ok(report(&format!("volume {id} is on {}", volume.machine))?)
         }
         Verb::Discard { which, yes } => {
             let (id, machine) = which.find(session).await?;
@@ -105,7 +105,7 @@ pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
             )?;
             let request = session.request(DiscardVolumeRequest { id: id.clone(), machine });
             answer(machines.discard_volume(request).await, || format!("volume {id} was not discarded"))?;
-            Ok(line(&format!("discarded {id}"))?)
+            Ok(report(&format!("discarded {id}"))?)
         }
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Subcommand;
 use photon_runtime::{
     operator::{Alone, confirm, told},
-    output::{Row, line},
+    output::Row,
 };
 use plasmavmc_proto::v1::{
     CreateSnapshotRequest, DeleteSnapshotRequest, GetSnapshotRequest, ListSnapshotsRequest,
@@ -24,7 +24,7 @@ use super::{
     names::Names,
     operation::{self, Wait},
 };
-use crate::dns::told::utc;
+use crate::{dns::told::utc, outcome::report};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// What takes longer does not come about by waiting.
@@ -158,7 +158,7 @@ pub(super) async fn run(verb: SnapshotVerb, session: &Session) -> Result<()> {
             if !wait.no_wait {
                 until_settled(&id, session).await?;
             }
-            Ok(line(&format!("deleted {snapshot}"))?)
+            Ok(report(&format!("deleted {snapshot}"))?)
         }
     }
 }

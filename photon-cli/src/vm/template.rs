@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
 use photon_runtime::{
     operator::{Alone, confirm, told},
-    output::{Row, line},
+    output::Row,
 };
 use plasmavmc_proto::v1::{
     CreateTemplateRequest, DeleteTemplateRequest, GetTemplateRequest, ListTemplatesRequest, Template,
@@ -21,7 +21,7 @@ use super::{
     names::Names,
     operation::Wait,
 };
-use crate::image;
+use crate::{image, outcome::report};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// Where processors are emulated, large systems take minutes to boot.
@@ -168,7 +168,7 @@ pub(super) async fn run(verb: TemplateVerb, session: &Session) -> Result<()> {
             let request = DeleteTemplateRequest { project, template: template.clone(), expected_version };
             let deleted = session.client.templates().delete_template(session.request(request)).await;
             answer(deleted, || format!("template {template} was not deleted"))?;
-            Ok(line(&format!("deleted {template}"))?)
+            Ok(report(&format!("deleted {template}"))?)
         }
     }
 }

@@ -4,10 +4,7 @@ mod row;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use photon_runtime::{
-    operator::{Alone, confirm},
-    output::line,
-};
+use photon_runtime::operator::{Alone, confirm};
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest, DetachVolumeRequest, GetVolumeRequest,
     ListVolumesRequest, UpdateVolumeRequest, Volume,
@@ -21,7 +18,7 @@ use super::{
     names::Names,
     operation::{self, Wait},
 };
-use crate::image;
+use crate::{image, outcome::report};
 
 /// Verbs on volumes.
 #[derive(Debug, Subcommand)]
@@ -120,7 +117,7 @@ pub(super) async fn run(verb: VolumeVerb, session: &Session) -> Result<()> {
             let request = DeleteVolumeRequest { project, volume: volume.clone(), expected_version };
             let deleted = session.client.volumes().delete_volume(session.request(request)).await;
             answer(deleted, || format!("volume {volume} was not deleted"))?;
-            Ok(line(&format!("deleted {volume}"))?)
+            Ok(report(&format!("deleted {volume}"))?)
         }
     }
 }

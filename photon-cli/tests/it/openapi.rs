@@ -9,7 +9,8 @@ use photon_runtime::openapi;
 const FOLDER: &str = "../docs/openapi";
 
 /// Each service with its descriptors.
-const SERVICES: [(&str, &[u8]); 7] = [
+const SERVICES: [(&str, &[u8]); 8] = [
+    ("photon", photon_join::FILE_DESCRIPTOR_SET),
     ("chainfire", chainfire_proto::OWN_FILE_DESCRIPTOR_SET),
     ("fiberlb", fiberlb_proto::FILE_DESCRIPTOR_SET),
     ("flaredb", flaredb_proto::FILE_DESCRIPTOR_SET),
@@ -19,8 +20,12 @@ const SERVICES: [(&str, &[u8]); 7] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// What only processes ask each other.
-const INTERNAL: [&str; 3] =
-    ["photon.lightningstor.v1.Peers", "photon.plasmavmc.v1.Copies", "photon.plasmavmc.v1.Guests"];
+const INTERNAL: [&str; 4] = [
+    "photon.join.v1.Joining",
+    "photon.lightningstor.v1.Peers",
+    "photon.plasmavmc.v1.Copies",
+    "photon.plasmavmc.v1.Guests",
+];
 
 #[test]
 fn documents_say_what_the_protobuf_files_say() {

@@ -8,5 +8,11 @@ pub mod v1 {
     tonic::include_proto!("photon.join.v1");
 }
 
+/// The control API for projects, tokens and nodes.
+#[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf files")]
+pub mod cloud {
+    tonic::include_proto!("photon.cloud.v1");
+}
+
 /// The encoded `FileDescriptorSet` of the API, for gRPC reflection and for tests that list every RPC.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

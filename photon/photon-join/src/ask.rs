@@ -6,7 +6,7 @@ use photon_join_proto::v1::{JoinRequest, JoinResponse, joining_client::JoiningCl
 use photon_runtime::{ClientTls, IntroductionError, client::ClientError};
 use tonic::{Code, Request, Status};
 
-use crate::{JoinToken, papers::BYTES_MAX};
+use crate::{JoinToken, Papers, papers::BYTES_MAX, worker::Worker};
 
 /// How long the cloud may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
@@ -59,6 +59,13 @@ pub fn ask(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, AskE
         }
     }
     Err(failed)
+}
+
+/// Whether the cloud of a token says that the machine with these papers was removed. No answer is a no.
+pub fn is_removed(token: &JoinToken, papers: Papers) -> bool {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let both = runtime.ok().zip(Worker::new(papers).ok());
+    both.is_some_and(|(runtime, worker)| runtime.block_on(worker.is_removed(token.addresses())))
 }
 
 fn call(tls: &ClientTls, endpoint: &str, request: JoinRequest) -> Result<JoinResponse, AskError> {

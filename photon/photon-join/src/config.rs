@@ -36,7 +36,7 @@ pub struct Config {
 pub struct JoinConfig {
     /// Address of the port for new machines.
     pub listen: SocketAddr,
-    /// What this machine is called.
+    /// What this machine is called. Empty: the cloud is for one machine, and lets none in.
     pub name: String,
     /// The folder with this machine's certificates and what machines share, as `photon up` keeps it.
     pub credentials: PathBuf,

@@ -11,10 +11,11 @@ use photon_runtime::{
     errors::chain,
     pki::{is_proof, sha256_hex},
 };
+use tokio::{net::TcpStream, time::timeout};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    SERVICES,
+    PROBED_PORTS, SERVICES,
     papers::{MACHINE_KEY, Papers, PapersError, ROSTER, file, is_due},
     records::{Records, roster},
     worker::signed,
@@ -22,6 +23,7 @@ use crate::{
 
 /// By more, clocks may not differ: certificates of one machine would not count at another one.
 const CLOCKS_DIFFER_MS_MAX: u64 = 5 * 60 * 1_000;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where machines ask.
 #[derive(Debug)]
@@ -35,7 +37,8 @@ pub(crate) struct Door {
 #[tonic::async_trait]
 impl Joining for Door {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let JoinRequest { secret, name, address, unix_ms: theirs_ms, keys } = request.into_inner();
+        let JoinRequest { secret, name, address, unix_ms: theirs_ms, keys, is_listening } =
+            request.into_inner();
         check_clock(theirs_ms, unix_ms())?;
         let address: IpAddr =
             address.parse().map_err(|_detail| Status::invalid_argument("the address is no IP address"))?;
@@ -46,6 +49,17 @@ impl Joining for Door {
             Ok(([own, self.papers.shared()?].concat(), self.papers.for_voters()?))
         };
         let (mut files, for_voters) = papers().map_err(|error| unprepared(&error))?;
+        // Without a valid token, nobody makes this node connect anywhere.
+        if is_listening
+            && self
+                .records
+                .editor
+                .join_tokens()
+                .await
+                .is_ok_and(|valid| valid.contains_key(&sha256_hex(&secret)))
+        {
+            check_reachable(address).await?;
+        }
         let joined = self.records.editor.join(&sha256_hex(&secret), &newcomer).await;
         let (machine, others) = joined.map_err(|error| refusal(&error))?;
         tracing::info!(machine = machine.name, %address, voter = machine.voter, "a machine has joined");
@@ -103,6 +117,17 @@ fn named(keys: &[Key]) -> Result<MachineKeys, Status> {
         return Err(Status::invalid_argument(format!("keys: expected one each of {services}")));
     }
     Ok(named)
+}
+
+async fn check_reachable(address: IpAddr) -> Result<(), Status> {
+    for port in PROBED_PORTS {
+        if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await, Ok(Ok(_))) {
+            return Err(Status::failed_precondition(format!(
+                "the cloud cannot reach this machine at {address}, TCP port {port}; open the ports of install.md in the firewall, or correct --address"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a machine whose clock is wrong, before anything else: nothing works there.

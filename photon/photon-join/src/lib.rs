@@ -7,6 +7,8 @@
 //! From then on, the same service runs on that machine, and keeps its folder of [`Papers`]: it renews the certificates, and writes the
 //! roster by which the other processes know whose certificates count. A voter does so by the CA's key and FlareDB; any other machine asks a voter.
 //!
+//! It also serves the control API for projects, tokens and nodes ([`cloud`]). In a cloud without an address, it does nothing else.
+//!
 //! # Invariants
 //! - A voter needs nobody to renew its certificates, so a cloud starts after any pause.
 //! - A roster comes from a linearizable read, so a voter that is cut off or removed gives out none.
@@ -17,6 +19,7 @@
 //! # What it refuses to do
 //! It starts nothing, and adds nobody to FlareDB or ChainFire: that is `photon up`'s, by their own commands.
 
+mod api;
 mod ask;
 mod config;
 mod door;
@@ -30,16 +33,25 @@ mod worker;
 use std::net::{IpAddr, SocketAddr};
 
 pub use self::{
-    ask::{AskError, ask},
+    ask::{AskError, ask, is_removed},
     config::{Config, JoinConfig},
-    papers::{Papers, PapersError, ROSTER},
+    papers::{Papers, PapersError, ROSTER, is_host_name},
     server::PhotonJoin,
     token::{JoinToken, JoinTokenError},
 };
 pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
+pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
 
 /// The port at which machines are let in.
 pub const PORT: u16 = 7200;
+
+/// Where the cloud must reach a machine that joins: FlareDB, LightningSTOR and ChainFire.
+pub const PROBED_PORTS: [u16; 3] = [7001, 7202, 7401];
+
+/// In a voter's data folder: its operator's context, and a file that each backup touches.
+pub const CONTEXT_FILE: &str = "context.toml";
+/// See [`CONTEXT_FILE`].
+pub const LAST_BACKUP_FILE: &str = "last-backup";
 
 /// The services that a machine asks certificates for. Those of the stores' nodes it makes itself, if it becomes one.
 pub const SERVICES: [&str; 7] =

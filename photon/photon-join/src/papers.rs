@@ -22,6 +22,7 @@ use photon_runtime::{
 };
 
 pub(crate) use self::issue::is_due;
+pub use self::issue::is_host_name;
 
 /// Largest answer.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
@@ -123,6 +124,7 @@ impl Papers {
             roster.machines.push(Listed { name, address, voter, keys: [].into() });
         }
         for own in roster.machines.iter_mut().filter(|machine| machine.name == name) {
+            own.address = address;
             own.keys.extend(self.keys()?.into_values());
         }
         self.write(ROSTER, roster.text().as_bytes())

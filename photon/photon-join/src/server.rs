@@ -4,10 +4,10 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use metadata_store::LateStore;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
-use photon_projects::Editor;
+use photon_projects::{Editor, Projects};
 use photon_runtime::{ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started};
 
-use crate::{config::Config, door::Door, papers::Papers, records::Records, voter, worker::Worker};
+use crate::{api::Api, config::Config, door::Door, papers::Papers, records::Records, voter, worker::Worker};
 
 /// Largest question.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -15,7 +15,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 const LIFETIMES_S: RangeInclusive<u64> = 15..=365 * 24 * 3_600;
 /// What a machine is told that no record knows.
 pub(crate) const REMOVED: &str =
-    "this machine was removed from the cloud; to have it back, delete its data and join it again";
+    "this machine was removed from the cloud; to have it back, join it again with a new token";
 
 /// Keeps a machine's certificates and roster, and lets machines in.
 #[derive(Debug)]
@@ -42,6 +42,7 @@ impl Service for PhotonJoin {
     async fn prepare(Config { join, .. }: &Config) -> Result<(), StartError> {
         let papers = Papers::new(&join.credentials);
         match papers.authority_key().exists() {
+            true if join.name.is_empty() => {}
             true => voter::renew(&papers, join.lifetime())?,
             false => Worker::new(papers)?.until_certified().await?,
         }
@@ -50,19 +51,28 @@ impl Service for PhotonJoin {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let papers = Papers::new(&config.join.credentials);
+        let projects = Arc::new(Projects::follow(&config.metadata, &context));
+        let serve = |records| {
+            let api = Api::new(records, &config.join.credentials, context.authenticator.clone());
+            Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
+        };
         if !papers.authority_key().exists() {
             let asking = Worker::new(papers)?.keep(context.health.condition("roster"));
             until_shutdown(&context, "roster", asking);
-            return Ok(Started::new(GrpcServer::new()));
+            return Ok(serve(None));
         }
-        let port = OpenPort::introduce("join.listen", config.join.listen, &context).await?;
         let store = LateStore::default();
         let records = Records::new(Editor::new(Arc::new(store.clone())));
-        let door = Door { records: records.clone(), papers, lifetime: config.join.lifetime() };
-        voter::start(config, store, records, &context)?;
+        let (started, join) = (serve(Some(records.clone())), config.join.clone());
+        voter::start(config, store, records.clone(), &context)?;
+        if join.name.is_empty() {
+            return Ok(started);
+        }
+        let port = OpenPort::introduce("join.listen", join.listen, &context).await?;
+        let door = Door { records, papers, lifetime: join.lifetime() };
         let service = JoiningServer::new(door).max_decoding_message_size(REQUEST_BYTES_MAX);
         let open = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
-        Ok(Started::new(GrpcServer::new()).open(port, open))
+        Ok(started.open(port, open))
     }
 }
 

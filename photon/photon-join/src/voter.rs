@@ -46,9 +46,12 @@ pub(crate) fn start(
 ) -> Result<(), StartError> {
     let Config { metadata, join, .. } = config;
     let papers = Papers::new(&join.credentials);
-    let renewing =
-        keep_certificates(papers.clone(), join.lifetime(), context.health.condition("certificates"));
-    until_shutdown(context, "certificates", renewing);
+    let is_alone = join.name.is_empty();
+    if !is_alone {
+        let renewing =
+            keep_certificates(papers.clone(), join.lifetime(), context.health.condition("certificates"));
+        until_shutdown(context, "certificates", renewing);
+    }
 
     let token = Some(papers.text("admin.token")?.trim().to_owned());
     let credentials = Credentials { token, ..credentials(context) };
@@ -58,6 +61,10 @@ pub(crate) fn start(
         let away = |error: &OpenError| condition.not_ready(chain(error).to_string());
         let keeping = async {
             store.open(&metadata, NAMESPACE, &credentials, away).await?;
+            if is_alone {
+                condition.ok();
+                return std::future::pending().await;
+            }
             loop {
                 match look(&join, &papers, &records).await {
                     Ok(()) => condition.ok(),
@@ -96,6 +103,10 @@ async fn look(join: &JoinConfig, papers: &Papers, records: &Records) -> Result<(
         machines = records.machines().await?;
     }
     let own = own(&machines).ok_or(Stale::Removed)?;
+    if machines.len() == 1 && own.address != join.listen.ip() {
+        records.editor.set_machine_address(own.number, join.listen.ip()).await?;
+        machines = records.machines().await?;
+    }
     if own.keys != keys {
         records.editor.set_machine_keys(own.number, &keys).await?;
         machines = records.machines().await?;

@@ -1,6 +1,9 @@
 //! How a machine without the CA's key keeps its papers: it asks a voter every second, and another one when that fails.
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use photon_join_proto::v1::{File, Key, RefreshRequest, joining_client::JoiningClient};
 use photon_records::unix_ms;
@@ -69,6 +72,23 @@ impl Worker {
             sleep(ASK_EVERY).await;
         }
         Ok(())
+    }
+
+    /// Whether one of these voters says that the machine was removed.
+    pub(crate) async fn is_removed(&self, voters: &[SocketAddr]) -> bool {
+        for voter in voters {
+            let (Ok(endpoint), Ok(request)) =
+                (self.tls.endpoint(&format!("https://{voter}")), self.request())
+            else {
+                continue;
+            };
+            match self.ask(endpoint.connect_lazy(), request).await {
+                Ok(_) => return false,
+                Err(words) if words.contains("was removed from the cloud") => return true,
+                Err(_) => {}
+            }
+        }
+        false
     }
 
     /// Asks for ever.

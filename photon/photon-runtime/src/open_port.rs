@@ -86,6 +86,7 @@ pub struct Origin {
 pub struct OpenPort {
     pub(crate) listener: TcpListener,
     pub(crate) tls: Option<Arc<ServerConfig>>,
+    pub(crate) second: Option<Box<Self>>,
     address: SocketAddr,
 }
 
@@ -143,7 +144,33 @@ impl OpenPort {
         let failed = |source: io::Error| BindError { key, address, source };
         let listener = context.takeover.listen(key, address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        Ok(Self { listener, tls, address })
+        Ok(Self { listener, tls, second: None, address })
+    }
+
+    /// Serves the same by TLS at a second address, if there is one and the first does not cover it.
+    ///
+    /// # Errors
+    /// As [`OpenPort::bind`].
+    pub async fn with_tls_at(
+        mut self,
+        key: &'static str,
+        address: Option<SocketAddr>,
+        context: &Context,
+    ) -> Result<Self, StartError> {
+        let first = self.address;
+        let is_covered = |second: &SocketAddr| {
+            *second == first || (first.ip().is_unspecified() && second.port() == first.port())
+        };
+        if let Some(address) = address.filter(|address| !is_covered(address)) {
+            self.second =
+                Some(Box::new(Self::bind(key, address, OpenTls::Server, TlsVersion::V1_2, context).await?));
+        }
+        Ok(self)
+    }
+
+    /// The address of [`OpenPort::with_tls_at`].
+    pub fn tls_address(&self) -> Option<SocketAddr> {
+        self.second.as_deref().map(Self::address)
     }
 
     /// Where it is, with the real port.

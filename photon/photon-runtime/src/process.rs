@@ -256,6 +256,7 @@ impl Prepared {
                 draining: shutdown.draining(),
             };
             Ok::<_, RouterError>(Gates {
+                second: None,
                 tls,
                 keys: keys.clone(),
                 connections_max,
@@ -275,7 +276,7 @@ impl Prepared {
             });
         };
         if let Some((port, open)) = started.open {
-            serve(port.listener, gates(open, None, port.tls)?);
+            serve(port.listener, Gates { second: port.second, ..gates(open, None, port.tls)? });
         }
         let own = gates(started.grpc, Some(authenticator.with(started.tokens)), tls.map(|tls| tls.server()))?;
         serve(grpc, own);

@@ -79,7 +79,7 @@ impl Binaries {
         let ran = command.output();
         let ran = ran.with_context(|| format!("{} cannot be started", self.path(name).display()))?;
         if !ran.status.success() {
-            bail!("{}", String::from_utf8_lossy(&ran.stderr).trim());
+            bail!("{}", String::from_utf8_lossy(&ran.stderr).trim().trim_start_matches("error: "));
         }
         Ok(String::from_utf8_lossy(&ran.stdout).into_owned())
     }

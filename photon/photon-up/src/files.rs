@@ -1,16 +1,21 @@
 //! Configuration files that `photon up` writes and people change.
 //!
-//! What was written last is kept beside the data. A file that differs from it has been changed by somebody, and stays as it is.
+//! What was written last is kept beside the data. A file that differs from it has been changed by somebody. It keeps these changes and its comments, while
+//! the other settings follow what `photon up` wants.
+
+mod merge;
 
 use std::{
     fs::{self, Permissions},
     io::{self, Write as _},
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use photon_runtime::WholeFile;
+
+use self::merge::merge;
 
 /// Only the owner reads the file.
 pub(crate) const SECRET: u32 = 0o600;
@@ -43,14 +48,15 @@ impl Configs {
         Self { kept: cloud.join("written"), is_own: configs.starts_with(cloud) }
     }
 
-    /// Writes a file, unless somebody has changed it since that was done last; false: it stays as it is.
+    /// Writes a file, but for the settings that somebody has changed; false: there are such.
     ///
     /// # Errors
     /// When it is somebody else's, or cannot be written.
     pub(crate) fn put(&self, file: &Path, text: &str, mode: u32) -> Result<bool> {
         let name = file.file_name().context("a configuration file has no name")?;
         let kept = self.kept.join(name);
-        let verdict = judge(read(file)?.as_deref(), read(&kept)?.as_deref(), text, self.is_own);
+        let (found, base) = (read(file)?, read(&kept)?);
+        let verdict = judge(found.as_deref(), base.as_deref(), text, self.is_own);
         ensure!(
             verdict != Verdict::Foreign,
             "{} is there, and `photon up` has not written it; choose another folder with --data, or move the file away",
@@ -60,6 +66,13 @@ impl Configs {
             fs::create_dir_all(&self.kept).with_context(|| cannot_write(&self.kept))?;
             // In this order, an interruption does not look like an edit.
             write(file, text, mode)?;
+            write(&kept, text, SECRET)?;
+        } else if let Some(merged) =
+            found.zip(base.filter(|base| base != text)).and_then(|(edited, base)| merge(&edited, &base, text))
+        {
+            let before = fs::metadata(file)?;
+            write(file, &merged, before.mode())?;
+            chown(file, Some(before.uid()), Some(before.gid()))?;
             write(&kept, text, SECRET)?;
         }
         Ok(verdict == Verdict::Written)
@@ -79,7 +92,7 @@ fn judge(found: Option<&str>, kept: Option<&str>, wanted: &str, is_own: bool) ->
     }
 }
 
-fn read(file: &Path) -> Result<Option<String>> {
+pub(crate) fn read(file: &Path) -> Result<Option<String>> {
     match fs::read_to_string(file) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -39,6 +39,11 @@ pub(crate) fn shut_down(data_dir: &Path, mut is_forced: impl FnMut() -> bool) {
     power_off(data_dir);
 }
 
+/// How many guests run.
+pub(crate) fn count(data_dir: &Path) -> usize {
+    guards(data_dir).len()
+}
+
 /// Kills all guests.
 pub(crate) fn power_off(data_dir: &Path) {
     for (id, guard) in guards(data_dir) {

@@ -76,6 +76,12 @@ pub(crate) fn run(
         // The agent has the ports of ChainFire's node.
         [PROMOTION, "chainfire-agent.service"].into_iter().try_for_each(retire)?;
     }
+    // A node that has joined again has stores with other numbers.
+    let is_obsolete = |unit: &&String| {
+        let is_store = unit.starts_with("flaredb-") || unit.starts_with("chainfire-");
+        is_store && !processes.iter().any(|process| **unit == format!("{}.service", process.name))
+    };
+    installed_units().iter().filter(is_obsolete).try_for_each(|unit| retire(unit))?;
     run_command("systemctl", &["daemon-reload"])?;
     let (first, last) = processes.split_at(processes.len() - site.layout.hosts.len());
     let has_run = site.has_run();
@@ -90,10 +96,11 @@ pub(crate) fn run(
     if is_worker {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION])?;
     }
-    let end = format!(
-        "`systemctl stop photon-guests {TARGET}` stops everything, and `journalctl -u flashdns` shows a log."
-    );
-    Ok(screen::show(&site, started.elapsed(), &end)?)
+    Ok(screen::show(
+        &site,
+        started.elapsed(),
+        "`photon down` stops everything, and `photon logs` shows the logs.",
+    )?)
 }
 
 /// Refuses to run a cloud beside systemd, which has it already.
@@ -101,13 +108,29 @@ pub(crate) fn run(
 /// # Errors
 /// When there are units for it.
 pub(crate) fn refuse_second(place: &Place) -> Result<()> {
-    let unit = fs::read_to_string(unit_file("flashdns")).unwrap_or_default();
     ensure!(
-        !is_of(&unit, place),
+        !is_installed(place),
         "systemd runs the cloud in {}: `systemctl start {TARGET}` starts it, and `photon status` shows it",
         place.data.display()
     );
     Ok(())
+}
+
+/// Whether systemd runs the cloud in this place.
+pub(crate) fn is_installed(place: &Place) -> bool {
+    is_of(&fs::read_to_string(unit_file("flashdns")).unwrap_or_default(), place)
+}
+
+/// The names of all units that `--install` has written.
+pub(crate) fn installed_units() -> Vec<String> {
+    let is_ours = |text: String| {
+        text.contains("/bin/photon unit ended ") || text.starts_with("[Unit]\nDescription=PhotonCloud, ")
+    };
+    let files = fs::read_dir(UNITS).into_iter().flatten().flatten();
+    files
+        .filter(|file| fs::read_to_string(file.path()).is_ok_and(is_ours))
+        .filter_map(|file| file.file_name().into_string().ok())
+        .collect()
 }
 
 /// Whether a unit is of the cloud in this place.
@@ -150,7 +173,9 @@ fn for_units(photon: &Path) -> Result<PathBuf> {
         return Ok(photon.to_owned());
     }
     let new = Path::new(PROGRAM).with_extension("new");
-    let copied = fs::copy(photon, &new).and_then(|_bytes| fs::rename(&new, PROGRAM));
+    let copied = fs::copy(photon, &new)
+        .and_then(|_bytes| fs::set_permissions(&new, Permissions::from_mode(0o755)))
+        .and_then(|()| fs::rename(&new, PROGRAM));
     copied.with_context(|| format!("{PROGRAM} cannot be written"))?;
     Ok(PROGRAM.into())
 }
@@ -167,6 +192,9 @@ fn make_user() -> Result<()> {
 fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
     let user = User::from_name(USER)?.with_context(|| format!("there is no user {USER}"))?;
     let pki = layout.pki();
+    for folder in [&layout.folder, &layout.folder.join("bin"), &layout.config_folder] {
+        let_pass(folder)?;
+    }
     for process in processes {
         let folder = layout.folder.join(&process.name);
         fs::create_dir_all(&folder).with_context(|| format!("{} cannot be made", folder.display()))?;
@@ -176,7 +204,9 @@ fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
         for disk in layout.data_folders(&process.name).1.iter().filter(|disk| disk.exists()) {
             // A broken disk is for its service to report.
             let extents = disk.join("extents");
-            if let Err(error) = private_folder(&extents).and_then(|()| own(&extents, USER)) {
+            if let Err(error) =
+                let_pass(disk).and_then(|()| private_folder(&extents)).and_then(|()| own(&extents, USER))
+            {
                 photon_runtime::output::remark(&format!("{error:#}"));
             }
         }
@@ -191,6 +221,14 @@ fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
         own(&file.path(), if is_operators { "root" } else { USER })?;
     }
     Ok(())
+}
+
+/// Lets other users get at what is theirs in a folder, whatever the umask was when it was made.
+fn let_pass(folder: &Path) -> Result<()> {
+    let opened = fs::metadata(folder).and_then(|found| {
+        fs::set_permissions(folder, Permissions::from_mode(found.permissions().mode() | 0o055))
+    });
+    opened.with_context(|| format!("{} cannot be opened to the user {USER}", folder.display()))
 }
 
 /// Gives somebody a file, or a folder with all that is in it.
@@ -219,7 +257,7 @@ fn start(
 }
 
 /// Stops and removes a unit, if it is there.
-fn retire(unit: &str) -> Result<()> {
+pub(crate) fn retire(unit: &str) -> Result<()> {
     let file = Path::new(UNITS).join(unit);
     if !file.exists() {
         return Ok(());
@@ -232,7 +270,7 @@ fn unit_file(process: &str) -> PathBuf {
     Path::new(UNITS).join(format!("{process}.service"))
 }
 
-fn run_command(program: &str, words: &[&str]) -> Result<()> {
+pub(crate) fn run_command(program: &str, words: &[&str]) -> Result<()> {
     let ran = Command::new(program).args(words).output();
     let ran = match ran {
         Err(error) if error.kind() == io::ErrorKind::NotFound => bail!("{program} is not installed"),

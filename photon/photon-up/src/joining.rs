@@ -4,49 +4,56 @@
 //! like any other: the next `photon up` needs no token.
 
 use std::{
-    fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::Path,
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
-use photon_join::{JoinRequest, JoinResponse, JoinToken, Key, SERVICES, ask};
+use anyhow::{Context as _, Result, ensure};
+use photon_join::{JoinRequest, JoinResponse, JoinToken, Key, PROBED_PORTS, SERVICES, ask, is_removed};
 use photon_runtime::{
+    authority_sha256,
     output::remark,
     pki::{create_key, public_key, write_private},
 };
 
 use crate::{
+    Options,
     ends::now_ms,
     machine::{Machine, Part, called, checked, is_alone},
     place::Place,
-    plan,
+    preflight, recovery,
     site::lock,
 };
 
-/// Joins, unless this machine has done so already.
+/// Joins, unless this machine is a member. One that was removed sets its old keys and databases aside.
 ///
 /// # Errors
 /// When this machine cannot be a part of the cloud, or the cloud does not take it.
-pub(crate) fn join(
-    place: &Place,
-    token: &JoinToken,
-    address: Option<IpAddr>,
-    name: Option<&str>,
-) -> Result<()> {
-    if let Some(machine) = Machine::read(place)? {
-        remark(&format!("this machine has joined already, as {}", machine.name));
-        return Ok(());
-    }
+pub(crate) fn join(place: &Place, token: &JoinToken, options: &Options) -> Result<()> {
+    let kept = Machine::read(place)?;
+    let authority = fs::read(place.pki().join("ca.crt")).ok().and_then(|ca| authority_sha256(&ca));
     ensure!(
-        !is_alone(place),
+        if kept.is_some() { authority == Some(token.authority().0) } else { !is_alone(place) },
         "{} holds a cloud of its own; choose another folder with --data",
         place.data.display()
     );
-    let address = checked(address.map_or_else(|| own_address(token), Ok)?)?;
-    let wanted =
-        Machine { name: called(name)?, address, number: 0, part: Part::NEW_VOTER, voters: Vec::new() };
-    check_ports(&wanted.layout(plan::layout(place, 1, true, true)).listens())?;
+    if let Some(kept) = kept.as_ref().filter(|_| !is_removed(token, place.papers())) {
+        remark(&format!("this machine has joined already, as {}", kept.name));
+        return Ok(());
+    }
+    let address = checked(options.address.map_or_else(|| own_address(token), Ok)?)?;
+    let name = called(options.name.as_deref().or_else(|| Some(&kept.as_ref()?.name)))?;
+    let wanted = Machine { number: 0, part: Part::NEW_VOTER, ..Machine::first(name, address) };
+    let probed = PROBED_PORTS.map(|port| SocketAddr::new(address, port));
+    if kept.is_some() {
+        let _lock = lock(&place.data)?;
+        preflight::bind(&probed)
+            .context("this machine was removed; stop it before it joins again: photon down")?;
+        recovery::set_aside(place)?;
+    }
+    preflight::check(place, Some(&wanted), options)?;
+    let _listeners = preflight::bind(&probed)?;
     let folder = place.pki();
     let is_new = !folder.exists();
     fs::create_dir_all(&folder)
@@ -76,22 +83,6 @@ fn own_address(token: &JoinToken) -> Result<IpAddr> {
     Ok(way.with_context(|| format!("there is no way from this machine to {cloud}"))?.ip())
 }
 
-/// Finds out whether the processes could listen where they will.
-pub(crate) fn check_ports(listens: &[SocketAddr]) -> Result<()> {
-    for address in listens {
-        match TcpListener::bind(address) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                bail!("{address} is taken on this machine; `ss -ltnp` shows by whom")
-            }
-            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-                bail!("{} is no address of this machine; give the right one with --address", address.ip())
-            }
-            bound => drop(bound.with_context(|| format!("{address} cannot be listened at"))?),
-        }
-    }
-    Ok(())
-}
-
 /// What is said to the cloud, but for the secret. Keys that are there already are used again.
 fn request(folder: &Path, machine: &Machine) -> Result<JoinRequest> {
     let mut keys = Vec::new();
@@ -105,7 +96,7 @@ fn request(folder: &Path, machine: &Machine) -> Result<JoinRequest> {
         keys.push(Key { service: service.to_owned(), public_key, expires_unix_s: 0 });
     }
     let (name, address) = (machine.name.clone(), machine.address.to_string());
-    Ok(JoinRequest { name, address, unix_ms: now_ms(), keys, ..JoinRequest::default() })
+    Ok(JoinRequest { name, address, unix_ms: now_ms(), keys, is_listening: true, ..JoinRequest::default() })
 }
 
 /// Writes down what the cloud has answered. The last file is the one by which this machine knows that it has joined.
@@ -123,6 +114,8 @@ fn settle(place: &Place, wanted: Machine, answer: &JoinResponse) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use photon_join::File;
 
     use super::*;
@@ -131,20 +124,26 @@ mod tests {
     fn taken_port_and_foreign_address_are_told_before_the_cloud_is_asked() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
-        let refused = check_ports(&[address]).unwrap_err().to_string();
+        let refused = preflight::bind(&[address]).unwrap_err().to_string();
         assert_eq!(refused, format!("{address} is taken on this machine; `ss -ltnp` shows by whom"));
-        let foreign = check_ports(&["192.0.2.1:7001".parse().unwrap()]).unwrap_err().to_string();
+        let foreign = preflight::bind(&["192.0.2.1:7001".parse().unwrap()]).unwrap_err().to_string();
         assert!(foreign.starts_with("192.0.2.1 is no address of this machine"), "{foreign}");
         drop(taken);
-        check_ports(&[address]).unwrap();
+        preflight::bind(&[address]).unwrap();
     }
 
     #[test]
     fn machine_that_asks_again_has_the_same_keys() {
         let folder = tempfile::tempdir().unwrap();
         let address = [10, 0, 0, 2].into();
-        let machine =
-            Machine { name: "m2".to_owned(), address, number: 0, part: Part::Worker, voters: Vec::new() };
+        let machine = Machine {
+            is_public: true,
+            name: "m2".to_owned(),
+            address,
+            number: 0,
+            part: Part::Worker,
+            voters: Vec::new(),
+        };
         let keys = || request(folder.path(), &machine).unwrap().keys;
         assert_eq!(keys(), keys());
         assert_eq!(keys().len(), SERVICES.len());
@@ -157,6 +156,7 @@ mod tests {
         fs::create_dir(place.pki()).unwrap();
         let part = Part::NEW_VOTER;
         let wanted = Machine {
+            is_public: true,
             name: "m2".to_owned(),
             address: [10, 0, 0, 2].into(),
             number: 0,

@@ -124,6 +124,13 @@ impl Keeper {
         Ok(down.map(|kept| kept.planned.name.clone()).collect())
     }
 
+    /// As [`Keeper::end`], but PlasmaVMC goes last, so that it renews its guests' lease while the others drain.
+    pub(crate) fn end_for_restart(mut self) -> Result<()> {
+        let hosts = self.kept.extract_if(.., |kept| kept.planned.binary == "plasmavmc").collect();
+        let (others, hosts) = (self.end(), drain(hosts));
+        others.and(hosts)
+    }
+
     /// Drains the services, and then the stores, which their last requests need.
     ///
     /// # Errors

@@ -51,6 +51,8 @@ pub struct Layout {
     pub voters: Vec<IpAddr>,
     /// The nodes of this machine join those of the others, and begin no clusters.
     pub joins: bool,
+    /// S3, EC2, Neutron and Octavia are also served at its address, by TLS.
+    pub is_public: bool,
     /// Keeps this machine in a cloud of several, and on a voter lets others in.
     pub door: Option<Door>,
     /// Gossips for a machine without a node of ChainFire.
@@ -102,6 +104,7 @@ impl Layout {
             machine: None,
             voters: Vec::new(),
             joins: false,
+            is_public: false,
             door: None,
             agent: None,
             members: Vec::new(),

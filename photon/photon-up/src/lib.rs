@@ -9,6 +9,7 @@
 //!   here that they are not told by it.
 //! - What a person has written is never overwritten.
 
+mod address;
 pub mod admin;
 mod binaries;
 pub mod ends;
@@ -18,10 +19,13 @@ mod install;
 mod joining;
 mod keeper;
 pub mod layout;
+pub mod logs;
 mod machine;
 mod membership;
 mod place;
 mod plan;
+mod ports;
+mod preflight;
 pub mod process;
 mod promotion;
 mod readiness;
@@ -31,6 +35,7 @@ mod screen;
 mod signals;
 mod site;
 mod starting;
+pub mod stop;
 mod unit;
 mod units;
 
@@ -38,7 +43,10 @@ use std::{env, net::IpAddr, path::PathBuf, sync::mpsc::Receiver, time::Instant};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use nix::sys::signal::Signal;
+use nix::sys::{
+    signal::Signal,
+    stat::{Mode, umask},
+};
 use photon_join::JoinToken;
 
 pub use self::{binaries::Servers, unit::UnitEvent};
@@ -53,15 +61,28 @@ pub struct Options {
     /// Keep everything in this folder, instead of /var/lib/photon and /etc/photon or, if you are not root, ~/.local/share/photon.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Where other machines reach this one, so that they can join. Chosen when the cloud is made, or when this machine joins.
+    /// Where other machines reach this one, so that they can join and clients can connect. While the cloud has one node, a later start may add
+    /// or change it.
     #[arg(long, value_name = "IP", conflicts_with = "nodes")]
     address: Option<IpAddr>,
     /// Join the cloud where `photon token create --join` has printed this.
-    #[arg(long, value_name = "TOKEN", conflicts_with = "nodes")]
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        env = "PHOTON_JOIN_TOKEN",
+        hide_env_values = true,
+        conflicts_with = "nodes"
+    )]
     join: Option<JoinToken>,
     /// What this machine is called in a cloud of several. Default: as its host is.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// One more host name or IP address for the certificates of this voter, and of nodes that join by it. It is remembered.
+    #[arg(long, value_name = "NAME", value_parser = address::tls_san, value_delimiter = ',', conflicts_with = "join")]
+    tls_san: Vec<String>,
+    /// Another port for dns, s3, ec2, neutron or octavia, such as dns=53. It is remembered.
+    #[arg(long = "port", value_name = "API=PORT", value_parser = ports::parse, value_delimiter = ',')]
+    ports: Vec<(ports::Api, u16)>,
     /// Have systemd run the cloud, now and whenever the machine starts.
     #[arg(long)]
     install: bool,
@@ -80,16 +101,22 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     if options.install {
         // Before this machine joins anything.
         install::check(&place, servers)?;
+        // The services run as another user. Secrets get their modes explicitly.
+        umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    } else {
+        install::refuse_second(&place)?;
     }
     match &options.join {
-        Some(token) => joining::join(&place, token, options.address, options.name.as_deref())?,
-        None => machine::choose(&place, options.address, options.name.as_deref())?,
+        Some(token) => joining::join(&place, token, options)?,
+        None => address::choose(&place, options)?,
     }
+    ports::remember(&place, &options.ports)?;
     if options.install {
         return install::run(&place, options.nodes, &photon, servers, &signals);
     }
-    install::refuse_second(&place)?;
     let mut site = Site::prepare(&place, options.nodes, &photon, servers)?;
+    let _supervisor = stop::announce(&place);
+    logs::start_rotation(site.layout.logs())?;
     let mut keeper = Keeper::new(&site.layout, &site.binaries)?;
     let outcome = start(&site, &mut keeper, &signals).and_then(|is_ready| {
         if !is_ready {
@@ -99,6 +126,10 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         schedule::start(&place, &site)?;
         promotion::watch(&mut site, &mut keeper, &signals)
     });
+    if signals::keeps_guests() {
+        let ended = keeper.end_for_restart();
+        return outcome.and(ended);
+    }
     let (instances, _) = site.layout.data_folders("plasmavmc");
     guests::shut_down(&instances, || signals.try_recv() == Ok(Signal::SIGINT));
     let ended = keeper.end();
@@ -112,7 +143,13 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
 /// Starts all processes, those last that need a word with others, and says whether they are ready; false when the person stopped it before.
 fn start(site: &Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result<bool> {
     let processes = site.layout.processes();
-    let (first, last) = processes.split_at(processes.len() - site.layout.hosts.len());
+    // Guests with `--recovers` only outlive a short absence of PlasmaVMC, so it waits for the others only when it needs its key.
+    let is_restart = site.has_run() && site.layout.images_key().exists();
+    if is_restart {
+        site.prepare_hosts()?;
+    }
+    let (first, last) =
+        processes.split_at(processes.len() - if is_restart { 0 } else { site.layout.hosts.len() });
     first.iter().try_for_each(|process| keeper.add(process))?;
     site.add_database()?;
     let log = format!("its log is in {}", site.layout.logs().display());
@@ -122,6 +159,9 @@ fn start(site: &Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result
     };
     if !wait.until_ready(first, signals, || crashed(keeper))? {
         return Ok(false);
+    }
+    if is_restart {
+        return Ok(true);
     }
     site.prepare_hosts()?;
     last.iter().try_for_each(|process| keeper.add(process))?;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     files::{PLAIN, write},
-    layout::{Agent, CLUSTER, Door, Layout},
+    layout::{Agent, CLUSTER, Layout},
     place::Place,
 };
 
@@ -23,6 +23,9 @@ pub(crate) struct Machine {
     /// From 1, and only its own.
     pub(crate) number: u64,
     pub(crate) part: Part,
+    /// S3 and the like are served at its address. Nodes of the second release do not do that.
+    #[serde(default)]
+    pub(crate) is_public: bool,
     /// Addresses of the others that hold the data of FlareDB and ChainFire, as the roster has them.
     #[serde(skip)]
     pub(crate) voters: Vec<IpAddr>,
@@ -51,6 +54,11 @@ impl Part {
 }
 
 impl Machine {
+    /// The one on which a cloud begins.
+    pub(crate) fn first(name: String, address: IpAddr) -> Self {
+        Self { name, address, number: 1, part: Part::First, is_public: true, voters: Vec::new() }
+    }
+
     /// What was written down; none where the cloud has one machine.
     ///
     /// # Errors
@@ -103,47 +111,13 @@ impl Machine {
                 layout.agent = Some(Agent { port: 7401, admin_port: 7501, gossip_port: 7601 });
             }
         }
-        layout.door = Some(Door::USUAL);
+        layout.is_public = self.is_public;
         layout
     }
 }
 
 fn file(place: &Place) -> PathBuf {
     place.data.join("machine.json")
-}
-
-/// Writes down that other machines will reach the cloud that begins here, if that is wanted.
-///
-/// # Errors
-/// When the cloud that is there cannot become one of several machines, or is reached elsewhere.
-pub(crate) fn choose(place: &Place, address: Option<IpAddr>, name: Option<&str>) -> Result<()> {
-    let kept = Machine::read(place)?;
-    let Some(address) = address else {
-        ensure!(name.is_none(), "--name is for a machine that others reach; add --address");
-        return Ok(());
-    };
-    if let Some(kept) = kept {
-        ensure!(
-            kept.address == address && name.is_none_or(|name| name == kept.name),
-            "this machine is {} at {} in its cloud, and stays so; leave out --address and --name",
-            kept.name,
-            kept.address
-        );
-        return Ok(());
-    }
-    ensure!(
-        !is_alone(place),
-        "{} holds a cloud that is for this machine alone; choose another folder with --data",
-        place.data.display()
-    );
-    let machine = Machine {
-        name: called(name)?,
-        address: checked(address)?,
-        number: 1,
-        part: Part::First,
-        voters: Vec::new(),
-    };
-    machine.write(place)
 }
 
 /// Whether a folder has a cloud of one machine.
@@ -188,29 +162,13 @@ mod tests {
 
     fn machine(part: Part) -> Machine {
         let (address, voters) = ([10, 0, 0, 4].into(), vec![[10, 0, 0, 1].into()]);
-        Machine { name: "m4".to_owned(), address, number: 4, part, voters }
+        Machine { name: "m4".to_owned(), address, number: 4, part, is_public: true, voters }
     }
 
     fn config(layout: &Layout, process: &str) -> toml::Table {
         let configs = layout.configs();
         let (_, text) = configs.iter().find(|(file, _)| *file == layout.config(process)).unwrap();
         text.parse().unwrap()
-    }
-
-    #[test]
-    fn machine_keeps_its_address_and_a_cloud_of_one_machine_stays_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = place(&folder);
-        let first = Some([10, 0, 0, 1].into());
-        choose(&place, first, Some("m1")).unwrap();
-        assert_eq!(Machine::read(&place).unwrap().unwrap().name, "m1");
-        choose(&place, first, None).unwrap();
-        choose(&place, None, None).unwrap();
-        assert!(choose(&place, Some([10, 0, 0, 2].into()), None).is_err());
-        fs::remove_file(file(&place)).unwrap();
-        fs::write(place.data.join("nodes"), "1\n").unwrap();
-        assert!(choose(&place, first, Some("m1")).unwrap_err().to_string().contains("this machine alone"));
-        assert!(choose(&place, Some([127, 0, 0, 1].into()), None).is_err());
     }
 
     #[test]

@@ -3,7 +3,12 @@
 //! ChainFire gives a node its number before it starts; FlareDB takes one that runs. How far it is, is written down, so that the next start goes
 //! on where this one was interrupted.
 
-use std::{net::IpAddr, path::PathBuf};
+use std::{
+    net::IpAddr,
+    path::PathBuf,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result};
 use photon_runtime::output::remark;
@@ -13,6 +18,7 @@ use crate::{
     binaries::Binaries,
     machine::{Machine, Part},
     place::Place,
+    signals,
 };
 
 /// Ports of the nodes, the same on every machine.
@@ -21,6 +27,8 @@ const PEERS: u16 = 7401;
 const DATABASE: u16 = 7001;
 /// How long a new node may take to answer.
 const ANSWER_WITHIN_S: &str = "60";
+const JOIN_TIMEOUT: Duration = Duration::from_secs(90);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Gets a new voter its number in ChainFire.
 ///
@@ -35,11 +43,10 @@ pub(crate) fn register(place: &Place, binaries: &Binaries) -> Result<()> {
     };
     let own = url(machine.address, PEERS);
     // An earlier start may have been interrupted before it has written the number down.
-    let known = known(&chainfire(&["--output", "json", "member", "list"])?, &own);
-    let member = match known {
-        Some(member) => member,
-        None => number(&chainfire(&["member", "add", &own])?)?,
-    };
+    let member = patiently(|| match known(&chainfire(&["--output", "json", "member", "list"])?, &own) {
+        Some(member) => Ok(member),
+        None => number(&chainfire(&["member", "add", &own])?),
+    })?;
     machine.part = Part::Voter { member: Some(member), is_added };
     machine.write(place)
 }
@@ -54,9 +61,20 @@ pub(crate) fn add_database(place: &Place, binaries: &Binaries) -> Result<()> {
     remark("this machine gets the data of FlareDB");
     let (number, own) = (machine.number.to_string(), url(machine.address, DATABASE));
     let words = ["--timeout-s", ANSWER_WITHIN_S, "member", "add", &number, &own];
-    binaries.run("flaredb", &command(&machine.voters, DATABASE, &credentials(place), &words))?;
+    patiently(|| binaries.run("flaredb", &command(&machine.voters, DATABASE, &credentials(place), &words)))?;
     machine.part = Part::Voter { member, is_added: true };
     machine.write(place)
+}
+
+/// A cluster takes one new member at a time, and others may be joining.
+fn patiently<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
+    let started = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if started.elapsed() < JOIN_TIMEOUT && !signals::has_come() => sleep(RETRY_PAUSE),
+            done => return done.context("this node is no voter yet; `photon up` continues from here"),
+        }
+    }
 }
 
 /// Who calls: the operator of the cloud, from a process of this machine.

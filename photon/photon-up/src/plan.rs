@@ -7,7 +7,7 @@ use nix::unistd::geteuid;
 
 use crate::{
     files::{PLAIN, write},
-    layout::{Balancer, Database, Dns, FIRST_USER, Host, Layout, Member, Net, QEMU, Storage},
+    layout::{Balancer, Database, Dns, Door, FIRST_USER, Host, Layout, Member, Net, QEMU, Storage},
     machine::Machine,
     place::Place,
 };
@@ -31,14 +31,14 @@ pub(crate) fn plan(place: &Place, wanted: Option<u16>) -> Result<Layout> {
     write(&file, &format!("{nodes}\n"), PLAIN)?;
     // Interfaces and programs in the kernel are root's.
     let is_root = geteuid().is_root();
-    let alone = layout(place, nodes, is_root, is_root && on_path(QEMU));
+    let alone = crate::ports::apply(place, &[], layout(place, nodes, is_root, is_root && on_path(QEMU)))?;
     Ok(match Machine::read(place)? {
         Some(machine) => machine.layout(alone),
         None => alone,
     })
 }
 
-fn kept(file: &Path) -> Result<Option<u16>> {
+pub(crate) fn kept(file: &Path) -> Result<Option<u16>> {
     match fs::read_to_string(file) {
         // Earlier releases left it empty when the disk was full.
         Ok(text) if text.is_empty() => {
@@ -97,6 +97,7 @@ pub(crate) fn layout(place: &Place, nodes: u16, is_plugged_in: bool, runs_machin
             has_machine: is_plugged_in,
         }],
         hosts: vec![host],
+        door: Some(Door::USUAL),
         ..Layout::empty(&place.data)
     }
 }

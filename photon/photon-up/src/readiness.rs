@@ -25,9 +25,20 @@ pub(crate) fn answers(port: u16) -> bool {
 /// What it says of why it is not.
 pub(crate) fn reason(port: u16) -> String {
     match ask(port) {
-        Ok(answer) => answer.split("\r\n\r\n").nth(1).unwrap_or(&answer).trim().to_owned(),
+        Ok(answer) => {
+            let body = answer.split("\r\n\r\n").nth(1).unwrap_or(&answer).trim();
+            unmet_conditions(body).unwrap_or_else(|| body.to_owned())
+        }
         Err(error) => format!("it does not answer ({error})"),
     }
+}
+
+fn unmet_conditions(report: &str) -> Option<String> {
+    let report: serde_json::Value = serde_json::from_str(report).ok()?;
+    let unmet = report["conditions"].as_object()?.iter().filter(|(_, condition)| condition["ok"] != true);
+    let words = unmet
+        .map(|(name, condition)| format!("{name}: {}", condition["reason"].as_str().unwrap_or("not met")));
+    Some(words.collect::<Vec<_>>().join("; "))
 }
 
 fn ask(port: u16) -> std::io::Result<String> {

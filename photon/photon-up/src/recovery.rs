@@ -19,11 +19,11 @@ use crate::{
     admin::{Admin, Workspace},
     ends::now_s,
     files::{PLAIN, private_folder, write},
-    joining::check_ports,
-    layout::CLUSTER,
-    machine::{self, Machine, Part},
+    layout::{CLUSTER, Layout},
+    machine::{self, Machine},
     place::Place,
     plan::layout,
+    preflight,
     site::{self, Site},
 };
 
@@ -70,7 +70,7 @@ impl Recovery {
         let place = &workspace.place;
         let node = from.node.map(|(name, address)| {
             let (name, address) = (machine::called(Some(name))?, machine::checked(address)?);
-            anyhow::Ok(Machine { name, address, number: 1, part: Part::First, voters: Vec::new() })
+            anyhow::Ok(Machine::first(name, address))
         });
         let node = node.transpose()?;
         begin(place, node.as_ref(), "photon restore --rebuild")?;
@@ -115,13 +115,7 @@ impl Recovery {
         let mut roster = place.papers().roster()?;
         roster.machines.retain(|other| !other.voter || other.name == node.name);
         write(&old.roster(), &roster.text(), PLAIN)?;
-        let members = old.members.iter().map(|member| (member.name(), member.port));
-        for (name, port) in
-            members.chain(old.databases.iter().map(|database| (database.name(), database.port)))
-        {
-            let request = old.data_folders(&name).0.join("raft/force-new-cluster");
-            write(&request, &format!("https://{}", SocketAddr::new(node.address, port)), PLAIN)?;
-        }
+        force_new_clusters(&old)?;
         let site = Site::prepare(place, None, &env::current_exe()?, workspace.servers)?;
         let admin = workspace.admin()?.with_database(&[])?;
         // Services on other nodes may know revisions that this replica never got. After a restore, they read everything anew.
@@ -148,6 +142,24 @@ impl Recovery {
     }
 }
 
+/// Has both stores continue as their clusters' only members, at the layout's address, when they start next.
+pub(crate) fn force_new_clusters(layout: &Layout) -> Result<()> {
+    let members = layout.members.iter().map(|member| (member.name(), member.port));
+    for (name, port) in
+        members.chain(layout.databases.iter().map(|database| (database.name(), database.port)))
+    {
+        let log = layout.data_folders(&name).0.join("raft");
+        if log.exists() {
+            write(
+                &log.join("force-new-cluster"),
+                &format!("https://{}", SocketAddr::new(layout.address, port)),
+                PLAIN,
+            )?;
+        }
+    }
+    Ok(())
+}
+
 fn survivor_snapshot(data: &Path) -> PathBuf {
     data.join("flaredb-survivor.snapshot")
 }
@@ -159,13 +171,13 @@ fn begin(place: &Place, node: Option<&Machine>, command: &str) -> Result<()> {
     let address = node.map_or(alone.address, |node| node.address);
     let ports: Vec<_> =
         alone.databases.iter().map(|database| SocketAddr::new(address, database.port)).collect();
-    check_ports(&ports)
+    preflight::bind(&ports)
         .context("this node must be stopped (systemctl stop photon.target), and have its address")?;
     write(&place.data.join(UNFINISHED), command, PLAIN)
 }
 
 /// Moves the node's databases, keys, configuration and cached records out of the way.
-fn set_aside(place: &Place) -> Result<()> {
+pub(crate) fn set_aside(place: &Place) -> Result<()> {
     let names = |folder: PathBuf| {
         fs::read_dir(folder)
             .into_iter()

@@ -47,23 +47,37 @@ fn endpoints(layout: &Layout) -> Vec<[String; 3]> {
         let health = format!("http://127.0.0.1:{}/readyz", process.admin_port);
         rows.push([process.name, process.endpoint, health]);
     }
-    let mut add = |name: &str, endpoint: String| rows.push([name.to_owned(), endpoint, String::new()]);
+    let mut add = |name: &str, process: &str, usual: String| {
+        rows.push([name.to_owned(), configured(layout, process, name).unwrap_or(usual), String::new()]);
+    };
     if let Some(dns) = layout.dns {
-        add("dns", format!("127.0.0.1:{} (UDP and TCP)", dns.dns_port));
+        add("dns", "flashdns", format!("127.0.0.1:{} (UDP and TCP)", dns.dns_port));
     }
     if let Some(storage) = layout.storage.first() {
-        add("s3", format!("http://127.0.0.1:{}", storage.s3_port));
+        add("s3", "lightningstor", format!("http://127.0.0.1:{}", storage.s3_port));
     }
     if let Some(balancer) = layout.balancers.first() {
-        add("octavia", format!("http://127.0.0.1:{}", balancer.octavia_port));
+        add("octavia", "fiberlb", format!("http://127.0.0.1:{}", balancer.octavia_port));
     }
     if let Some(net) = layout.nets.first() {
-        add("neutron", format!("http://127.0.0.1:{}", net.neutron_port));
+        add("neutron", "prismnet", format!("http://127.0.0.1:{}", net.neutron_port));
     }
     if let Some(host) = layout.hosts.first().filter(|_| !layout.storage.is_empty()) {
-        add("ec2", format!("http://127.0.0.1:{}", host.ec2_port));
+        add("ec2", "plasmavmc", format!("http://127.0.0.1:{}", host.ec2_port));
     }
     rows
+}
+
+/// Where clients find an API, by its section in the file of its process.
+fn configured(layout: &Layout, process: &str, api: &str) -> Option<String> {
+    let config: toml::Table = std::fs::read_to_string(layout.config(process)).ok()?.parse().ok()?;
+    let section = config.get(api)?;
+    let text = |key| section.get(key).and_then(toml::Value::as_str);
+    Some(match (text("tls_listen"), text("listen")) {
+        (None, Some(address)) if text("tls") == Some("off") => format!("http://{address}"),
+        (Some(address), _) | (None, Some(address)) => format!("https://{address}"),
+        (None, None) => format!("{} (UDP and TCP)", section.get("listen")?.as_array()?.last()?.as_str()?),
+    })
 }
 
 /// What a person may try, in this order.
@@ -94,8 +108,8 @@ fn commands(layout: &Layout, photon: &str) -> Vec<String> {
         lines.push(format!("{photon} net plug --new office --namespace web"));
         lines.push("ip netns exec web ping -c 1 10.0.0.1".to_owned());
     }
-    if layout.door.is_some() {
-        lines.push(format!("{photon} token create --join"));
+    if layout.machine.is_some() {
+        lines.push(format!("{photon} token create --join --voter"));
     }
     if layout.hosts.iter().any(|host| host.has_machine) {
         lines.push(format!("{photon} image import debian-13-genericcloud-amd64.qcow2 --name debian"));

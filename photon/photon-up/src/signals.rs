@@ -1,12 +1,29 @@
 //! Ctrl-C, a closed terminal and SIGTERM, one after the other, so that they end the cloud in good order and not this process at once.
 
 use std::{
-    sync::mpsc::{Receiver, sync_channel},
+    sync::{
+        OnceLock,
+        mpsc::{Receiver, sync_channel},
+    },
     thread,
 };
 
 use anyhow::Result;
 use nix::sys::signal::{SigSet, Signal};
+
+/// Stops the services, and leaves the guests running.
+pub(crate) const KEEP_GUESTS: Signal = Signal::SIGUSR1;
+static FIRST: OnceLock<Signal> = OnceLock::new();
+
+/// Whether any signal has come.
+pub(crate) fn has_come() -> bool {
+    FIRST.get().is_some()
+}
+
+/// Whether [`KEEP_GUESTS`] has come.
+pub(crate) fn keeps_guests() -> bool {
+    FIRST.get() == Some(&KEEP_GUESTS)
+}
 
 /// Takes these signals away from every thread, and hands them over one by one. It comes before any other thread is started.
 ///
@@ -16,6 +33,7 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGINT);
     set.add(Signal::SIGTERM);
+    set.add(KEEP_GUESTS);
     // Under `nohup`, a closed terminal stops nothing.
     if !is_ignored(Signal::SIGHUP) {
         set.add(Signal::SIGHUP);
@@ -24,6 +42,7 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     let (sender, receiver) = sync_channel(4);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         while let Ok(signal) = set.wait() {
+            FIRST.get_or_init(|| signal);
             if sender.send(signal).is_err() {
                 return;
             }

@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     mem,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -80,6 +81,17 @@ impl Site {
         if let Some(name) = &self.layout.machine {
             self.place.papers().name_own_keys(name, self.layout.address)?;
         }
+        // A full disk must not keep the node from starting.
+        if let Err(error) = self
+            .place
+            .papers()
+            .complete_names(self.layout.machine.as_deref().unwrap_or_default(), self.layout.address)
+        {
+            remark(&format!(
+                "the certificates did not get their new names: {:#}",
+                anyhow::Error::from(error)
+            ));
+        }
         self.layout.make_folders().context("a folder of the configuration cannot be made")?;
         private_folder(&self.layout.logs())?;
         for process in self.layout.processes() {
@@ -93,6 +105,13 @@ impl Site {
         // Of a machine that was only let in, nobody is an operator.
         if self.layout.admin_token().exists() {
             self.binaries.run("photon", &self.layout.context_command(CONTEXT))?;
+            let mut for_api = Command::new(self.binaries.path("photon"));
+            for_api
+                .args(self.layout.context_command(CONTEXT))
+                .env("PHOTON_CONFIG", self.place.data.join(photon_join::CONTEXT_FILE));
+            if let Err(error) = self.binaries.output("photon", &mut for_api) {
+                remark(&format!("{error:#}"));
+            }
         }
         Ok(())
     }
@@ -122,7 +141,7 @@ impl Site {
     fn write(&self, files: Vec<(PathBuf, String)>, mode: u32) -> Result<()> {
         for (file, text) in files {
             if !self.configs.put(&file, &text, mode)? {
-                remark(&format!("{} was changed by hand, and stays as it is", file.display()));
+                remark(&format!("{} was changed by hand, and keeps these changes", file.display()));
             }
         }
         Ok(())

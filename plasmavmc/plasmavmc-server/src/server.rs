@@ -94,7 +94,8 @@ impl Service for PlasmaVmc {
 async fn open_port(config: &Ec2Config, context: &Context) -> Result<OpenPort, StartError> {
     let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
     let tls = config.tls.unwrap_or(usual);
-    OpenPort::bind("ec2.listen", config.listen, tls, TlsVersion::V1_2, context).await
+    let port = OpenPort::bind("ec2.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
+    port.with_tls_at("ec2.tls_listen", config.tls_listen, context).await
 }
 
 /// Starts everything over a store that is not open yet; returns what calls are answered from.

@@ -39,8 +39,8 @@
 #define UPLINKS_MAX (1 << 10)
 
 /* Numbers that no project's network has, as `prismnet_fabric::reserved` explains them. */
-#define NAT_NETWORK 1
-#define NODE_NETWORK 2
+#define NAT_NETWORK 4094
+#define NODE_NETWORK 4095
 #define NEXT_HOPS (1 << 24)
 
 /* As IPv6 has it; an IPv4 address is ::ffff:a.b.c.d, also in prefixes. */

@@ -202,7 +202,7 @@ fn answers_from_outside_reach_whoever_has_asked() {
         assert_eq!((fate, frames::read(&got)), (Fate::Delivered(interface, 1), (ip(STRANGER), ip(own))));
     }
     let other = Packet { to: Mac([0; 6]), ..packet(STRANGER, SHARED, tcp(443, 5_001)) };
-    assert!(machine.let_in(OUTSIDE, &frame(&other)).is_none(), "it is for nobody here");
+    assert_eq!(machine.let_in(OUTSIDE, &frame(&other)).unwrap().0, Fate::Ignored, "it is for nobody here");
     // Who is outside cannot pretend to be Ben.
     let lie = Packet { to: Mac([0; 6]), ..packet("10.0.1.11", FLOATING, tcp(443, 5_001)) };
     assert_eq!(machine.let_in(OUTSIDE, &frame(&lie)).unwrap().0, Fate::Dropped(Reason::SpoofedAddress));

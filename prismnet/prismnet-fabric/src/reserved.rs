@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// The external network whose uplink is each node's own IP stack.
-pub const NAT_NETWORK: Vni = 1;
+pub const NAT_NETWORK: Vni = 4_094;
 /// Holds what the program knows of its node.
-const NODE_NETWORK: Vni = 2;
+const NODE_NETWORK: Vni = 4_095;
 /// Added to a network's number: its routes by other gateways of the LAN.
 const NEXT_HOPS: Vni = 1 << 24;
 

@@ -79,11 +79,13 @@ pub struct NeutronConfig {
     pub listen: SocketAddr,
     /// `off` for plaintext, `server` for TLS. Default: TLS if the process has a certificate.
     pub tls: Option<OpenTls>,
+    /// A second address, which always speaks TLS: for other computers, while `listen` is plaintext on loopback.
+    pub tls_listen: Option<SocketAddr>,
 }
 
 impl Default for NeutronConfig {
     fn default() -> Self {
-        Self { listen: SocketAddr::from(([127, 0, 0, 1], 9696)), tls: None }
+        Self { listen: SocketAddr::from(([127, 0, 0, 1], 9696)), tls: None, tls_listen: None }
     }
 }
 

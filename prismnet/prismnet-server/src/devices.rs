@@ -16,6 +16,7 @@ mod nat;
 mod netlink;
 mod news;
 mod open;
+pub(crate) mod probe;
 mod room;
 mod steps;
 mod tap;

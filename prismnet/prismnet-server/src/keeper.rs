@@ -60,6 +60,7 @@ const FLOWS: &str = "flows";
 pub(crate) struct Witness {
     pub(crate) archive: Archive,
     pub(crate) trials: Trials,
+    pub(crate) vxlan_port: u16,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
     /// How the machine is.
     pub(crate) reports: watch::Receiver<MachineRecord>,
@@ -120,7 +121,13 @@ pub(crate) fn start(
     );
     let (trials, attempts) = Trials::new();
     context.tasks.spawn_critical("keeper", keep(worker, plans.clone(), attempts, takeover, draining));
-    Ok(Witness { archive, trials, reports: heard, plans })
+    Ok(Witness {
+        archive,
+        trials,
+        vxlan_port: node.vxlan_port.unwrap_or(crate::devices::VXLAN_PORT),
+        reports: heard,
+        plans,
+    })
 }
 
 async fn keep(

@@ -114,7 +114,8 @@ fn of_metadata(issue: ConfigIssue) -> ConfigError {
 async fn open_port(config: &NeutronConfig, context: &Context) -> Result<OpenPort, StartError> {
     let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
     let tls = config.tls.unwrap_or(usual);
-    OpenPort::bind("neutron.listen", config.listen, tls, TlsVersion::V1_2, context).await
+    let port = OpenPort::bind("neutron.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
+    port.with_tls_at("neutron.tls_listen", config.tls_listen, context).await
 }
 
 /// Neutron's API, with the login that its clients need.

@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 mod computer;
 mod conformance;
 pub(crate) mod containers;
+mod day_two;
 mod dead_voter;
 mod differential;
 mod edits;

@@ -75,5 +75,7 @@ fn harness(release: bool) -> Result<Command> {
     // Scenarios call this program again. It must use the same build, and not wait for the lock that this process holds.
     command.env("XTASK", env::current_exe()?).env("CARGO_TARGET_DIR", workspace::target());
     command.env("CARGO_MANIFEST_DIR", workspace::root().join("xtask/xtask"));
+    // For those that build an earlier release.
+    command.env("PHOTON_CHECKOUT", workspace::checkout()).envs(workspace::build_environment()?);
     Ok(command)
 }

@@ -26,6 +26,8 @@ use crate::process::output;
 /// Whom a container's process runs as, and who owns its data: the number that images without users commonly take.
 pub const USER: u32 = 65_532;
 
+/// Public CAs, for ACME and for other providers' S3.
+const CA_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// How often Docker asks a server whether it is ready.
 const CHECK_EVERY_NS: u64 = 10_000_000_000;
 
@@ -138,6 +140,9 @@ impl Program {
         for library in libraries(&linked)? {
             add(&mut layer, library.trim_start_matches('/'), 0o755, &fs::read(library)?)?;
         }
+        let roots = fs::read(CA_ROOTS)
+            .with_context(|| format!("{CA_ROOTS} cannot be read; install ca-certificates"))?;
+        add(&mut layer, CA_ROOTS.trim_start_matches('/'), 0o644, &roots)?;
         if self.serve.is_some() {
             // A new volume takes over the folder's owner.
             let mut header = header(EntryType::Directory, 0o700, USER);

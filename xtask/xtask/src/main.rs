@@ -36,7 +36,7 @@ enum Verb {
     Setup,
     /// Start the whole cloud on this machine.
     Up(up::Options),
-    /// Make container images of ChainFire, FlareDB, FlashDNS and `photon`: the same bytes each time.
+    /// Make container images of the seven services and `photon`: the same bytes each time.
     Image {
         /// Build without optimizations, as the tests do.
         #[arg(long)]

@@ -84,6 +84,20 @@ fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
         let text = fs::read(&unit).with_context(|| format!("{} cannot be read", unit.display()))?;
         tree.insert(format!("lib/systemd/system/{name}.service"), Entry::Text(text));
     }
+    for (from, to) in [("docs", "docs"), ("docs/openapi", "docs/openapi"), ("nix/monitoring", "monitoring")] {
+        for entry in fs::read_dir(sources.join(from))? {
+            let entry = entry?;
+            if entry.file_type()?.is_file() {
+                tree.insert(
+                    format!("share/doc/{PHOTON}/{to}/{}", entry.file_name().display()),
+                    Entry::Text(fs::read(entry.path())?),
+                );
+            }
+        }
+    }
+    for name in ["README.md", "CHANGELOG.md"] {
+        tree.insert(format!("share/doc/{PHOTON}/{name}"), Entry::Text(fs::read(sources.join(name))?));
+    }
     add_help(&mut tree, photon, folder)?;
     Ok(tree)
 }

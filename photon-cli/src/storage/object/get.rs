@@ -11,7 +11,7 @@ use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::HumanBytes;
 use lightningstor_client::{At, Listed, Pages, S3};
-use photon_runtime::{operator::Misuse, output::line};
+use photon_runtime::operator::Misuse;
 use tokio::fs::File;
 
 use super::{
@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     connect::LightningStor,
+    outcome::report,
     storage::{failed, own::Cloud, progress::Progress},
 };
 
@@ -68,7 +69,7 @@ pub(super) async fn run(get: Get, client: &LightningStor, context: Option<&str>)
     } else {
         cloud.during(progress.shown(fetch(s3, at, &to, &progress))).await?;
     }
-    Ok(line(&format!("fetched {}, {}", to.display(), HumanBytes(progress.bytes())))?)
+    Ok(report(&format!("fetched {}, {}", to.display(), HumanBytes(progress.bytes())))?)
 }
 
 async fn fetch(s3: &S3, at: At<'_>, to: &Path, progress: &Progress) -> Result<()> {

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use indicatif::HumanBytes;
 use lightningstor_client::{At, S3, S3Error};
-use photon_runtime::{operator::Misuse, output::line};
+use photon_runtime::operator::Misuse;
 use tokio::{fs::File, io::AsyncReadExt as _};
 
 use super::{
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     connect::LightningStor,
+    outcome::report,
     storage::{
         failed,
         own::Cloud,
@@ -68,7 +69,7 @@ pub(super) async fn run(put: Put, client: &LightningStor, context: Option<&str>)
         [one] => format!("{bucket}/{}", one.key),
         many => format!("{} files in {bucket}", many.len()),
     };
-    Ok(line(&format!("stored {all}, {}", HumanBytes(progress.bytes())))?)
+    Ok(report(&format!("stored {all}, {}", HumanBytes(progress.bytes())))?)
 }
 
 async fn store_all(s3: &S3, bucket: &str, sources: &[Source], progress: &Progress) -> Result<()> {

@@ -37,6 +37,7 @@ async fn join(door: &Door, number: u8, voter: bool) -> String {
     let ticket = Ticket { uses: 1, lifetime: HOUR, voter };
     door.records.editor.create_join_token(&sha256_hex(&secret), ticket).await.unwrap();
     let request = JoinRequest {
+        is_listening: false,
         secret: secret.into(),
         name: format!("m{number}"),
         address: format!("10.0.0.{number}"),

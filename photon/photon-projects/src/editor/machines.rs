@@ -1,6 +1,6 @@
 //! The machines of the cloud, and the tokens that let new ones in.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use metadata_store::{StoreError, Version};
 
@@ -78,6 +78,38 @@ impl Editor {
         Ok(())
     }
 
+    /// The join tokens that still let machines in, by the SHA-256 of their secrets, with what is left of each.
+    ///
+    /// # Errors
+    /// [`EditError::Store`]
+    pub async fn join_tokens(&self) -> Result<BTreeMap<String, Ticket>, EditError> {
+        let mut valid = BTreeMap::new();
+        for found in self.all(records::JOIN_TOKENS).await? {
+            let JoinTokenRecord { uses, expires_unix_ms, voter } = found.decode()?;
+            let lifetime = Duration::from_millis(expires_unix_ms.saturating_sub(unix_ms()));
+            if uses > 0 && !lifetime.is_zero() {
+                valid.insert(
+                    found.key[records::JOIN_TOKENS.len()..].to_owned(),
+                    Ticket { uses, lifetime, voter },
+                );
+            }
+        }
+        Ok(valid)
+    }
+
+    /// Ends a join token.
+    ///
+    /// # Errors
+    /// [`EditError::Missing`], [`EditError::Store`]
+    pub async fn revoke_join_token(&self, secret_sha256: &str) -> Result<(), EditError> {
+        if !self.join_tokens().await?.contains_key(secret_sha256) {
+            return Err(EditError::Missing { what: "token", name: secret_sha256.to_owned() });
+        }
+        let mut change = Change::default();
+        change.delete_along(records::join_token(secret_sha256));
+        Ok(self.0.commit(change.into()).await.map(drop)?)
+    }
+
     /// Lets a machine in that knows the secret of this SHA-256, and returns it with all others. It may ask again, as its answer may
     /// have been lost.
     ///
@@ -144,6 +176,18 @@ impl Editor {
             Ok(Some(MachineRecord { keys: keys.clone(), ..machine }))
         });
         set.await
+    }
+
+    /// Notes a machine's new address.
+    ///
+    /// # Errors
+    /// [`EditError`]
+    pub async fn set_machine_address(&self, number: u64, address: IpAddr) -> Result<(), EditError> {
+        let is_meant = |machine: &Machine| machine.number == number;
+        self.edit_machine(&number.to_string(), is_meant, |machine, _others| {
+            Ok(Some(MachineRecord { address, ..machine }))
+        })
+        .await
     }
 
     /// Has a machine that stands by hold the data of FlareDB and ChainFire. The machine itself sees to the rest.

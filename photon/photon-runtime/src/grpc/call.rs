@@ -1,9 +1,9 @@
 //! One call: who makes it, is there room for it, how long may it take, and then its service.
 
-use std::time::Duration;
+use std::{future::poll_fn, pin::Pin, time::Duration};
 
 use http::{Request, Response};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use prometheus_client::metrics::gauge::Gauge;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -72,6 +72,18 @@ pub(super) fn too_late() -> Status {
     Status::deadline_exceeded("the call took longer than its deadline or the server's limit")
 }
 
+/// Reads the small body of a refused request. Otherwise HTTP/2 resets the stream, and curl may report that in place of the answer.
+async fn discard(mut body: Incoming) {
+    const BYTES_MAX: u64 = 64 << 10;
+    const TIMEOUT: Duration = Duration::from_millis(500);
+    if body.size_hint().upper().is_some_and(|bytes| bytes <= BYTES_MAX) {
+        let read = async {
+            while let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {}
+        };
+        timeout_at(Instant::now() + TIMEOUT, read).await.ok();
+    }
+}
+
 impl Rules {
     /// What the certificates of a connection say, read once for all of its calls.
     pub(super) fn peer(&self, certificates: Option<&[CertificateDer<'_>]>) -> Peer {
@@ -101,7 +113,10 @@ impl Rules {
         rpc: Option<&Rpc>,
         began: Instant,
     ) -> Result<Response<CallBody>, Status> {
-        self.introduce(&mut request, peer)?;
+        if let Err(status) = self.introduce(&mut request, peer) {
+            discard(request.into_body()).await;
+            return Err(status);
+        }
         let Some(rpc) = rpc else {
             return Err(self.router.form(&request).nothing_at(request.uri().path()));
         };

@@ -40,7 +40,7 @@ use super::{
 };
 use crate::{
     auth::Peer,
-    open_port::{Origin, TlsVersion},
+    open_port::{OpenPort, Origin, TlsVersion},
     pki::Certified,
     roster::Keys,
 };
@@ -63,6 +63,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// What stands before the calls.
 pub(crate) struct Gates {
     pub(crate) tls: Option<Arc<rustls::ServerConfig>>,
+    /// Another socket with its own TLS, which shares all limits.
+    pub(crate) second: Option<Box<OpenPort>>,
     /// Without them, every certificate of the CA counts.
     pub(crate) keys: Option<Keys>,
     pub(crate) connections_max: u32,
@@ -78,7 +80,6 @@ pub(crate) struct Served {
 }
 
 struct Server {
-    tls: Option<TlsAcceptor>,
     keys: Option<Keys>,
     rules: Rules,
     http1: http1::Builder,
@@ -112,23 +113,29 @@ where
 }
 
 /// Serves until the rules' `draining`, then until the last call has ended or `cut`.
-pub(crate) async fn serve(listener: TcpListener, gates: Gates, cut: CancellationToken) -> Served {
+pub(crate) async fn serve(listener: TcpListener, mut gates: Gates, cut: CancellationToken) -> Served {
     let room =
         Arc::new(Semaphore::new(usize::try_from(gates.connections_max).unwrap_or(Semaphore::MAX_PERMITS)));
+    let (tls, second) = (gates.tls.take(), gates.second.take());
     let server = Arc::new(Server::new(gates));
     let draining = server.rules.draining.clone();
     let mut connections = JoinSet::new();
     loop {
-        tokio::select! {
+        let at_second = async { Some((second.as_ref()?.listener.accept().await, &second.as_ref()?.tls)) };
+        let (accepted, tls) = tokio::select! {
             () = draining.cancelled() => break,
-            accepted = listener.accept() => match accepted {
-                Ok((stream, address)) => server.take(stream, address.ip(), &room, &mut connections),
-                Err(error) => pause(&error).await,
-            },
-            Some(_ended) = connections.join_next() => (),
+            accepted = listener.accept() => (accepted, &tls),
+            Some(accepted) = at_second => accepted,
+            Some(_ended) = connections.join_next() => continue,
+        };
+        match accepted {
+            Ok((stream, address)) => {
+                server.take(stream, tls.clone().map(TlsAcceptor::from), address.ip(), &room, &mut connections)
+            }
+            Err(error) => pause(&error).await,
         }
     }
-    drop(listener);
+    drop((listener, second));
     cut.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
     let cut = connections.len();
     connections.shutdown().await;
@@ -159,19 +166,13 @@ impl Server {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
             .max_header_list_size(HEADER_BYTES_MAX);
-        Self {
-            tls: gates.tls.map(TlsAcceptor::from),
-            keys: gates.keys,
-            rules: gates.rules,
-            http1,
-            http2,
-            metrics: gates.metrics,
-        }
+        Self { keys: gates.keys, rules: gates.rules, http1, http2, metrics: gates.metrics }
     }
 
     fn take(
         self: &Arc<Self>,
         stream: TcpStream,
+        tls: Option<TlsAcceptor>,
         address: IpAddr,
         room: &Arc<Semaphore>,
         connections: &mut JoinSet<()>,
@@ -184,15 +185,21 @@ impl Server {
         let open = self.metrics.connections.clone();
         open.inc();
         let origin = Origin { address: address.to_canonical(), tls: None };
-        connections.spawn(Arc::clone(self).connection(stream, origin, Place { _permit: permit, open }));
+        connections.spawn(Arc::clone(self).connection(stream, tls, origin, Place { _permit: permit, open }));
     }
 
-    async fn connection(self: Arc<Self>, stream: TcpStream, origin: Origin, _place: Place) {
+    async fn connection(
+        self: Arc<Self>,
+        stream: TcpStream,
+        tls: Option<TlsAcceptor>,
+        origin: Origin,
+        _place: Place,
+    ) {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "connection ended before it began");
             return;
         }
-        let Some(tls) = &self.tls else {
+        let Some(tls) = tls else {
             return self.calls(stream, origin, Peer::Anonymous).await;
         };
         match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {

@@ -88,7 +88,7 @@ pub enum ContextError {
     /// No context was named, and none is the current one.
     #[error(
         "no context is set: `photon up` writes one, or photon context set NAME --flaredb-endpoint URL \
-         --flashdns-endpoint URL --ca FILE --token-file FILE"
+         --flashdns-endpoint URL --ca FILE --token-file FILE; for a cloud that root has started, use sudo or `photon login`"
     )]
     None,
     /// There is no such context.

@@ -28,7 +28,7 @@ impl Layout {
     pub(super) fn balancer_config(&self, balancer: Balancer) -> String {
         format!(
             "data_dir = {}\nsealing_keys_file = {}\n{}{}{}\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
-             [octavia]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
+             [octavia]\n{}{}",
             quoted(&self.folder.join(balancer.name())),
             quoted(&self.sealing_keys()),
             self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
@@ -38,7 +38,7 @@ impl Layout {
             self.metadata("fiberlb"),
             self.machine_of(balancer.id),
             balancer.workers,
-            balancer.octavia_port,
+            self.open_port(balancer.octavia_port),
             self.registry(balancer.id),
         )
     }

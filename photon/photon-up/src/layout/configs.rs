@@ -69,6 +69,13 @@ impl Layout {
         )
     }
 
+    /// Where an API for other clients than `photon` listens.
+    pub(super) fn open_port(&self, port: u16) -> String {
+        let public =
+            self.is_public.then(|| format!("tls_listen = \"{}\"\n", SocketAddr::new(self.address, port)));
+        format!("listen = \"127.0.0.1:{port}\"\ntls = \"off\"\n{}", public.unwrap_or_default())
+    }
+
     /// The line that names another service's control API, if this node has it.
     pub(super) fn api_setting(&self, key: &str, port: Option<u16>) -> String {
         port.map(|port| format!("{key} = \"{}\"\n", self.endpoint(port))).unwrap_or_default()

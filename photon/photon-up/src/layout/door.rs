@@ -23,7 +23,7 @@ impl Layout {
             self.common("photon-join", "1", door.port, door.admin_port),
             self.metadata("photon-join"),
             photon_join::reached_at(self.address),
-            self.machine_of(1),
+            self.machine.as_deref().unwrap_or_default(),
             quoted(&self.pki()),
         )
     }

@@ -102,8 +102,8 @@ impl Layout {
     /// Its clients have their access keys from LightningSTOR.
     fn ec2_config(&self, host: &Host) -> String {
         let Some(storage) = self.storage.first() else { return String::new() };
-        let listen = format!("listen = \"127.0.0.1:{}\"\ntls = \"off\"", host.ec2_port);
-        format!("[ec2]\n{listen}\nstorage_api = \"{}\"\n\n", self.endpoint(storage.port))
+        let listen = self.open_port(host.ec2_port);
+        format!("[ec2]\n{listen}storage_api = \"{}\"\n\n", self.endpoint(storage.port))
     }
 
     fn images_config(&self) -> Result<String> {

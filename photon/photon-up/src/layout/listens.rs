@@ -31,6 +31,7 @@ impl Layout {
         for (port, others) in storage.chain(balancers).chain(nets).chain(hosts) {
             all.push(own(port));
             all.extend(others.map(local));
+            all.extend(self.is_public.then(|| own(others[1])));
         }
         all
     }

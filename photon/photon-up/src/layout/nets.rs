@@ -35,13 +35,13 @@ impl Layout {
         let settings: String = [address, instances, zones, s3].into_iter().flatten().collect();
         let node = format!("[node]\nname = \"{}\"\n{settings}\n", self.machine_of(net.id));
         format!(
-            "data_dir = {}\n{}\n{}\n[metadata]\n{}\n{}[neutron]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
+            "data_dir = {}\n{}\n{}\n[metadata]\n{}\n{}[neutron]\n{}{}",
             quoted(&self.folder.join(net.name())),
             self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
             self.common("prismnet", &net.id.to_string(), net.port, net.admin_port),
             self.metadata("prismnet"),
             if net.has_machine { node.as_str() } else { "" },
-            net.neutron_port,
+            self.open_port(net.neutron_port),
             self.registry(net.id),
         )
     }

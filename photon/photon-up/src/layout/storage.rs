@@ -26,12 +26,12 @@ impl Layout {
     pub(super) fn storage_config(&self, storage: Storage) -> String {
         format!(
             "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n\
-             [s3]\nlisten = \"127.0.0.1:{}\"\ntls = \"off\"\n{}",
+             [s3]\n{}{}",
             quoted(&self.folder.join(storage.name())),
             quoted(&self.sealing_keys()),
             self.common("lightningstor", &storage.id.to_string(), storage.port, storage.admin_port),
             self.metadata("lightningstor"),
-            storage.s3_port,
+            self.open_port(storage.s3_port),
             self.registry(storage.id),
         )
     }

@@ -62,7 +62,8 @@ fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
     let folder = tempfile::tempdir().unwrap();
     let place = Place { data: folder.path().to_owned(), configs: folder.path().join("config") };
     let (name, address) = ("m2".to_owned(), [10, 0, 0, 2].into());
-    let machine = Machine { name, address, number: 2, part: Part::Worker, voters: Vec::new() };
+    let machine =
+        Machine { is_public: true, name, address, number: 2, part: Part::Worker, voters: Vec::new() };
     let layout = machine.layout(plan::layout(&place, 1, true, true));
     let binaries = Binaries::link(folder.path(), Path::new("/bin/true"), Servers::Within).unwrap();
     let keeper = layout.processes().into_iter().find(|process| process.name == "photon-join").unwrap();

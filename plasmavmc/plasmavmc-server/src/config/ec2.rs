@@ -15,6 +15,8 @@ pub struct Ec2Config {
     pub listen: SocketAddr,
     /// `off` for plaintext, `server` for TLS. Default: TLS if the process has a certificate.
     pub tls: Option<OpenTls>,
+    /// A second address, which always speaks TLS: for other computers, while `listen` is plaintext on loopback.
+    pub tls_listen: Option<SocketAddr>,
     /// What requests are signed for.
     pub region: String,
     /// URL of LightningSTOR's control API, which is called with this process's own certificate.
@@ -26,6 +28,7 @@ impl Default for Ec2Config {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 8773)),
             tls: None,
+            tls_listen: None,
             region: "us-east-1".to_owned(),
             storage_api: "https://127.0.0.1:7202".to_owned(),
         }

@@ -12,10 +12,11 @@ use uuid::Uuid;
 
 use super::{Api, Place, caller::Caller};
 use crate::{
+    devices::probe,
     editor::{CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
     metadata::{
         keys::{self, Kind},
-        records::{DefaultsRecord, PortRecord},
+        records::{DefaultsRecord, HostRecord, PortRecord},
     },
     spec::{self, Invalid, quoted},
 };
@@ -63,6 +64,28 @@ impl Api {
 #[tonic::async_trait]
 impl Hosts for Api {
     type OpenTunnelStream = BoxStream<'static, Result<v1::OpenTunnelResponse, Status>>;
+
+    async fn probe_overlay(
+        &self,
+        request: Request<v1::ProbeOverlayRequest>,
+    ) -> Result<Response<v1::ProbeOverlayResponse>, Status> {
+        Caller::admit_operator(&request, Action::Read)?;
+        let (Some(node), Some(witness)) = (self.machine.clone(), &self.witness) else {
+            return Ok(Response::new(v1::ProbeOverlayResponse::default()));
+        };
+        let host = photon_records::read::<HostRecord>(self.editor.store(), &keys::host(&node))
+            .await
+            .map_err(EditError::from)?;
+        let own = host.ok_or_else(|| Status::unavailable("this node is not registered yet"))?.1.address;
+        let peers: Vec<_> =
+            witness.plans.borrow().machines.iter().copied().filter(|peer| *peer != own).collect();
+        let heard = probe::exchange(&node, own, &peers, witness.vxlan_port).await?;
+        Ok(Response::new(v1::ProbeOverlayResponse {
+            node,
+            is_listening: heard.is_some(),
+            heard: heard.into_iter().flatten().collect(),
+        }))
+    }
 
     async fn get_defaults(
         &self,

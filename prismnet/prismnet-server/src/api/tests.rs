@@ -185,7 +185,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 61, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 62, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -214,9 +214,10 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "PlugPort"
-            | "UnplugPort" | "Trace" => Code::PermissionDenied,
+            | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "SetDefaults"
+            | "ProbeOverlay" => Code::PermissionDenied,
             // They know no projects.
-            "AwaitVersion" | "HearMachine" => continue,
+            "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
             _ => Code::NotFound,
         };
         assert_eq!(node.code(&path, Some(other), "default").await, expected, "{path}");

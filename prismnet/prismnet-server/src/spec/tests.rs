@@ -64,7 +64,7 @@ fn names_in_dns_are_such_that_dns_has_them() {
 }
 
 #[test]
-fn routes_lead_each_network_one_way() {
+fn each_route_is_there_once() {
     let route = |destination: &str, next_hop: &str| Route {
         destination: destination.to_owned(),
         next_hop: next_hop.to_owned(),
@@ -74,7 +74,8 @@ fn routes_lead_each_network_one_way() {
     assert_eq!(made[0].destination.to_string(), "10.9.0.0/16");
     let usual = route("::/0", "fd00::1");
     assert!(refusal(read(&[usual.clone(), usual.clone(), usual])).starts_with("routes: a list of 3"));
-    let twice = [route("10.9.0.0/16", "10.0.0.5"), route("10.9.0.1/16", "10.0.0.6")];
+    assert_eq!(read(&[route("10.9.0.0/16", "10.0.0.5"), route("10.9.0.0/16", "10.0.0.6")]).unwrap().len(), 2);
+    let twice = [route("10.9.0.0/16", "10.0.0.5"), route("10.9.0.1/16", "10.0.0.5")];
     assert!(refusal(read(&twice)).starts_with("routes[1].destination: 10.9.0.0/16"));
     assert!(refusal(read(&[route("10.9.0.0/16", "fd00::1")])).starts_with("routes[0].next_hop: fd00::1"));
 }

@@ -2,6 +2,7 @@
 //! again on their volumes, and upgraded while clients write.
 
 mod clusters;
+mod services;
 mod writers;
 
 use std::{path::PathBuf, time::Duration};
@@ -29,14 +30,31 @@ pub(crate) struct Options {
     folder: PathBuf,
     /// Of the choices that it makes.
     seed: u64,
+    /// Run the five services in place of the faults.
+    #[arg(long)]
+    services: bool,
 }
 
 /// Nothing that was acknowledged is lost when a machine dies, when all are upgraded in turn, and when all die at once.
 pub(super) async fn clusters_in_containers_survive_kills_and_an_upgrade(run: Run) -> Result<()> {
+    with_docker(run, &[]).await
+}
+
+/// The images of all five services work on FlareDB, each in the namespace and below the prefix of its row in [`SERVICES`].
+pub(super) async fn five_services_in_containers_keep_to_their_namespaces(run: Run) -> Result<()> {
+    with_docker(run, &["--services"]).await
+}
+
+async fn with_docker(run: Run, options: &[&str]) -> Result<()> {
     let docker = Docker::start(&run.folder).await?;
     let (folder, seed) = (run.folder.display().to_string(), run.seed.to_string());
-    let told =
-        docker.run(&["containers", &folder, &seed], &run.folder.join("clusters.log"), ENDS_AT_MOST).await?;
+    let told = docker
+        .run(
+            &[&["containers", &folder, &seed], options].concat(),
+            &run.folder.join("clusters.log"),
+            ENDS_AT_MOST,
+        )
+        .await?;
     told.lines().filter(|line| line.starts_with(' ')).for_each(|figure| say(figure.trim_start()));
     Ok(())
 }
@@ -46,8 +64,12 @@ pub(super) async fn clusters_in_containers_survive_kills_and_an_upgrade(run: Run
 /// # Errors
 /// When something was lost, or does not work.
 pub(crate) async fn run(options: Options) -> Result<()> {
-    let mut clusters = Clusters::prepare(&options.folder, SERVICE.name)?;
-    let outcome = kill_and_upgrade(&mut clusters, options.seed).await;
+    let stores = clusters::plan(&options.folder, SERVICE.name)?;
+    let mut clusters = Clusters::prepare(if options.services { services::beside(stores)? } else { stores })?;
+    let outcome = match options.services {
+        true => services::run(&mut clusters).await,
+        false => kill_and_upgrade(&mut clusters, options.seed).await,
+    };
     if outcome.is_err() {
         clusters.keep_logs().await;
     }

@@ -37,7 +37,7 @@ const UP: &str = "PhotonCloud is up after ";
 
 /// Names resolve and buckets are made from the one file, and a process that is killed comes back by itself.
 pub(super) async fn unpacked_tarball_is_a_whole_cloud(run: Run) -> Result<()> {
-    let tarball = make_tarball()?;
+    let tarball = make_package("gz")?;
     let place = run.folder.join("photon");
     fs::create_dir(&place)?;
     let unpack = ["--extract", "--strip-components=1", "--directory"];
@@ -48,14 +48,14 @@ pub(super) async fn unpacked_tarball_is_a_whole_cloud(run: Run) -> Result<()> {
     Apart::start(move || serve(place)).outcome().await
 }
 
-/// Has `cargo xtask package` make it.
-fn make_tarball() -> Result<PathBuf> {
+/// Has `cargo xtask package` make the file with this ending.
+pub(super) fn make_package(wanted: &str) -> Result<PathBuf> {
     let xtask = env::var_os("XTASK").context("`cargo xtask e2e` says where xtask is")?;
     output(Command::new(xtask).args(["package", "--debug"]))?;
     let made = fs::read_dir(binary("photon")?.with_file_name("package"))?;
     let files = made.filter_map(|file| Some(file.ok()?.path()));
-    let mut tarballs = files.filter(|file| file.extension().is_some_and(|ending| ending == "gz"));
-    tarballs.next().context("there is no tarball")
+    let mut packages = files.filter(|file| file.extension().is_some_and(|ending| ending == wanted));
+    packages.next().context("there is no such package")
 }
 
 async fn serve(place: PathBuf) -> Result<()> {

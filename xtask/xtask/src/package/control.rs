@@ -23,7 +23,19 @@ const BEFORE_REMOVAL: &str = "\
 #!/bin/sh
 set -e
 if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
-    systemctl stop photon-guests photon.target chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
+    /usr/bin/photon uninstall || true
+    systemctl disable --quiet --now chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
+fi
+";
+
+/// A purge also takes what only leads to the program. Keys and settings are needed to read the data, so they stay with it.
+const AFTER_REMOVAL: &str = "\
+#!/bin/sh
+set -e
+[ ! -d /run/systemd/system ] || systemctl daemon-reload
+if [ \"$1\" = purge ] && [ -d /var/lib/photon ]; then
+    rm -rf /var/lib/photon/bin /var/lib/photon/logs
+    echo 'The data of PhotonCloud stays in /var/lib/photon and /etc/photon, until you delete it.'
 fi
 ";
 
@@ -37,6 +49,7 @@ impl Control {
         Tree::from([
             ("control".to_owned(), Entry::Text(self.0.clone().into_bytes())),
             ("postinst".to_owned(), Entry::Program(AFTER_INSTALL.into())),
+            ("postrm".to_owned(), Entry::Program(AFTER_REMOVAL.into())),
             ("prerm".to_owned(), Entry::Program(BEFORE_REMOVAL.into())),
         ])
     }

@@ -48,7 +48,7 @@ type Container = ContainerAsync<GenericImage>;
 #[derive(Debug)]
 pub(super) struct Clusters {
     docker: Docker,
-    layout: Layout,
+    pub(super) layout: Layout,
     /// What runs, by the process's name.
     running: BTreeMap<String, Container>,
 }
@@ -58,8 +58,7 @@ impl Clusters {
     ///
     /// # Errors
     /// When this is not root, or a binary is not built.
-    pub(super) fn prepare(folder: &Path, service: &str) -> Result<Self> {
-        let layout = plan(folder, service)?;
+    pub(super) fn prepare(layout: Layout) -> Result<Self> {
         for arguments in layout.credential_commands() {
             output(Command::new(binary("photon")?).args(arguments))?;
         }
@@ -83,7 +82,18 @@ impl Clusters {
         let archive = self.layout.folder.join("images.tar");
         let binaries = binary("photon")?;
         let binaries = binaries.parent().context("the binaries are in no folder")?;
-        let images = image::write(binaries, &[image::CHAINFIRE, image::FLAREDB], version, &archive)?;
+        let mut programs = vec![
+            image::CHAINFIRE,
+            image::FLAREDB,
+            image::FIBERLB,
+            image::FLASHDNS,
+            image::LIGHTNINGSTOR,
+            image::PLASMAVMC,
+            image::PRISMNET,
+        ];
+        programs
+            .retain(|program| self.layout.processes().iter().any(|process| process.binary == program.name));
+        let images = image::write(binaries, &programs, version, &archive)?;
         let body = body_full(fs::read(&archive)?.into());
         let mut loading = self.docker.import_image(ImportImageOptions::default(), body, None);
         while let Some(step) = loading.next().await {
@@ -98,7 +108,11 @@ impl Clusters {
     /// # Errors
     /// When one is not in time; with its last words.
     pub(super) async fn start(&mut self, machines: &[u64], images: &[Image]) -> Result<()> {
-        let starting: Vec<_> = machines.iter().flat_map(|machine| self.on(*machine)).collect();
+        self.start_processes(machines.iter().flat_map(|machine| self.on(*machine)).collect(), images).await
+    }
+
+    /// The same for these processes.
+    pub(super) async fn start_processes(&mut self, starting: Vec<Process>, images: &[Image]) -> Result<()> {
         let requests = starting.iter().map(|process| self.request(process, images));
         let requests = requests.collect::<Result<Vec<_>>>()?;
         let started = try_join_all(requests.into_iter().map(ContainerRequest::start)).await?;
@@ -127,6 +141,7 @@ impl Clusters {
             |from: String, to: &str| Mount::bind_mount(from, to).with_access_mode(AccessMode::ReadOnly);
         let check = ["serve", "--config", &file, "--check-ready"].map(str::to_owned);
         let check = [format!("/{binary}")].into_iter().chain(check);
+        let section = if matches!(*binary, "flaredb" | "chainfire") { "__NODE" } else { "" };
         Ok(GenericImage::new(image, tag)
             .with_container_name(name)
             .with_network("host")
@@ -136,7 +151,7 @@ impl Clusters {
             .with_mount(Mount::volume_mount(name, &data))
             .with_mount(read_only(self.layout.config(name).display().to_string(), &file))
             .with_mount(read_only(pki.clone(), &pki))
-            .with_env_var(format!("{}__NODE__DATA_DIR", binary.to_ascii_uppercase()), data))
+            .with_env_var(format!("{}{section}__DATA_DIR", binary.to_ascii_uppercase()), data))
     }
 
     async fn runs_its_image(&self, process: &Process, images: &[Image]) -> Result<()> {
@@ -242,7 +257,7 @@ async fn words_of(container: &Container) -> String {
 }
 
 /// What `photon up --nodes 3` starts, without FlashDNS, on free ports.
-fn plan(folder: &Path, service: &str) -> Result<Layout> {
+pub(super) fn plan(folder: &Path, service: &str) -> Result<Layout> {
     let mut ports = ports::free(6 * MACHINES.len())?.into_iter();
     let mut port = || ports.next().context("too few ports were found");
     let (mut members, mut databases) = (Vec::new(), Vec::new());

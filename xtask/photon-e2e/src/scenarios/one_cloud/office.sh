@@ -1,7 +1,7 @@
 #!/bin/bash
 # An external network in a LAN that has other devices, while the cloud grows to two hosts and loses one.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/lan.sh"
+. "$(dirname "$0")/../scripts/lan.sh"
 
 export PRISMNET__NODE__PHYSICAL__LAN=eth0
 pings() { at "$1" ping -n -c1 -w5 "${@:2}"; }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Two projects have the same subnet, guest addresses and balancer address, on two hosts.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/lan.sh"
+. "$(dirname "$0")/../scripts/lan.sh"
 
 up
 join 2

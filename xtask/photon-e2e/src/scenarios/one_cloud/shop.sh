@@ -1,11 +1,11 @@
 #!/bin/bash
 # The tutorial's shop on three hosts. A client places orders while each service on each host, and then a host, is killed.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/lan.sh"
+. "$(dirname "$0")/../scripts/lan.sh"
 
 up
 for n in 2 3; do join $n --voter; done
-eventually prints True field "len(it) == 3 and all(row['slots'] and not row['filling_slots'] for row in it)" storage disk list
+eventually disks_are_settled 3
 # The hosts that can be killed get the guests and the address.
 photon vm machine cordon n1
 type_tutorial
@@ -34,8 +34,7 @@ fault() {
     first=$(wc -l < receipts)
     "${@:2}"
     goes_on
-    tail -n "+$first" receipts | awk -v name="$1" 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 }
-        END { printf "%s: the longest wait was %.1f s\n", name, most }' >> notes
+    echo "$1: $(tail -n "+$first" receipts | longest_wait)" >> notes
 }
 pid_of() { pgrep -f "^$PWD/$1/bin/$2 serve"; }
 kill_service() {

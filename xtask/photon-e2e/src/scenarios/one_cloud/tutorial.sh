@@ -1,7 +1,7 @@
 #!/bin/bash
 # The tutorial on one host with one card, whose firewall drops forwarded packets as Docker's does.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/lan.sh"
+. "$(dirname "$0")/../scripts/lan.sh"
 
 iptables --policy FORWARD DROP
 up

@@ -1,7 +1,7 @@
 #!/bin/bash
 # `photon net why` against real connections, with a host, a load balancer and the outside at either end.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/lan.sh"
+. "$(dirname "$0")/../scripts/lan.sh"
 
 PRISMNET__NODE__PHYSICAL__LAN=eth0 up
 serve far 80

@@ -39,11 +39,14 @@ field() { photon --output json "${@:2}" | python3 -c "import json, sys; it = jso
 has() { rm -f fetched && photon storage object get "$1" fetched && cmp fetched "$2"; }
 
 # start NAME COMMAND...
-start() {
+start() { spawn "$@" && is_up "$1"; }
+spawn() {
     export PHOTON_CONFIG=$PWD/$1.toml
     : > "$1.log"
     env --default-signal "${@:2}" >> "$1.log" 2>&1 &
     pids[$1]=$!
+}
+is_up() {
     eventually grep -qE '^error|PhotonCloud is up' "$1.log"
     prints 'PhotonCloud is up' cat "$1.log"
 }
@@ -54,3 +57,6 @@ stop() {
     wait "${pids[$1]}" || [[ $2 == KILL ]]
     unset "pids[$1]"
 }
+
+# Reads lines that begin with the time of a success.
+longest_wait() { awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { printf "the longest wait was %.1f s", most }'; }

@@ -31,13 +31,23 @@ end_all() { [[ $1 == n1 ]] || ip netns pids "$1" | xargs -r kill -KILL 2> /dev/n
 trap 'kill -KILL "${pids[@]}" $(jobs -p) 2> /dev/null || true; for name in /run/netns/*; do end_all "${name##*/}"; done' EXIT
 
 up() { start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10; }
+join_token() { photon token create --join "$@" | grep -o 'pcj_.*'; }
+# spawn_at NODE [OPTIONS]: starts `photon up` at another node than n1. up_at also waits for it.
+spawn_at() {
+    mkdir -p "$1.bpf" && { mountpoint -q "$1.bpf" || mount -t bpf bpf "$1.bpf"; }
+    # shellcheck disable=SC2016 # For the inner shell.
+    spawn "$1" ip netns exec "$1" sh -c 'mount --bind "$0.bpf" /sys/fs/bpf && exec "$@"' "$1" "$PHOTON" up --data "$1" "${@:2}"
+    export PHOTON_CONFIG=$PWD/n1.toml
+}
+up_at() { spawn_at "$@" && is_up "$1"; }
+# on NODE ARGUMENTS...: photon at a node.
+on() { PHOTON_CONFIG=$PWD/$1.toml at "$1" "$PHOTON" --timeout-s 60 "${@:2}"; }
+disks_are_settled() { photon -o json storage disk list | jq -e "length == $1 and all(.slots > 0 and .filling_slots == 0)"; }
 # join N [--voter]: the node nN, at .(9 + N).
 join() {
     namespace "n$1" && cable "n$1" $((9 + $1))
-    start "n$1" ip netns exec "n$1" sh -c 'mount -t bpf bpf /sys/fs/bpf && exec "$@"' - "$PHOTON" up --data "n$1" --name "n$1" \
-        --join "$(photon token create --join "${@:2}" | grep -oE '[^ ]{60,}' | tail -1)"
-    export PHOTON_CONFIG=$PWD/n1.toml
-    eventually prints "n$1" photon net machine list
+        up_at "n$1" --name "n$1" --join "$(join_token "${@:2}")"
+eventually prints "n$1" photon net machine list
 }
 
 # serve NAMESPACE PORT: answers with its name and the client's address.

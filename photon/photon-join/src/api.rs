@@ -1,0 +1,133 @@
+//! The control API for projects, tokens and nodes: who may call it, and how its changes are carried out.
+
+mod nodes;
+mod projects;
+mod tokens;
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+};
+
+use photon_join_proto::{
+    FILE_DESCRIPTOR_SET,
+    cloud::{
+        Outcome, nodes_server::NodesServer, projects_server::ProjectsServer, tokens_server::TokensServer,
+    },
+};
+use photon_projects::{EditError, Editor};
+use photon_runtime::{Action, Authenticator, GrpcServer, Resource, authorize, errors::chain, principal};
+use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
+use tonic::{Code, Request, Response, Status};
+
+use crate::{CONTEXT_FILE, records::Records};
+
+const COMMANDS_MAX: usize = 8;
+/// Calls that may outlast the server's request timeout.
+const LONG_CALLS: [&str; 4] = [
+    "/photon.cloud.v1.Nodes/DrainNode",
+    "/photon.cloud.v1.Nodes/PromoteNode",
+    "/photon.cloud.v1.Nodes/RemoveNode",
+    "/photon.cloud.v1.Nodes/SetMaintenance",
+];
+
+type Reply<T> = Result<Response<T>, Status>;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Api {
+    /// `None`: this node is no voter.
+    records: Option<Records>,
+    /// The folder of credentials, inside the data folder.
+    pki: PathBuf,
+    /// Knows the tokens file alone.
+    operators: Authenticator,
+    commands: Arc<Semaphore>,
+}
+
+impl Api {
+    pub(crate) fn new(records: Option<Records>, pki: &Path, operators: Authenticator) -> Self {
+        Self { records, pki: pki.to_owned(), operators, commands: Arc::new(Semaphore::new(COMMANDS_MAX)) }
+    }
+
+    pub(crate) fn server(self, request_bytes_max: usize) -> GrpcServer {
+        GrpcServer::new()
+            .descriptors(FILE_DESCRIPTOR_SET)
+            .streams(&LONG_CALLS)
+            .service(ProjectsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(TokensServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
+    }
+
+    fn is_operator<T>(&self, request: &Request<T>) -> bool {
+        let header =
+            request.metadata().get("authorization").and_then(|value| value.to_str().ok()?.split_once(' '));
+        header.is_some_and(|(_, token)| self.operators.identify(token.trim()).is_ok())
+    }
+
+    /// Admits those whom FlareDB would admit: a token of the cloud's own records must not mint others, nor get at the CA's key by a join.
+    fn admit<T>(&self, request: Request<T>, action: Action) -> Result<T, Status> {
+        authorize(principal(&request)?, action, &Resource::Cluster)?;
+        match self.is_operator(&request) {
+            true => self.records().map(|_| request.into_inner()),
+            false => {
+                Err(Status::permission_denied("this takes an operator's token, such as pki/admin.token"))
+            }
+        }
+    }
+
+    fn records(&self) -> Result<&Records, Status> {
+        self.records
+            .as_ref()
+            .ok_or_else(|| Status::failed_precondition("this node is no voter; ask one that is"))
+    }
+
+    /// Runs on a thread of its own, as the editor's futures are not `Send`.
+    async fn edit<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(Editor) -> Result<T, EditError> + Send + 'static,
+    ) -> Result<T, Status> {
+        let editor = self.records()?.editor.clone();
+        let done = spawn_blocking(move || Handle::current().block_on(work(editor))).await;
+        done.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| status(&error))
+    }
+
+    /// Runs `photon` for a change that spans several services. Returns its standard output and its remarks.
+    async fn photon(&self, arguments: &[&str]) -> Result<[String; 2], Status> {
+        let permit = Arc::clone(&self.commands).try_acquire_owned();
+        let permit = permit
+            .map_err(|_full| Status::resource_exhausted(format!("{COMMANDS_MAX} such calls are running")))?;
+        let mut command = Command::new(self.pki.with_file_name("bin/photon"));
+        command.args(arguments).env_clear().env("PHOTON_CONFIG", self.pki.with_file_name(CONTEXT_FILE));
+        let ran = spawn_blocking(move || (command.output(), permit).0).await;
+        let ran = ran.map_err(|error| Status::internal(error.to_string()))??;
+        let [stdout, stderr] =
+            [ran.stdout, ran.stderr].map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned());
+        let code = match ran.status.code() {
+            Some(0) => return Ok([stdout, stderr]),
+            Some(3) => Code::NotFound,
+            Some(4) => Code::FailedPrecondition,
+            Some(5) => Code::Unavailable,
+            Some(64) => Code::InvalidArgument,
+            _ => Code::Unknown,
+        };
+        Err(Status::new(code, stderr.split_once("error: ").map_or(&*stderr, |(_, error)| error)))
+    }
+
+    async fn outcome(&self, verb: &[&str], subject: &str) -> Reply<Outcome> {
+        let printed = self.photon(&[verb, &["--", subject]].concat()).await?;
+        Ok(Response::new(Outcome { message: printed.join("\n").trim().to_owned() }))
+    }
+}
+
+fn status(error: &EditError) -> Status {
+    let code = match error {
+        EditError::Invalid { .. } => Code::InvalidArgument,
+        EditError::Taken { .. } => Code::AlreadyExists,
+        EditError::Missing { .. } => Code::NotFound,
+        EditError::Full { .. } => Code::ResourceExhausted,
+        EditError::NoVoter { .. } => Code::FailedPrecondition,
+        EditError::Store(_) => Code::Unavailable,
+    };
+    Status::new(code, chain(error).to_string())
+}

@@ -1,0 +1,78 @@
+//! The `Nodes` service.
+
+use std::{fs, io};
+
+use photon_join_proto::cloud::{self, nodes_server::Nodes};
+use photon_projects::Machine;
+use photon_records::unix_ms;
+use photon_runtime::{Action, Resource, authorize, errors::chain, pki::Certified, principal};
+use tonic::{Request, Response, Status};
+
+use super::{Api, Reply, status};
+use crate::{LAST_BACKUP_FILE, Papers, PapersError};
+
+#[tonic::async_trait]
+impl Nodes for Api {
+    async fn list_nodes(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListNodesResponse> {
+        let machines = self.records()?.machines().await.map_err(|error| status(&error))?;
+        let wire = |Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }| cloud::Node {
+            number,
+            name,
+            address: address.to_string(),
+            voter,
+            may_vote,
+            joined_unix_ms,
+        };
+        let nodes = machines.iter().cloned().map(wire).collect();
+        Ok(Response::new(cloud::ListNodesResponse { nodes, is_operator: self.is_operator(&request) }))
+    }
+
+    async fn inspect_node(&self, request: Request<cloud::Empty>) -> Reply<cloud::Inspection> {
+        authorize(principal(&request)?, Action::Read, &Resource::Cluster)?;
+        let disk = rustix::fs::statvfs(&self.pki).map_err(io::Error::from)?;
+        let first = first_to_expire(&Papers::new(&self.pki));
+        let (certificate_expires_unix_s, certificate) =
+            first.map_err(|error| Status::internal(chain(&error).to_string()))?;
+        let backup = fs::read_to_string(self.pki.with_file_name(LAST_BACKUP_FILE)).unwrap_or_default();
+        Ok(Response::new(cloud::Inspection {
+            unix_ms: unix_ms(),
+            disk_bytes: disk.f_blocks * disk.f_frsize,
+            disk_free_bytes: disk.f_bavail * disk.f_frsize,
+            certificate,
+            certificate_expires_unix_s,
+            backup_unix_ms: backup.parse().unwrap_or_default(),
+        }))
+    }
+
+    async fn drain_node(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
+        self.switch("drain", request).await
+    }
+
+    async fn set_maintenance(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
+        self.switch("maintenance", request).await
+    }
+
+    async fn promote_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
+        let node = self.admit(request, Action::Admin)?.node;
+        self.outcome(&["node", "promote"], &node).await
+    }
+
+    async fn remove_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
+        let node = self.admit(request, Action::Admin)?.node;
+        self.outcome(&["node", "remove", "--yes"], &node).await
+    }
+}
+
+impl Api {
+    async fn switch(&self, verb: &str, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
+        let cloud::SwitchNodeRequest { node, cancel } = self.admit(request, Action::Admin)?;
+        let words: Vec<_> = ["node", verb].into_iter().chain(cancel.then_some("--cancel")).collect();
+        self.outcome(&words, &node).await
+    }
+}
+
+fn first_to_expire(papers: &Papers) -> Result<(u64, String), PapersError> {
+    let authority = ("ca".to_owned(), Certified::of_pem(&papers.authority_pem()?)?);
+    let all = papers.certificates()?.into_iter().chain([authority]);
+    Ok(all.map(|(name, it)| (it.expires_unix_s, format!("{name}.crt"))).min().unwrap_or_default())
+}

@@ -1,0 +1,81 @@
+//! The `Tokens` service.
+
+use photon_join_proto::cloud::{self, tokens_server::Tokens};
+use photon_projects::{DEFAULT_PROJECT, EditError, Grant, TokenRecord};
+use photon_runtime::Action;
+use serde_json::Value;
+use tonic::{Request, Response, Status};
+
+use super::{Api, Reply};
+
+const PAGE: usize = 10_000;
+
+#[tonic::async_trait]
+impl Tokens for Api {
+    async fn create_token(&self, request: Request<cloud::CreateTokenRequest>) -> Reply<cloud::Secret> {
+        let cloud::CreateTokenRequest { name, role, project: named } = self.admit(request, Action::Admin)?;
+        let created = self.edit(async move |editor| {
+            let project = editor.project(if named.is_empty() { DEFAULT_PROJECT } else { &named }).await?.id;
+            let grant = match role.to_ascii_lowercase().as_str() {
+                "viewer" => Grant::Viewer { project },
+                "editor" => Grant::Editor { project },
+                "admin" if named.is_empty() => Grant::Admin,
+                _ => {
+                    return Err(EditError::Invalid {
+                        field: "role",
+                        found: role,
+                        accepted: "viewer, editor, or admin without a project",
+                    });
+                }
+            };
+            editor.create_token(&name, grant).await
+        });
+        Ok(Response::new(cloud::Secret { token: created.await?.expose().to_owned() }))
+    }
+
+    async fn list_tokens(
+        &self,
+        request: Request<cloud::ListTokensRequest>,
+    ) -> Reply<cloud::ListTokensResponse> {
+        let from = self.admit(request, Action::Read)?.page_token;
+        let mut all = self.edit(async |editor| editor.tokens().await).await?;
+        all.retain(|token| token.name >= from);
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let next_page_token = all.get(PAGE).map(|token| token.name.clone()).unwrap_or_default();
+        let wire = |TokenRecord { name, grant, created_unix_ms }| cloud::Token {
+            name,
+            role: grant.role().to_owned(),
+            project_id: grant.project().unwrap_or_default().to_owned(),
+            created_unix_ms,
+        };
+        Ok(Response::new(cloud::ListTokensResponse {
+            tokens: all.into_iter().take(PAGE).map(wire).collect(),
+            next_page_token,
+        }))
+    }
+
+    async fn revoke_token(&self, request: Request<cloud::RevokeTokenRequest>) -> Reply<cloud::Empty> {
+        let name = self.admit(request, Action::Admin)?.name;
+        self.edit(async move |editor| editor.revoke_token(&name).await).await?;
+        Ok(Response::new(cloud::Empty {}))
+    }
+
+    async fn create_join_token(
+        &self,
+        request: Request<cloud::CreateJoinTokenRequest>,
+    ) -> Reply<cloud::Secret> {
+        let cloud::CreateJoinTokenRequest { voter, uses, minutes } = self.admit(request, Action::Admin)?;
+        let options = [
+            (voter, "--voter".to_owned()),
+            (uses > 0, format!("--uses={uses}")),
+            (minutes > 0, format!("--minutes={minutes}")),
+        ];
+        let mut arguments = vec!["token", "create", "--join", "--output=json"];
+        arguments.extend(options.iter().filter(|(is_given, _)| *is_given).map(|(_, option)| option.as_str()));
+        let [printed, _] = self.photon(&arguments).await?;
+        let printed: Value = serde_json::from_str(&printed).unwrap_or_default();
+        let token =
+            printed["token"].as_str().ok_or_else(|| Status::internal("photon has printed no token"))?;
+        Ok(Response::new(cloud::Secret { token: token.to_owned() }))
+    }
+}

@@ -1,0 +1,73 @@
+//! Growing, upgrading, installing and removing a cloud, and using it from another computer.
+
+use std::{env, os::unix::fs::symlink, process::Command};
+
+use anyhow::{Context as _, Result};
+
+use super::{
+    Run,
+    installation::make_package,
+    instances::guest::Files,
+    objects::{CLIENTS, venv},
+    scripts::script,
+    suites::{done, kept},
+};
+
+const SECOND_RELEASE: &str = "24083b26ec940af964a86c01da38adda34eaa073";
+const DEBIAN_PACKAGES: &str =
+    "--include=systemd-sysv,dbus,iproute2,nftables,curl,bind9-dnsutils,procps,qemu-system-x86,qemu-utils";
+
+pub(super) async fn one_node_corrects_its_start_changes_its_address_and_serves_a_laptop(
+    run: Run,
+) -> Result<()> {
+    script(run, "day_two/one_node.sh").await
+}
+
+pub(super) async fn trial_cloud_grows_to_three_voters_and_outlives_its_first_node(run: Run) -> Result<()> {
+    Files::make(run.folder.join("guest"))?.disk()?;
+    symlink(venv(&CLIENTS)?, run.folder.join("venv"))?;
+    script(run, "day_two/grow.sh").await
+}
+
+pub(super) async fn second_release_is_upgraded_node_by_node_under_load(run: Run) -> Result<()> {
+    let release = kept("photon-24083b26", |folder| {
+        let checkout =
+            env::var("PHOTON_CHECKOUT").context("`cargo xtask e2e` says where the repository is")?;
+        let mut install = Command::new("cargo");
+        install.args([
+            "install",
+            "--debug",
+            "--locked",
+            "--root=.",
+            "--rev",
+            SECOND_RELEASE,
+            "--git",
+            &format!("file://{checkout}"),
+            "photon",
+        ]);
+        done(folder, install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0")).map(drop)
+    })?;
+    symlink(release, run.folder.join("release"))?;
+    Files::make(run.folder.join("guest"))?.disk()?;
+    script(run, "day_two/upgrade.sh").await
+}
+
+pub(super) async fn package_is_installed_rebooted_and_purged_under_systemd(run: Run) -> Result<()> {
+    let debian = kept("debian-bookworm-root", |folder| {
+        done(
+            folder,
+            Command::new("mmdebstrap").args([
+                "--quiet",
+                "--variant=apt",
+                DEBIAN_PACKAGES,
+                "bookworm",
+                "root",
+            ]),
+        )
+        .map(drop)
+    })?;
+    symlink(debian, run.folder.join("debian"))?;
+    symlink(make_package("deb")?, run.folder.join("photon.deb"))?;
+    Files::make(run.folder.join("guest"))?.disk()?;
+    script(run, "day_two/systemd.sh").await
+}

@@ -1,0 +1,53 @@
+#!/bin/bash
+# The Debian package under real systemd, with umask 027 and a second disk.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../scripts/common.sh"
+
+cp -a debian/root root
+cp -L photon.deb guest/disk.qcow2 root/root
+mkdir -m 750 disk2
+# As udev would.
+echo 'z /dev/net/tun 0666' > root/etc/tmpfiles.d/tun.conf
+boot() {
+    # A new boot finds no programs in the kernel.
+    mount -t bpf bpf /sys/fs/bpf
+    spawn container env SYSTEMD_NSPAWN_API_VFS_WRITABLE=network systemd-nspawn --directory root --machine "photon-$$" --boot --register=no --keep-unit \
+        --console=passive --private-network --resolv-conf=off --link-journal=no --capability=CAP_BPF,CAP_PERFMON --system-call-filter=bpf \
+        --bind /sys/fs/bpf --bind "$PWD/disk2:/mnt/disk2"
+    eventually inside 'systemctl is-active multi-user.target'
+}
+# shellcheck disable=SC2154 # It is common.sh's.
+init() { pgrep -x systemd -P "${pids[container]}"; }
+trap '[[ ! -v pids[container] ]] || kill -KILL "$(init)"' EXIT
+inside() { nsenter --all --target "$(init)" env -i HOME=/root PATH=/usr/sbin:/usr/bin bash -ec "cd; umask 027; $1"; }
+
+boot
+inside 'dpkg -i photon.deb; test -e /usr/share/doc/photon/docs/install.md; photon up --install'
+printf '[disks]\nfolders = ["/var/lib/photon/lightningstor", "/mnt/disk2"]\n' >> root/etc/photon/lightningstor.toml
+inside 'photon up --install
+    photon dns zone create example.org
+    photon storage bucket create kept; head -c 100000 /dev/urandom > object; photon storage object put object kept/one
+    photon image import disk.qcow2 --name small; photon vm launch small web --memory 128M
+    photon net group allow default tcp:80 --from hosts; photon lb create site --listen 80 --member instance:web:80'
+works() {
+    inside 'photon status --wait-s 90; photon doctor; photon storage object get kept/one - | cmp - object; photon logs flashdns | grep serving'
+    eventually prints hostmaster inside 'dig +short @127.0.0.1 -p 5300 SOA example.org'
+    eventually prints web inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
+}
+works
+prints 2 inside 'photon storage disk list | grep -c https'
+
+# An upgrade keeps the guest; a reboot shuts it down and starts it again.
+first=$(inside 'curl -fsS 127.0.0.1/cgi-bin/who')
+inside 'dpkg -i photon.deb; photon up --install'
+eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
+stop container TERM
+boot
+works
+prints 'switched off' inside 'photon vm log web'
+
+inside 'apt-get purge -y photon'
+refused '' inside "pgrep -af '^[^ ]*(qemu-system|/photon/bin/)'"
+refused '' inside 'find /etc/systemd/system | grep -E "photon|flaredb|plasmavmc"'
+inside 'test -e /var/lib/photon/pki/sealing.toml'
+stop container TERM

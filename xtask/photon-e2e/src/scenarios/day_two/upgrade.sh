@@ -1,0 +1,63 @@
+#!/bin/bash
+# Three voters of the second release are upgraded as install.md says, under load and with a guest each.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../scripts/lan.sh"
+
+new=$PHOTON PHOTON=$PWD/release/bin/photon
+up
+for n in 2 3; do join $n --voter; done
+eventually disks_are_settled 3
+photon dns zone create example.org
+photon storage bucket create load
+key=$(photon storage key create -o json | jq -r '.access_key + ":" + .secret_key')
+head -c 20000 /dev/urandom > object
+at far busybox httpd -p 80 -h .
+photon lb create site --listen 8080 --member 198.51.100.7:80
+photon image import guest/disk.qcow2 --name small
+photon net create shop --subnet 10.1.0.0/24
+for n in 1 2 3; do photon vm launch small g$n --memory 128M --machine n$n --network shop,address=10.1.0.1$n --recovers; done
+boots() { for n in 1 2 3; do photon vm exec g$n -- cat /proc/sys/kernel/random/boot_id || return; done; }
+eventually boots
+before=$(boots)
+
+# Each takes a node's number and a serial number.
+s3() { at "n$1" curl -fs -m5 --aws-sigv4 aws:amz:us-east-1:s3 --user "$key" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "127.0.0.1:9000/load/$2" "${@:3}"; }
+objects() { s3 "$1" "$2" -T object; }
+records() { on "n$1" dns record create example.org "r$2" A 192.0.2.1; }
+queries() { prints hostmaster at pc dig +short +time=2 +tries=1 "@192.168.1.$((9 + $1))" -p 5300 SOA example.org; }
+requests() { at pc curl -fs -m5 "192.168.1.$((9 + $1)):8080/object" | cmp - object; }
+# Clients go round the nodes, as with a name that has all addresses.
+load() {
+    for ((serial = 0; ; serial++)); do
+        [[ ! -e enough ]] || return 0
+        if "$1" $((serial % 3 + 1)) $serial &> /dev/null; then echo "$EPOCHREALTIME $serial"; fi
+        sleep 0.3
+    done > "$1.done"
+}
+kinds=(objects records queries requests) clients=()
+for kind in "${kinds[@]}"; do load "$kind" & clients+=($!); done
+has_lines() { (($(wc -l < "$1") >= $2)); }
+settle() {
+    photon status --wait-s 300
+    for kind in "${kinds[@]}"; do eventually has_lines "$kind.done" $(($(wc -l < "$kind.done") + 6)); done
+    eventually photon vm exec g1 -- sh -c 'ping -c1 10.1.0.12 && ping -c1 10.1.0.13'
+}
+
+settle
+PHOTON=$new
+for node in n3 n1 n2; do
+    stop $node KILL
+    if [[ $node == n1 ]]; then up; else up_at $node; fi
+    settle
+done
+# The way of later upgrades.
+photon down --data n1 --keep-guests
+up
+settle
+touch enough
+wait "${clients[@]}"
+
+[[ $(boots) == "$before" ]]
+while read -r _ serial; do s3 1 "$serial" | cmp - object; done < objects.done
+while read -r _ serial; do eventually prints 192.0.2.1 dig +short @192.168.1.11 -p 5300 "r$serial.example.org"; done < records.done
+for kind in "${kinds[@]}"; do echo "$(wc -l < "$kind.done") $kind, $(longest_wait < "$kind.done")"; done > notes
