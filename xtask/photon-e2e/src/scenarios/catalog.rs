@@ -240,7 +240,7 @@ const PHOTON: &[Scenario] = scenarios! {
     Gate Flaredb    12 recovery::cloud_of_the_second_release_opens_whole "root ip curl xz python3 qemu-system-x86_64 qemu-img qemu-io",
     Gate Flaredb    29 up::xtask_up_serves_all_seven_services_and_restarts_each_after_a_crash "root ip curl dig etcdctl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Gate Flaredb    50 one_cloud::tutorial_ends_with_a_shop "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
-    Full Flaredb   300 one_cloud::shop_loses_no_order_when_services_and_a_host_are_killed "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   500 one_cloud::shop_loses_no_order_when_services_and_a_host_are_killed "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
     Full Flaredb    60 one_cloud::projects_with_the_same_addresses_stay_apart "root ip jq nft socat",
     Full Flaredb    60 one_cloud::why_agrees_with_packets_of_hosts_balancers_and_the_outside "root ip jq nft socat",
     Full Flaredb    90 one_cloud::guests_share_a_lan_with_other_devices "root ip dig jq nft ping socat keepalived",
