@@ -31,7 +31,7 @@
       overlays.default = final: prev: { photoncloud = final.callPackage ./package.nix { }; };
 
       nixosModules = lib.genAttrs services module // {
-        node = ./node.nix;
+        node.imports = [ ./node.nix ];
         default.imports = map module services ++ [ ./node.nix ];
       };
 

@@ -125,7 +125,8 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
         let refused = preflight::bind(&[address]).unwrap_err().to_string();
-        assert_eq!(refused, format!("{address} is taken on this machine; `ss -ltnp` shows by whom"));
+        let advice = "`ss -ltnp` shows by whom, and --port moves DNS, S3, EC2, Neutron or Octavia";
+        assert_eq!(refused, format!("{address} is taken on this machine; {advice}"));
         let foreign = preflight::bind(&["192.0.2.1:7001".parse().unwrap()]).unwrap_err().to_string();
         assert!(foreign.starts_with("192.0.2.1 is no address of this machine"), "{foreign}");
         drop(taken);

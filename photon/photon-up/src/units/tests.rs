@@ -84,7 +84,7 @@ fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
 fn systemd_has_nothing_to_say_against_the_units() {
     let folder = tempfile::tempdir().unwrap();
     let units = of_whole_cloud(folder.path());
-    assert_eq!(units.len(), 11);
+    assert_eq!(units.len(), 12);
     let mut words = vec!["verify".to_owned()];
     for (name, text) in &units {
         words.push(format!("./{name}.service"));

@@ -110,6 +110,7 @@ impl Hosts for Api {
         request: Request<v1::EnsureDefaultNetworkRequest>,
     ) -> Result<Response<v1::EnsureDefaultNetworkResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
+        self.project(&caller, &request.get_ref().project).await?;
         if !self.editor.defaults().await.map_err(EditError::from)?.default_networks {
             return Err(Status::failed_precondition("this cloud has no default networks"));
         }

@@ -244,7 +244,7 @@ const PHOTON: &[Scenario] = scenarios! {
     Full Flaredb    60 one_cloud::projects_with_the_same_addresses_stay_apart "root ip jq nft socat",
     Full Flaredb    60 one_cloud::why_agrees_with_packets_of_hosts_balancers_and_the_outside "root ip jq nft socat",
     Full Flaredb    90 one_cloud::guests_share_a_lan_with_other_devices "root ip dig jq nft ping socat keepalived",
-    Gate Flaredb    30 day_two::one_node_corrects_its_start_changes_its_address_and_serves_a_laptop "root ip curl dig jq socat",
+    Gate Flaredb    30 day_two::one_node_corrects_its_start_changes_its_address_and_serves_a_laptop "root ip curl dig jq nft socat qemu-system-x86_64 qemu-img",
     Full Flaredb   180 day_two::trial_cloud_grows_to_three_voters_and_outlives_its_first_node "root ip jq nft python3 qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
     Full Flaredb   900 day_two::second_release_is_upgraded_node_by_node_under_load "root ip curl dig git jq python3 qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
     Full Flaredb   300 day_two::package_is_installed_rebooted_and_purged_under_systemd "root mmdebstrap systemd-nspawn qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,

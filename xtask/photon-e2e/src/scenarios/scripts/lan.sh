@@ -46,8 +46,8 @@ disks_are_settled() { photon -o json storage disk list | jq -e "length == $1 and
 # join N [--voter]: the node nN, at .(9 + N).
 join() {
     namespace "n$1" && cable "n$1" $((9 + $1))
-        up_at "n$1" --name "n$1" --join "$(join_token "${@:2}")"
-eventually prints "n$1" photon net machine list
+    up_at "n$1" --name "n$1" --join "$(join_token "${@:2}")"
+    eventually prints "n$1" photon net machine list
 }
 
 # serve NAMESPACE PORT: answers with its name and the client's address.
