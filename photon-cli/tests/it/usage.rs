@@ -108,8 +108,8 @@ fn without_a_context_the_way_to_get_one_is_shown() {
     refused(
         &["status"],
         expect![[r#"
-        error: no context is set: `photon up` writes one, or photon context set NAME --flaredb-endpoint URL --flashdns-endpoint URL --ca FILE --token-file FILE
-    "#]],
+            error: no context is set: `photon up` writes one, or photon context set NAME --flaredb-endpoint URL --flashdns-endpoint URL --ca FILE --token-file FILE; for a cloud that root has started, use sudo or `photon login`
+        "#]],
     );
     refused(
         &["context", "use", "work"],
@@ -244,6 +244,14 @@ fn help_shows_examples() {
 
         Commands:
           up           Start the whole cloud on this machine, and keep it running
+          down         Shut this node's instances down, and stop its services
+          logs         Show the logs of this node's services
+          uninstall    Stop this node, and remove the units of `photon up --install`. Data and configuration
+                       stay
+          login        Work with a cloud from this computer: paste the line that `photon token create
+                       --login` has printed
+          doctor       Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
+                       say how to fix each finding
           status       Show every process of the cloud: its role, its health and, if it is not ready, why
           cluster      Show ChainFire's members, and the services that are registered
           dns          Manage DNS zones and records

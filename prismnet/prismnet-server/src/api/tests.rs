@@ -214,10 +214,15 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "PlugPort"
-            | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "SetDefaults"
-            | "ProbeOverlay" => Code::PermissionDenied,
+            | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "ProbeOverlay" => {
+                Code::PermissionDenied
+            }
             // They know no projects.
             "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
+            "SetDefaults" => {
+                assert_eq!(node.code(&path, Some(other), "").await, Code::PermissionDenied);
+                continue;
+            }
             _ => Code::NotFound,
         };
         assert_eq!(node.code(&path, Some(other), "default").await, expected, "{path}");
