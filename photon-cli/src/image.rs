@@ -10,20 +10,23 @@ use photon_runtime::{
     operator::{Alone, confirm},
     output::Output,
 };
-use plasmavmc_proto::v1::{DeleteImageRequest, GetImageRequest, Image as Found, ListImagesRequest};
+use plasmavmc_proto::v1::{
+    CaptureImageRequest, DeleteImageRequest, GetImageRequest, Image as Found, ListImagesRequest,
+};
 
 use self::row::ImageRow;
 use crate::{
     connect::PlasmaVmc,
     outcome::report,
     service::{Owner, all, names::Names},
-    vm::{Session, answer, facts, given::Expected},
+    vm::{Session, answer, facts, given::Expected, transfer},
 };
 
 const IMPORT_EXAMPLES: &str = "Examples:
   photon image import debian-13-genericcloud-amd64.qcow2 --name debian
   photon image import alpine.raw.xz
-  curl --location https://example.org/alpine.qcow2 | photon image import - --name alpine
+  photon image import https://example.org/alpine.qcow2
+  photon image import appliance.ova
   photon image import vmlinuz --initrd initrd.img --kernel-arguments console=ttyS0 --name tiny";
 
 /// Verbs on images, and whose they are.
@@ -37,9 +40,19 @@ pub(crate) struct Image {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Import an image from a file, or from stdin.
+    /// Import an image from a file, a URL or stdin.
     #[command(after_help = IMPORT_EXAMPLES)]
     Import(import::Import),
+    /// Make an image of an instance's boot disk, also while it runs.
+    Capture {
+        /// The instance's name or id.
+        instance: String,
+        /// The image's name.
+        name: String,
+        /// Describe it.
+        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+        description: String,
+    },
     /// List the images, with those that are for all projects.
     List,
     /// Show an image.
@@ -72,11 +85,16 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
             let images = all_of(&session.project, &session).await?.into_iter();
             Ok(output.rows(&images.map(ImageRow::from).collect::<Vec<_>>())?)
         }
-        Verb::Show { image } => {
-            let request = GetImageRequest { project: session.project(), image: image.clone() };
-            let found = session.client.images().get_image(session.request(request)).await;
-            let row = ImageRow::from(answer(found, || format!("image {image} cannot be shown"))?);
-            facts::print(&row, &row.facts(), output)
+        Verb::Show { image } => show(&image, &session).await,
+        Verb::Capture { instance, name, description } => {
+            let failed = format!("image {name} was not made");
+            let request = CaptureImageRequest { project: session.project(), instance, name, description };
+            show(
+                &transfer::follow(session.client.transfers().capture_image(request).await, None, failed)
+                    .await?,
+                &session,
+            )
+            .await
         }
         Verb::Delete { image, yes, expected } => {
             confirm(&format!("This deletes image {image}."), yes, Alone::Done)?;
@@ -87,6 +105,13 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
             Ok(report(&format!("deleted {image}"))?)
         }
     }
+}
+
+async fn show(image: &str, session: &Session) -> Result<()> {
+    let request = GetImageRequest { project: session.project(), image: image.to_owned() };
+    let found = session.client.images().get_image(session.request(request)).await;
+    let row = ImageRow::from(answer(found, || format!("image {image} cannot be shown"))?);
+    facts::print(&row, &row.facts(), session.output)
 }
 
 /// The images of a project; all that the caller may know of, if none is named.

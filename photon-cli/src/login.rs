@@ -167,6 +167,10 @@ async fn first_call(tls: &ClientTls, address: IpAddr, timeout_s: u64) -> Result<
     let (mut client, started) = (NodesClient::with_interceptor(channel, tls.bearer()), Instant::now());
     loop {
         match client.list_nodes(request(Empty {}, Duration::from_secs(timeout_s))).await {
+            // The node has just started.
+            Err(status) if status.code() == Code::Unavailable && started.elapsed().as_secs() < timeout_s => {
+                sleep(TOKEN_DELAY / 10).await
+            }
             Err(status) if status.code() == Code::Unauthenticated && started.elapsed() < TOKEN_DELAY => {
                 sleep(TOKEN_DELAY / 10).await
             }

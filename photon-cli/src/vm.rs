@@ -3,11 +3,13 @@
 //! Whatever takes long is waited for, with a word about what is being done (`operation`). Why an instance does not run is told by
 //! `photon vm show`, in the words of its machine. What instances are made of is managed by `photon image`.
 
+mod backup;
 mod console;
 mod exec;
 pub(crate) mod facts;
 pub(crate) mod given;
 mod group;
+mod hardware;
 mod instance;
 mod key;
 mod launch;
@@ -16,13 +18,18 @@ mod moves;
 mod operation;
 mod orphan;
 mod power;
+mod screen;
 mod snapshot;
 mod ssh;
 mod template;
+mod text_file;
+pub(crate) mod transfer;
 mod typed;
 mod volume;
 
-use anyhow::Result;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use photon_runtime::output::Output;
 use tonic::{Response, Status};
@@ -38,12 +45,14 @@ const LAUNCH_EXAMPLES: &str = "Examples:
   photon vm launch debian web --cpus 2 --memory 2G --disk 20G --key ada
   photon vm launch debian web --network shop,address=10.0.0.5,group=web --network backup
   photon vm launch debian web --user-data cloud-config.yaml --volume data
+  photon vm launch installer win --disk 64G --firmware secure-boot --tpm --disk-bus sata --nic e1000
   photon vm launch volume:data rescue --no-network
   photon vm launch template:web";
 
 const MOVE_EXAMPLES: &str = "Examples:
   photon vm move web
-  photon vm move web host-2 --patience 5m";
+  photon vm move web host-2 --mode paused
+  photon vm move web --cancel";
 
 const SSH_EXAMPLES: &str = "Examples:
   photon vm ssh web
@@ -68,6 +77,12 @@ const SNAPSHOT_EXAMPLES: &str = "Examples:
   photon vm snapshot list web
   photon vm snapshot restore before-upgrade
   photon vm snapshot delete before-upgrade";
+
+const BACKUP_EXAMPLES: &str = "Examples:
+  photon vm backup create web
+  photon vm backup schedule web --every 1d --keep 7 --target offsite
+  photon vm backup list web
+  photon vm backup restore ID web-2";
 
 const TEMPLATE_EXAMPLES: &str = "Examples:
   photon vm template create web debian --memory 512M
@@ -128,12 +143,12 @@ enum Verb {
     },
     #[command(flatten)]
     Power(power::Order),
-    /// Have an instance go to another machine with its disks, which are copied while it runs. Then it is restarted there.
+    /// Move an instance to another node with its disks and snapshots, without a restart.
     #[command(after_help = MOVE_EXAMPLES)]
     Move(moves::Move),
     /// Give an instance other processors, more or less memory, or a larger disk.
     Resize(instance::Resize),
-    /// Rename an instance, describe it, or change its tags.
+    /// Change the name, description, tags, hardware or CD of an instance.
     Update(instance::Update),
     /// Delete an instance, with its snapshots, and the disks and ports that were made for it; on a terminal it asks first.
     Delete(instance::Delete),
@@ -144,6 +159,19 @@ enum Verb {
         /// Its name or id.
         instance: String,
     },
+    /// Serve the screen of an instance to a VNC client on this computer.
+    #[command(alias = "vnc")]
+    Screen(screen::Screen),
+    /// Write the boot disk of an instance to a raw file, also while it runs.
+    Export {
+        /// Its name or id.
+        instance: String,
+        /// A new file, such as web.raw.
+        file: PathBuf,
+    },
+    /// Incremental backups of instances in S3: create, list, restore, delete, schedule, target.
+    #[command(after_help = BACKUP_EXAMPLES)]
+    Backup(Box<backup::Backups>),
     /// Log in to an instance with ssh.
     #[command(after_help = SSH_EXAMPLES)]
     Ssh(ssh::Login),
@@ -159,7 +187,7 @@ enum Verb {
     /// Templates, systems that have booted already, from which new instances go on in a moment: create, list, delete.
     #[command(subcommand, after_help = TEMPLATE_EXAMPLES)]
     Template(template::TemplateVerb),
-    /// Volumes, disks that outlive instances: create, list, show, grow, attach, detach, delete.
+    /// Volumes, disks that outlive instances: create, list, show, grow, attach, detach, export, move, delete.
     #[command(subcommand, after_help = VOLUME_EXAMPLES)]
     Volume(volume::VolumeVerb),
     /// Public keys of SSH, whose owners may log in to new instances: import, list, delete.
@@ -206,6 +234,19 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         Verb::Delete(wanted) => instance::delete(wanted, &session).await,
         Verb::Log(wanted) => console::log(wanted, &session).await,
         Verb::Console { instance } => console::open(&instance, &session).await,
+        Verb::Screen(wanted) => screen::run(wanted, &session).await,
+        Verb::Export { instance, file } => {
+            let disk = instance::find(&instance, &session).await?.volumes.into_iter().next();
+            transfer::export(
+                disk.with_context(|| format!("instance {instance} has no disk"))?.volume_id,
+                &file,
+                &session,
+            )
+            .await
+        }
+        Verb::Backup(wanted) => {
+            backup::run(*wanted, &session, PrismNet::connect(context, timeout_s).ok()).await
+        }
         Verb::Exec(wanted) => exec::run(wanted, &session).await,
         Verb::Snapshot(verb) => snapshot::run(verb, &session).await,
         Verb::Template(verb) => template::run(verb, &session).await,

@@ -41,7 +41,18 @@ pub(crate) struct S3Options {
     region: String,
     /// The CA of its certificate. Default: those of this host.
     #[arg(long, value_name = "FILE")]
-    pub(super) ca: Option<PathBuf>,
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl S3Options {
+    /// With its secret. `location` is what it is needed for.
+    pub(crate) fn account(&self, location: &str) -> Result<Account> {
+        let given = self.endpoint.clone().zip(self.access_key.clone());
+        let (endpoint, access_key) =
+            given.ok_or_else(|| Misuse(format!("{location} needs --endpoint and --access-key")))?;
+        let (secret_key, session_token) = storage::secrets(self.secret_key_file.as_deref())?;
+        Ok(Account { endpoint, region: self.region.clone(), access_key, secret_key, session_token })
+    }
 }
 
 /// A file or folder.
@@ -69,13 +80,8 @@ impl Location {
             scheme.eq_ignore_ascii_case("s3") && !bucket.is_empty(),
             Misuse("expected a path, or s3://BUCKET/PATH with --endpoint URL".to_owned())
         );
-        let given = options.endpoint.clone().zip(options.access_key.clone());
-        let (endpoint, access_key) =
-            given.ok_or_else(|| Misuse(format!("{text} needs --endpoint and --access-key")))?;
-        let (secret_key, session_token) = storage::secrets(options.secret_key_file.as_deref())?;
-        let account =
-            Account { endpoint, region: options.region.clone(), access_key, secret_key, session_token };
-        let s3 = storage::open(account, &options.ca.clone().map_or(Trusted::System, Trusted::Ca))?;
+        let s3 =
+            storage::open(options.account(text)?, &options.ca.clone().map_or(Trusted::System, Trusted::Ca))?;
         Ok(Self::Remote {
             s3: Arc::new(s3),
             bucket: bucket.to_owned(),

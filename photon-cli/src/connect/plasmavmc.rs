@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use plasmavmc_proto::v1::{
-    consoles_client::ConsolesClient, groups_client::GroupsClient, images_client::ImagesClient,
-    instances_client::InstancesClient, key_pairs_client::KeyPairsClient, machines_client::MachinesClient,
-    operations_client::OperationsClient, projects_client::ProjectsClient, snapshots_client::SnapshotsClient,
-    templates_client::TemplatesClient, volumes_client::VolumesClient,
+    backups_client::BackupsClient, consoles_client::ConsolesClient, groups_client::GroupsClient,
+    images_client::ImagesClient, instances_client::InstancesClient, key_pairs_client::KeyPairsClient,
+    machines_client::MachinesClient, operations_client::OperationsClient, projects_client::ProjectsClient,
+    snapshots_client::SnapshotsClient, templates_client::TemplatesClient, transfers_client::TransfersClient,
+    volumes_client::VolumesClient,
 };
 use tonic::Request;
 
@@ -56,6 +57,16 @@ impl PlasmaVmc {
     /// Calls on consoles, and on programs in guests.
     pub(crate) fn consoles(&self) -> ConsolesClient<Caller> {
         ConsolesClient::new(self.caller.clone()).max_decoding_message_size(PRINTED_BYTES_MAX)
+    }
+
+    /// Calls on backups and their targets.
+    pub(crate) fn backups(&self) -> BackupsClient<Caller> {
+        BackupsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Long calls that read disks.
+    pub(crate) fn transfers(&self) -> TransfersClient<Caller> {
+        TransfersClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// Calls on images.

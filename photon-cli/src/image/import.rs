@@ -12,7 +12,7 @@ use tonic::Request;
 
 use super::{
     row::ImageRow,
-    source::{STDIN, Source},
+    source::{self, STDIN, Source},
 };
 use crate::{
     failure::Misuse,
@@ -23,12 +23,12 @@ use crate::{
 /// So many messages are read ahead.
 const PIECES_AHEAD: usize = 4;
 /// How compressed files end. PlasmaVMC unpacks them.
-const COMPRESSED: [&str; 3] = ["gz", "xz", "zst"];
+const COMPRESSED: [&str; 4] = ["bz2", "gz", "xz", "zst"];
 
 /// An image as it shall be.
 #[derive(Debug, Args)]
 pub(super) struct Import {
-    /// The file, which may be compressed; - is stdin.
+    /// The file or its URL; - is stdin. It may be compressed, or an OVA.
     file: PathBuf,
     /// Its name. Default: that of the file, without its ending.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
@@ -36,6 +36,9 @@ pub(super) struct Import {
     /// What the file is. Default: what its first bytes say.
     #[arg(long, value_enum)]
     format: Option<Format>,
+    /// Of an OVA or tar archive with several disks: the one to import.
+    #[arg(long, value_name = "FILE")]
+    member: Option<String>,
     /// Refuse the file unless it has this SHA-256.
     #[arg(long, value_name = "DIGITS", default_value = "", hide_default_value = true)]
     sha256: String,
@@ -116,6 +119,7 @@ impl Import {
             format: format.map(Format::number).unwrap_or_default(),
             sha256: self.sha256.to_ascii_lowercase(),
             is_public: self.public,
+            member: self.member.clone().unwrap_or_default(),
             memory_mib_min: self.memory.unwrap_or_default(),
             kernel_arguments: self.kernel_arguments.clone(),
             tags: given::tags(self.tags.clone()),
@@ -125,6 +129,7 @@ impl Import {
 
 /// What an image is called by its file.
 fn name_of(file: &Path) -> Result<String> {
+    let file = source::url(file).and_then(|url| url.split(['?', '#']).next()).map_or(file, Path::new);
     let is_compressed = file.extension().is_some_and(|found| COMPRESSED.iter().any(|known| found == *known));
     let packed = if is_compressed { file.file_stem().map(Path::new) } else { None };
     let name = packed.unwrap_or(file).file_stem().unwrap_or_default().to_string_lossy().into_owned();

@@ -68,6 +68,12 @@ impl Progress {
         self.0.inc_length(bytes);
     }
 
+    /// Takes over what a server reports.
+    pub(crate) fn set(&self, done: u64, total: u64) {
+        self.0.set_length(total);
+        self.0.set_position(done);
+    }
+
     /// Adds to the bytes that have arrived.
     pub(crate) fn add(&self, bytes: u64) {
         self.0.inc(bytes);

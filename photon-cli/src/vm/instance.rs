@@ -20,6 +20,7 @@ use super::{
     facts,
     given::{self, Expected},
     group,
+    hardware::{Devices, Platform},
     names::Names,
     operation::{self, Wait},
     volume,
@@ -41,6 +42,8 @@ pub(super) struct Update {
     tags: Vec<(String, String)>,
     #[command(flatten)]
     expected: Expected,
+    #[command(flatten)]
+    devices: Devices,
 }
 
 /// What an instance has from now on.
@@ -110,7 +113,7 @@ pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> 
 /// # Errors
 /// As above.
 pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { instance, naming: Naming { name, description }, recovers, tags, expected } = wanted;
+    let Update { instance, naming: Naming { name, description }, recovers, tags, expected, devices } = wanted;
     let request = UpdateInstanceRequest {
         project: session.project(),
         instance: instance.clone(),
@@ -118,6 +121,8 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         name,
         description,
         recovers,
+        hardware: devices.request(&Platform::default()),
+        cdrom: devices.cdrom,
         tags: (!tags.is_empty()).then(|| Tags { tags: given::tags(tags) }),
         ..UpdateInstanceRequest::default()
     };

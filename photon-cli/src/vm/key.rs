@@ -1,7 +1,7 @@
 //! `photon vm key`: public keys of SSH, whose owners may log in to new instances.
 
 use std::{
-    env, fs, io,
+    env, fs,
     path::{Path, PathBuf},
 };
 
@@ -11,11 +11,13 @@ use photon_runtime::output::Row;
 use plasmavmc_proto::v1::{DeleteKeyPairRequest, ImportKeyPairRequest, KeyPair, ListKeyPairsRequest};
 use serde::Serialize;
 
-use super::{Session, all, answer, called, given};
+use super::{Session, all, answer, called, given, text_file};
 use crate::{failure::Misuse, outcome::report};
 
 /// What `ssh-keygen` calls the files, the best one first.
 const USUAL: [&str; 3] = ["id_ed25519.pub", "id_ecdsa.pub", "id_rsa.pub"];
+/// How PuTTY's public keys begin.
+const RFC_4716: &str = "---- BEGIN SSH2 PUBLIC KEY";
 /// What is in every file with a private key.
 const PRIVATE: &str = "PRIVATE KEY-----";
 
@@ -56,7 +58,7 @@ struct KeyRow {
 
 impl From<KeyPair> for KeyRow {
     fn from(key: KeyPair) -> Self {
-        let KeyPair { id, project_id, name, public_key, fingerprint, created_unix_ms } = key;
+        let KeyPair { id, project_id, name, public_key, fingerprint, created_unix_ms, .. } = key;
         Self { id, project_id, name, public_key, fingerprint, created_unix_ms }
     }
 }
@@ -80,7 +82,12 @@ pub(super) async fn run(verb: KeyVerb, session: &Session) -> Result<()> {
             let home = env::var_os("HOME").map(PathBuf::from).unwrap_or_default();
             let (file, public_key) = read(file.as_deref(), &home.join(".ssh"))?;
             let name = name.unwrap_or_else(|| name_of(&file, &public_key));
-            let request = ImportKeyPairRequest { project: session.project(), name: name.clone(), public_key };
+            let request = ImportKeyPairRequest {
+                project: session.project(),
+                name: name.clone(),
+                public_key,
+                ..Default::default()
+            };
             let imported = key_pairs.import_key_pair(session.request(request)).await;
             let imported = answer(imported, || format!("there is no new key {name}"))?;
             Ok(session.output.row(&KeyRow::from(imported))?)
@@ -110,16 +117,17 @@ fn read(file: Option<&Path>, folder: &Path) -> Result<(PathBuf, String)> {
         let words = format!("there is no key in {}; to make one: ssh-keygen -t ed25519", folder.display());
         return Err(Misuse(words).into());
     };
-    let text = match fs::read_to_string(&file) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => String::new(),
-        read => read.with_context(|| format!("{} cannot be read", file.display()))?,
-    };
+    let data = fs::read(&file).with_context(|| format!("{} cannot be read", file.display()))?;
+    let text = text_file::decode(&data).unwrap_or_default();
     let shown = file.display();
     if text.contains(PRIVATE) {
         let words = format!(
             "{shown} is your private key, which nobody else may have; the public one is in {shown}.pub"
         );
         return Err(Misuse(words).into());
+    }
+    if text.trim_start().starts_with(RFC_4716) {
+        return Ok((file, text));
     }
     let keys: Vec<&str> =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
@@ -137,7 +145,13 @@ fn read(file: Option<&Path>, folder: &Path) -> Result<(PathBuf, String)> {
 
 /// What a key is called that nobody has named: by its comment, or else by its file.
 fn name_of(file: &Path, public_key: &str) -> String {
-    let comment = given::stem(public_key.splitn(3, ' ').nth(2).unwrap_or_default());
+    let comment = given::stem(
+        public_key
+            .splitn(3, [' ', '\t'])
+            .nth(2)
+            .filter(|_| !public_key.contains(RFC_4716))
+            .unwrap_or_default(),
+    );
     let file = file.file_stem().map(|stem| given::stem(&stem.to_string_lossy())).unwrap_or_default();
     if comment.is_empty() { file } else { comment }
 }

@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use photon_runtime::output::remark;
 use plasmavmc_proto::v1::{CreateInstanceRequest, InterfaceSpec, Operation, create_instance_request::Source};
 use tokio::time::sleep;
 use tonic::{Response, Status};
@@ -12,9 +13,10 @@ use uuid::Uuid;
 use super::{
     Session, answer,
     given::{self, shown},
+    hardware::{Devices, Platform},
     instance,
     operation::{self, Wait},
-    ssh,
+    ssh, text_file,
 };
 use crate::{connect::PrismNet, failure::Misuse};
 
@@ -31,6 +33,13 @@ pub(super) struct Launch {
     /// template, from which it goes on.
     #[arg(value_name = "IMAGE", value_parser = given::source)]
     source: Source,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// All but what it is made of.
+#[derive(Debug, Args)]
+pub(super) struct Options {
     /// Its name, also in its networks: letters, digits and hyphens. Default: that of the image, with a number behind it.
     name: Option<String>,
     #[command(flatten)]
@@ -55,6 +64,10 @@ pub(super) struct Launch {
     off: bool,
     #[command(flatten)]
     wait: Wait,
+    #[command(flatten)]
+    platform: Platform,
+    #[command(flatten)]
+    devices: Devices,
 }
 
 /// How much it has.
@@ -66,7 +79,7 @@ struct Size {
     /// Memory, such as 512M or 2G. Default: what the image needs, or 1G.
     #[arg(long, value_name = "SIZE", value_parser = given::memory)]
     memory: Option<u32>,
-    /// Size of its disk, such as 20G. Default: that of the image.
+    /// Size of its disk, such as 20G. Default: that of the image. With an ISO image, this makes an empty disk.
     #[arg(long, value_name = "SIZE", value_parser = given::disk)]
     disk: Option<u64>,
 }
@@ -127,6 +140,13 @@ impl FirstBoot {
     fn user_data(&self) -> Result<Vec<u8>> {
         let Some(file) = &self.user_data else { return Ok(Vec::new()) };
         let data = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
+        let (data, is_known) = text_file::user_data(data);
+        if !is_known {
+            remark(&format!(
+                "warning: cloud-init ignores {}, which begins with neither #cloud-config nor #!",
+                file.display()
+            ));
+        }
         if data.len() > USER_DATA_BYTES_MAX {
             let (file, limit) = (file.display(), shown(USER_DATA_BYTES_MAX as u64));
             let words = format!("{file} is too long: at most {limit} are accepted; let it fetch the rest");
@@ -136,17 +156,17 @@ impl FirstBoot {
     }
 }
 
-impl Launch {
+impl Options {
     /// All in one request.
-    fn request(self, project: String) -> Result<CreateInstanceRequest> {
+    fn request(self, origin: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
         let user_data = self.first_boot.user_data()?;
         Ok(CreateInstanceRequest {
-            project,
             name: self.name.unwrap_or_default(),
             description: self.description.unwrap_or_default(),
             cpus: self.size.cpus.unwrap_or_default(),
             memory_mib: self.size.memory.unwrap_or_default(),
-            source: Some(self.source),
+            hardware: self.devices.request(&self.platform),
+            cdrom: self.devices.cdrom.unwrap_or_default(),
             disk_bytes: self.size.disk.unwrap_or_default(),
             volumes: self.volumes,
             has_no_interface: self.wiring.no_network,
@@ -161,6 +181,7 @@ impl Launch {
             tags: given::tags(self.tags),
             recovers: self.place.recovers,
             client_token: Uuid::new_v4().to_string(),
+            ..origin
         })
     }
 }
@@ -170,11 +191,26 @@ impl Launch {
 /// # Errors
 /// Why there is none, or why it does not run.
 pub(super) async fn run(wanted: Launch, session: &Session, networks: Option<PrismNet>) -> Result<()> {
+    let origin = CreateInstanceRequest {
+        project: session.project(),
+        source: Some(wanted.source),
+        ..Default::default()
+    };
+    launch(origin, wanted.options, session, networks).await
+}
+
+/// The same from a request that says only what it is made of.
+pub(super) async fn launch(
+    origin: CreateInstanceRequest,
+    wanted: Options,
+    session: &Session,
+    networks: Option<PrismNet>,
+) -> Result<()> {
     let wait = Wait { no_wait: wanted.wait.no_wait };
-    let mut request = wanted.request(session.project())?;
+    let mut request = wanted.request(origin)?;
     let needs_key = request.key_pairs.is_empty()
         && !request.has_no_interface
-        && matches!(request.source, Some(Source::Image(_)));
+        && !matches!(request.source, Some(Source::Volume(_)));
     if needs_key && let Some(networks) = networks {
         request.public_key = ssh::default_key(&networks).await.unwrap_or_default();
     }
@@ -220,7 +256,11 @@ mod tests {
 
     fn request(words: &str) -> Result<CreateInstanceRequest> {
         let typed = Typed::try_parse_from(["launch"].into_iter().chain(words.split(' ')))?;
-        typed.launch.request("shop".to_owned())
+        typed.launch.options.request(CreateInstanceRequest {
+            project: "shop".to_owned(),
+            source: Some(typed.launch.source),
+            ..Default::default()
+        })
     }
 
     #[test]

@@ -2,16 +2,16 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_runtime::output::Row;
+use photon_runtime::output::{Row, remark};
 use plasmavmc_proto::v1::{
     CordonMachineRequest, ListMachinesRequest, Machine, RemoveMachineRequest, Resources,
 };
 use serde::Serialize;
 
 use super::{
-    Session, answer,
+    Session, answer, called,
     given::{GIB, MIB, shown},
-    moves,
+    moves, volume,
 };
 use crate::outcome::report;
 
@@ -25,7 +25,7 @@ pub(crate) enum MachineVerb {
         /// Its name, as `photon vm machine list` shows it.
         machine: String,
     },
-    /// Have all instances go to other machines, and put no new one there. Each is restarted.
+    /// Move all instances and detached volumes to other nodes, and put no new instance there.
     Drain {
         /// Its name.
         machine: String,
@@ -141,6 +141,12 @@ pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
         MachineVerb::Remove { machine } => {
             let request = session.request(RemoveMachineRequest { machine: machine.clone() });
             answer(machines.remove_machine(request).await, || format!("machine {machine} was not removed"))?;
+            for left in volume::detached_at(&machine, session).await.unwrap_or_default() {
+                remark(&format!(
+                    "warning: the data of volume {} is still on {machine}",
+                    called(&left.name, &left.id)
+                ));
+            }
             Ok(report(&format!("removed {machine}"))?)
         }
     }

@@ -1,14 +1,16 @@
 //! `photon vm move` and `photon vm machine drain`: instances that go to other machines.
 
 use anyhow::{Context as _, Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use photon_runtime::output::remark;
-use plasmavmc_proto::v1::{Instance, MoveInstanceRequest};
+use plasmavmc_proto::v1::{Instance, MoveInstanceRequest, MoveMode, Power, Volume};
+use tonic::Status;
 
 use super::{
     Session, answer, called, instance,
     operation::{self, Wait},
     power::{Which, WhichEnds},
+    transfer, volume,
 };
 use crate::outcome::report;
 
@@ -20,18 +22,35 @@ pub(super) struct Move {
     /// The machine that it goes to, as `photon vm machine list` shows it. Default: one that has room. Its own machine: it stays after all.
     #[arg(default_value = "", hide_default_value = true)]
     machine: String,
+    /// How the guest gets there. Default: live where both nodes allow it; otherwise, and with --now or --patience, restart.
+    #[arg(long, value_enum, ignore_case = true)]
+    mode: Option<Mode>,
+    /// End a move that is under way. The instance stays where it is.
+    #[arg(long, conflicts_with_all = ["machine", "mode"])]
+    cancel: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Mode {
+    /// Copy its memory while it runs.
+    Live = MoveMode::Live as isize,
+    /// Pause it while its memory is copied.
+    Paused = MoveMode::Paused as isize,
+    /// Shut it down, and boot it there.
+    Restart = MoveMode::Restart as isize,
 }
 
 /// Moves an instance, and waits until it is there.
 ///
 /// # Errors
 /// The call's status, or why it does not get there, under a sentence that says so.
-pub(super) async fn run(Move { ends, machine }: Move, session: &Session) -> Result<()> {
+pub(super) async fn run(Move { ends, machine, mode, cancel }: Move, session: &Session) -> Result<()> {
     let Which { instance: named, wait } = &ends.which;
     let request = MoveInstanceRequest {
         project: session.project(),
         instance: named.clone(),
-        machine,
+        machine: if cancel { instance::find(named, session).await?.machine } else { machine },
+        mode: mode.map_or(0, |mode| mode as i32),
         patience_s: ends.patience_s(),
     };
     instance::print(go(request, wait, session).await?, session).await
@@ -52,20 +71,46 @@ pub(super) async fn drain(machine: &str, session: &Session) -> Result<()> {
                 report(&format!("moved {name} to {machine}"))?;
             }
             Err(error) => {
-                remark(&format!("{name} stays: {error:#}"));
+                remark(&format!("{name} stays: {}", reason(&error)));
+                left.push(name);
+            }
+        }
+    }
+    for Volume { id, name, .. } in volume::detached_at(machine, session).await? {
+        let name = format!("volume {}", called(&name, &id));
+        match transfer::move_volume(&id, String::new(), session).await {
+            Ok(()) => report(&format!("moved {name}"))?,
+            Err(error) => {
+                remark(&format!("{name} stays: {}", reason(&error)));
                 left.push(name);
             }
         }
     }
     match left.as_slice() {
         [] => Ok(report(&format!("no instances are left at {machine}"))?),
-        left => bail!("{} of its instances are still at machine {machine}: {}", left.len(), left.join(", ")),
+        left => bail!(
+            "{} of its instances and volumes are still at machine {machine}: {}",
+            left.len(),
+            left.join(", ")
+        ),
     }
+}
+
+fn reason(error: &anyhow::Error) -> String {
+    error
+        .downcast_ref::<Status>()
+        .map_or_else(|| error.root_cause().to_string(), |status| status.message().to_owned())
 }
 
 async fn go(request: MoveInstanceRequest, wait: &Wait, session: &Session) -> Result<Option<Instance>> {
     let named = request.instance.clone();
     let failed = || format!("instance {named} is not moved");
     let begun = session.client.instances().move_instance(session.request(request)).await;
-    operation::until_done(answer(begun, failed)?, wait, session).await.with_context(failed)
+    let begun = answer(begun, failed)?;
+    if let Some(instance) =
+        begun.instance.as_ref().filter(|it| it.move_mode() == MoveMode::Restart && it.power() != Power::Off)
+    {
+        remark(&format!("{} is restarted on {}", instance.name, instance.destination));
+    }
+    operation::until_done(begun, wait, session).await.with_context(failed)
 }

@@ -2,6 +2,8 @@
 
 mod row;
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use photon_runtime::operator::{Alone, confirm};
@@ -17,6 +19,7 @@ use super::{
     instance,
     names::Names,
     operation::{self, Wait},
+    transfer,
 };
 use crate::{image, outcome::report};
 
@@ -55,6 +58,20 @@ pub(super) enum VolumeVerb {
         volume: String,
         #[command(flatten)]
         wait: Wait,
+    },
+    /// Write a volume to a raw file, also while a guest uses it.
+    Export {
+        /// Its name or id.
+        volume: String,
+        /// A new file, such as data.raw.
+        file: PathBuf,
+    },
+    /// Move a detached volume to another node.
+    Move {
+        /// Its name or id.
+        volume: String,
+        /// The node. Default: one that has capacity.
+        machine: Option<String>,
     },
     /// Delete a volume with all that is on it; on a terminal it asks first. No instance may have it.
     Delete {
@@ -111,6 +128,11 @@ pub(super) async fn run(verb: VolumeVerb, session: &Session) -> Result<()> {
         }
         VolumeVerb::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
         VolumeVerb::Detach { volume, wait } => detach(&volume, &wait, session).await,
+        VolumeVerb::Export { volume, file } => transfer::export(volume, &file, session).await,
+        VolumeVerb::Move { volume, machine } => {
+            transfer::move_volume(&volume, machine.unwrap_or_default(), session).await?;
+            print(find(&volume, session).await?, session).await
+        }
         VolumeVerb::Delete { volume, yes, expected } => {
             confirm(&format!("This deletes volume {volume} with all that is on it."), yes, Alone::Done)?;
             let (project, expected_version) = (session.project(), expected.version);
@@ -131,6 +153,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         size_bytes: size.unwrap_or_default(),
         image,
         tags: given::tags(tags),
+        ..Default::default()
     };
     let created = session.client.volumes().create_volume(session.request(request)).await;
     print(answer(created, || format!("volume {name} was not created"))?, session).await
@@ -138,7 +161,12 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
 
 async fn attach(volume: String, instance: String, wait: &Wait, session: &Session) -> Result<()> {
     let failed = format!("instance {instance} does not have volume {volume}");
-    let request = AttachVolumeRequest { project: session.project(), instance, volume: volume.clone() };
+    let request = AttachVolumeRequest {
+        project: session.project(),
+        instance,
+        volume: volume.clone(),
+        device: String::new(),
+    };
     let begun = session.client.instances().attach_volume(session.request(request)).await;
     let begun = answer(begun, || failed.clone())?;
     operation::until_done(begun, wait, session).await.context(failed)?;
@@ -173,6 +201,15 @@ async fn all_of(session: &Session) -> Result<Vec<Volume>> {
         Ok((page.volumes, page.next_page_token))
     })
     .await
+}
+
+/// The volumes that no instance has, and whose data is on a node.
+pub(super) async fn detached_at(machine: &str, session: &Session) -> Result<Vec<Volume>> {
+    Ok(all_of(session)
+        .await?
+        .into_iter()
+        .filter(|volume| volume.machine == machine && volume.instance_id.is_empty())
+        .collect())
 }
 
 /// What the volumes are called.

@@ -1,6 +1,7 @@
 //! The control API: thin shells over [`crate::editor`], [`crate::status`] and the machine's part. A request is let in, what it names is found, and
 //! it is carried out; no rule stands here.
 
+mod backups;
 mod caller;
 mod consoles;
 mod copies;
@@ -19,6 +20,7 @@ mod projects;
 mod remains;
 mod snapshots;
 mod templates;
+mod transfers;
 mod volumes;
 mod wire;
 
@@ -31,6 +33,7 @@ use uuid::Uuid;
 use self::caller::Caller;
 pub(crate) use self::{ec2::Spot, errands::Errands, peers::Peers, remains::clear};
 use crate::{
+    backups::Targets,
     editor::{EditError, Editor, Stored},
     images::Images,
     keeper::Keeper,
@@ -53,6 +56,7 @@ pub(crate) struct Api {
     pub(crate) peers: Peers,
     pub(crate) errands: Errands,
     pub(crate) spot: Spot,
+    pub(crate) backups: Targets,
 }
 
 /// Something in a project, by its id.

@@ -57,6 +57,9 @@ pub struct Config {
     pub ec2: Option<Ec2Config>,
     /// Where the machine keeps its guests with their disks, and images while they are in use or on their way.
     pub data_dir: PathBuf,
+    /// The keys that the secrets of backup targets are sealed under. Without it, backups go to the storage of images only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sealing_keys_file: Option<PathBuf>,
 }
 
 /// `[node]`
@@ -81,6 +84,8 @@ pub struct NodeConfig {
     pub disk_gib: Option<u64>,
     /// The first of 65,536 user ids that nobody else has. Each guest runs as one of them.
     pub first_user: u32,
+    /// The folder with UEFI firmware, as the Debian package `ovmf` has it.
+    pub ovmf_dir: PathBuf,
 }
 
 /// How processors are virtualized.
@@ -133,6 +138,7 @@ impl Default for Config {
             images: None,
             networks: NetworksConfig::default(),
             ec2: None,
+            sealing_keys_file: None,
             data_dir: PathBuf::from("/var/lib/plasmavmc"),
         }
     }
@@ -150,6 +156,7 @@ impl Default for NodeConfig {
             memory_mib: None,
             disk_gib: None,
             first_user: FIRST_USER,
+            ovmf_dir: PathBuf::from("/usr/share/OVMF"),
         }
     }
 }

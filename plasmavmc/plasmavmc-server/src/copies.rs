@@ -6,6 +6,7 @@
 
 mod files;
 mod retention;
+mod transfer;
 mod ways;
 
 use std::{collections::BTreeSet, io, net::IpAddr, sync::Arc};
@@ -53,6 +54,8 @@ pub(crate) struct Writer {
     pub(crate) key: String,
     /// Whatever there is is of no use.
     pub(crate) is_new: bool,
+    /// But for its snapshots, which were just sent.
+    pub(crate) keeps_snapshots: bool,
 }
 
 impl Copies {
@@ -71,7 +74,7 @@ impl Copies {
         let _alone = self.turn.lock().await;
         let (size_bytes, version) = self.admit(writer).await?;
         self.hypervisor.end_export(writer.volume).await?;
-        if writer.is_new {
+        if writer.is_new && !writer.keeps_snapshots {
             self.files.dispose(writer.volume).await?;
             self.files.volumes.begin_copy(writer.volume, version.0)?;
         }
@@ -136,7 +139,7 @@ impl Copies {
     /// The file of a copy. It has all data in itself, whatever the volume is made of.
     async fn ready(&self, writer: &Writer, size_bytes: u64) -> Result<Disk, VolumeError> {
         let volumes = &self.files.volumes;
-        if !writer.is_new && !volumes.has(writer.volume)? {
+        if (!writer.is_new || writer.keeps_snapshots) && !volumes.has(writer.volume)? {
             return Err(io::Error::from(io::ErrorKind::NotFound).into());
         }
         volumes.ready(writer.volume, size_bytes, None).await

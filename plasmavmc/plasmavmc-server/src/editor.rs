@@ -9,6 +9,7 @@ mod copies;
 mod disks;
 mod draft;
 mod groups;
+mod hardware;
 mod host_names;
 mod images;
 mod instances;
@@ -22,9 +23,12 @@ mod read;
 mod recovery;
 mod removal;
 mod requests;
+mod rollback;
 mod room;
+mod schedules;
 mod snapshots;
 mod templates;
+mod volume_moves;
 mod volumes;
 
 use metadata_store::{StoreError, Version};
@@ -34,7 +38,7 @@ use uuid::Uuid;
 
 use self::draft::Draft;
 pub(crate) use self::{
-    attachments::{AttachVolume, DetachVolume, PutVolume},
+    attachments::{AttachVolume, DetachVolume, PutVolume, ReleaseVolume},
     copies::{CountCopy, PlaceCopy},
     groups::{CreateGroup, DeleteGroup},
     host_names::Prospect,
@@ -48,8 +52,13 @@ pub(crate) use self::{
     projects::{CloseProject, LimitProject},
     recovery::{EndLease, RecoverInstance, Recovery, SettleLease},
     removal::{DeleteInstance, ForgetInstance},
-    snapshots::{CreateSnapshot, DeleteSnapshot, EndSnapshot, ForgetSnapshot, RestoreSnapshot},
+    rollback::{Failed, RollBack},
+    schedules::{NoteBackup, ScheduleBackups},
+    snapshots::{
+        CreateSnapshot, CreateTemporarySnapshot, DeleteSnapshot, EndSnapshot, ForgetSnapshot, RestoreSnapshot,
+    },
     templates::{CreateTemplate, DeleteTemplate, NoteTemplate},
+    volume_moves::{BeginVolumeMove, EndVolumeMove},
     volumes::{CreateVolume, DeleteVolume, UpdateVolume},
 };
 use crate::{
@@ -120,6 +129,11 @@ pub(crate) enum EditError {
     /// No machine takes it.
     #[error(transparent)]
     NoRoom(#[from] Refusals),
+    #[error("node {machine} cannot run the instance: {why}")]
+    Unsupported { machine: String, why: String },
+    /// The state of something forbids it.
+    #[error("{0}")]
+    Precondition(&'static str),
     #[error("there is no other machine")]
     Alone,
     #[error("the instance is on its way to another machine; wait until it is there")]

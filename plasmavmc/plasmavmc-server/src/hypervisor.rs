@@ -14,6 +14,8 @@ mod adopt;
 mod agent;
 mod arguments;
 mod boards;
+mod capabilities;
+mod cdrom;
 #[path = "guard/charge.rs"]
 mod charge;
 mod clone;
@@ -33,13 +35,16 @@ mod lease;
 mod leased;
 mod limits;
 mod memory;
+mod migration;
 mod monitor;
 mod order;
 mod pairs;
 mod parts;
+mod peripherals;
 mod record;
 mod snapshots;
 mod template;
+mod tpm;
 mod trouble;
 mod users;
 #[path = "guard/vigil.rs"]
@@ -66,9 +71,9 @@ use uuid::Uuid;
 use self::{
     accelerator::Accelerator,
     boards::Boards,
-    charge::Charge,
+    charge::{Charge, INCOMING},
     files::Open,
-    folder::Folder,
+    folder::{DEPARTING, FROZEN, Folder},
     launch::Guard,
     limits::{Limits, Share},
     memory::Memory,
@@ -81,12 +86,16 @@ pub(crate) use self::{
     console::Console,
     guest::{Activity, Guest},
     lease::since_boot,
+    migration::{Layout, MigrationProgress},
     order::{Boot, Disk, Format, Nic, Order},
     pairs::{Pair, Way},
     template::{DISK as TEMPLATE_DISK, Template},
     trouble::Trouble,
 };
-use crate::config::{Accelerate, NodeConfig};
+use crate::{
+    config::{Accelerate, NodeConfig},
+    hardware::Capabilities,
+};
 
 /// A guard whose guest has ended says so in much less time.
 const SAYS_WHY_WITHIN: Duration = Duration::from_secs(2);
@@ -105,6 +114,8 @@ pub(crate) struct Hypervisor(Arc<Parts>);
 struct Parts {
     qemu: PathBuf,
     boards: Boards,
+    capabilities: Capabilities,
+    ovmf_dir: PathBuf,
     accelerator: Accelerator,
     guard: Guard,
     limits: Limits,
@@ -139,6 +150,8 @@ impl Hypervisor {
         folder::private(&folder)?;
         Ok(Self(Arc::new(Parts {
             qemu: node.qemu.clone(),
+            capabilities: capabilities::probe(node, &accelerator).await?,
+            ovmf_dir: node.ovmf_dir.clone(),
             boards,
             accelerator,
             guard: Guard::find()?,
@@ -162,6 +175,7 @@ impl Hypervisor {
 
     /// The same for a guest that shares its memory. Nobody may have it yet.
     async fn begin(&self, order: &Order, memory: Option<Memory>) -> Result<Guest, Trouble> {
+        let order = &Order { has_vhost: self.offers_vhost(order), ..order.clone() };
         let folder = Arc::new(Folder::make(self.place(order.id))?);
         if folder.is_inhabited()? {
             return Err(Trouble::Runs);
@@ -172,8 +186,22 @@ impl Hypervisor {
         let before = folder.record()?;
         let board = self.0.boards.choose(before.as_ref().map(|before| before.board.as_str()));
         let seats = Seats::arrange(&before.map(|before| before.seats).unwrap_or_default(), order);
-        let order = order.clone();
-        let record = Record { order: Order { seed: None, ..order.clone() }, board, seats };
+        folder.set_mark(INCOMING, false)?;
+        let record =
+            Record { order: Order { seed: None, ..order.clone() }, board, seats, is_migrated_clone: false };
+        self.spawn(folder, order.clone(), record, memory).await
+    }
+
+    /// Starts QEMU in a folder where none runs.
+    async fn spawn(
+        &self,
+        folder: Arc<Folder>,
+        order: Order,
+        record: Record,
+        memory: Option<Memory>,
+    ) -> Result<Guest, Trouble> {
+        [DEPARTING, FROZEN].into_iter().try_for_each(|mark| folder.set_mark(mark, false))?;
+        tpm::stop(&folder).await?;
         folder.write_record(&record)?;
         let (parts, place, shape) = (Arc::clone(&self.0), Arc::clone(&folder), record.clone());
         let launched = spawn_blocking(move || parts.launch(&place, &order, &shape, memory)).await;
@@ -181,6 +209,7 @@ impl Hypervisor {
         let met = Guest::meet(Arc::clone(&folder), record, &self.0.limits).await;
         if met.is_err() {
             folder.vacate(SAYS_WHY_WITHIN).await?;
+            tpm::stop(&folder).await?;
         }
         match met {
             Err(Trouble::Ended) => match folder.ending()? {
@@ -208,6 +237,7 @@ impl Hypervisor {
     pub(crate) async fn forget(&self, id: Uuid) -> io::Result<()> {
         if let Some(folder) = Folder::find(self.place(id))? {
             folder.clear().await?;
+            tpm::stop(&folder).await?;
             fs::remove_dir_all(folder.path())?;
         }
         self.0.limits.lift(id);
@@ -233,6 +263,18 @@ impl Parts {
         memory: Option<Memory>,
     ) -> Result<(), Trouble> {
         let (mut open, mut files) = Open::all(folder, order)?;
+        files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
+        if let Some((code, _)) = order.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
+            files.firmware = Some(open.add(files::disk(&self.ovmf_dir.join(code), true)?));
+        }
+        files.tpm = self.start_tpm(folder, order)?.map(|socket| open.add(socket));
+        if order.has_vhost {
+            files.vhosts = order
+                .nics
+                .iter()
+                .map(|_| files::vhost().map(|device| open.add(device)))
+                .collect::<Result<_, _>>()?;
+        }
         files.shared = memory.map(|memory| open.share(folder, memory)).transpose()?;
         let charge = Charge {
             program: self.qemu.clone(),
@@ -242,9 +284,7 @@ impl Parts {
             group: self.accelerator.group,
             lease: order.is_leased.then(|| self.lease.clone()),
         };
-        let overhead_mib = Accelerator::overhead_mib(order.memory_mib);
-        let share = Share { memory_mib: order.memory_mib + overhead_mib, cpus: order.cpus };
-        let settle = |guard| self.limits.set(order.id, guard, share);
+        let settle = |guard| self.limits.set(order.id, guard, Share::of(order));
         Ok(self.guard.start(folder, order.id, (&charge, open.0), settle)?)
     }
 }

@@ -7,6 +7,7 @@
 //! - An image is in object storage as a whole before its record is made, and so is a copy on a machine's disk before it is used.
 //! - What may name other files is opened by no program but QEMU's, which runs as a user that owns nothing, and only after its header was read.
 
+mod archive;
 mod arrival;
 mod copies;
 mod fetch;
@@ -16,6 +17,7 @@ mod kept;
 mod refusal;
 mod storage;
 pub(crate) mod tools;
+mod truncation;
 mod writer;
 
 use std::{
@@ -37,7 +39,7 @@ use uuid::Uuid;
 
 pub(crate) use self::refusal::Refusal;
 use self::{
-    arrival::{Named, receive},
+    arrival::{Named, Sent, receive},
     copies::Copies,
     headers::Kind,
     kept::{Kept, keep},
@@ -163,11 +165,25 @@ impl Images {
         spec: &ImageSpec,
         pieces: impl Stream<Item = Result<Piece, Status>> + Send,
     ) -> Result<ImageRecord, ImageError> {
-        let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
+        self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         let named = Named::new(kind(spec.format()), &spec.sha256)?;
-        let sent = receive(&self.data_dir, &named, pieces).await?;
+        self.store(id, spec, receive(&self.data_dir, &named, pieces).await?).await
+    }
+
+    /// The same for a file of this node.
+    pub(crate) async fn import_file(
+        &self,
+        id: Uuid,
+        spec: &ImageSpec,
+        file: std::fs::File,
+    ) -> Result<ImageRecord, ImageError> {
+        self.store(id, spec, Sent { image: writer::Written::read(file).await?, initrd: None }).await
+    }
+
+    async fn store(&self, id: Uuid, spec: &ImageSpec, sent: Sent) -> Result<ImageRecord, ImageError> {
+        let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         let sha256 = sent.image.sha256.clone();
-        let kept = keep(sent, &named, &self.data_dir).await?;
+        let kept = keep(sent, kind(spec.format()), &spec.member, &self.data_dir).await?;
         for (name, part) in &kept.parts {
             if let Err(error) = storage.put(id, name, part).await {
                 // Whoever waits hears of the failure soon; where object storage is away, this is tried again by `delete`.

@@ -7,11 +7,14 @@
 //! Guests go on when the process ends, and the next one finds them. Only one process at a time looks after them, and it tells nobody
 //! anything before it has found them all.
 
+mod backups;
+mod claims;
 mod copies;
 mod crew;
 pub(crate) mod figures;
 mod guests;
 mod host_shutdown;
+mod incoming;
 mod job;
 mod lease;
 mod past;
@@ -23,6 +26,7 @@ mod steps;
 mod sweep;
 mod templates;
 mod there;
+mod transfers;
 mod truth;
 mod words;
 mod worker;
@@ -33,7 +37,7 @@ use metadata_store::Version;
 use photon_records::Feed;
 use photon_runtime::{Context, StartError};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
     time::timeout,
 };
@@ -41,6 +45,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::{
+    claims::Claims,
     crew::Crew,
     figures::Figures,
     guests::Guests,
@@ -53,6 +58,7 @@ use self::{
     templates::{Nursery, Templates},
 };
 use crate::{
+    backups::Targets,
     config::{Config, NodeConfig},
     copies::{Copies, Ways},
     editor::{Author, Editor},
@@ -90,10 +96,8 @@ pub(crate) struct Parts<'a> {
 /// The guests of this machine. Clones are of the same.
 #[derive(Debug, Clone)]
 pub(crate) struct Keeper {
-    machine: Arc<str>,
     plans: watch::Receiver<Arc<Plan>>,
-    guests: Guests,
-    copies: Copies,
+    tools: Arc<Tools>,
 }
 
 impl Keeper {
@@ -110,12 +114,10 @@ impl Keeper {
         context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
         let (volumes, own) = (Volumes::new(data_dir)?, (machine.as_str().into(), node.address));
         let copies = Copies::new(own, editor.clone(), hypervisor.clone(), volumes.clone());
-        let (own, guests) = (machine.as_str().into(), Guests::default());
-        let keeper = Self { machine: own, plans: plans.clone(), guests, copies };
         let templates = Templates::open(data_dir, hypervisor.clone(), plans.clone())?;
         let reports = Reports::default();
         let figures = Figures {
-            machine: Arc::clone(&keeper.machine),
+            machine: machine.as_str().into(),
             data_dir: data_dir.to_owned(),
             reports: reports.clone(),
             hosts: editor.hosts().clone(),
@@ -126,7 +128,10 @@ impl Keeper {
             machine,
             hypervisor,
             volumes,
-            copies: keeper.copies.clone(),
+            copies,
+            backups: Targets::new(editor.store().clone(), config),
+            claims: Claims::default(),
+            transfers: Semaphore::new(transfers::CONCURRENT_MAX),
             ways: Ways::new(editor.hosts().clone(), context),
             images,
             networks,
@@ -134,29 +139,30 @@ impl Keeper {
             reports,
             tally: figures.show(&context.metrics),
             diary: Diary::open(data_dir)?,
-            guests: keeper.guests.clone(),
+            guests: Guests::default(),
             templates,
             lease: Lease::default(),
             host_shutdown: HostShutdown::new(data_dir),
             leaving: CancellationToken::new(),
         };
-        context.tasks.spawn_critical("keeper", keep(Arc::new(tools), host, plans, context.clone()));
+        let keeper = Self { plans: plans.clone(), tools: Arc::new(tools) };
+        context.tasks.spawn_critical("keeper", keep(Arc::clone(&keeper.tools), host, plans, context.clone()));
         Ok(keeper)
     }
 
     /// The guest of an instance, if it runs here, or has run last.
     pub(crate) fn guest(&self, instance: Uuid) -> Option<Guest> {
-        self.guests.get(instance)
+        self.tools.guests.get(instance)
     }
 
     /// The copies that other machines have here.
     pub(crate) fn copies(&self) -> &Copies {
-        &self.copies
+        &self.tools.copies
     }
 
     /// What this machine is called.
     pub(crate) fn machine(&self) -> &str {
-        &self.machine
+        &self.tools.machine
     }
 
     /// What this machine works by now.
@@ -180,6 +186,7 @@ fn host(
         accelerator_reason: accelerator_reason.to_owned(),
         node: config.registry.machine(),
         api: config.asked_at(context),
+        capabilities: Some(hypervisor.capabilities().clone()),
     })
 }
 
@@ -202,6 +209,10 @@ async fn keep(tools: Arc<Tools>, host: HostRecord, mut plans: watch::Receiver<Ar
     let nursery = Nursery::new(Arc::clone(&tools), plans.clone());
     tell_version(&tools, host.node.clone(), plans.clone(), &context);
     let mut others = accompany(&tools, host, (sweeper, nursery));
+    let keeper = Keeper { plans: plans.clone(), tools: Arc::clone(&tools) };
+    others.spawn(async move {
+        keeper.tools.leaving.run_until_cancelled(Box::pin(keeper.run_schedules())).await;
+    });
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
         crew.follow(&plan);

@@ -15,6 +15,7 @@
 //! - No file of a guest's is read before its header was looked at, and no guest's process may do more than run the guest.
 
 mod api;
+mod backups;
 #[cfg(test)]
 #[path = "../../../photon/photon-runtime/tests/support/budget.rs"]
 mod budget;
@@ -22,6 +23,7 @@ mod config;
 mod copies;
 mod deletions;
 mod editor;
+mod hardware;
 mod holdings;
 mod hosts;
 mod hypervisor;
@@ -32,6 +34,7 @@ mod metadata;
 mod networks;
 mod open_ssh;
 mod plan;
+mod progress;
 mod reports;
 mod seed;
 mod server;

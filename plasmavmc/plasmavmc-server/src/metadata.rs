@@ -2,6 +2,7 @@
 //!
 //! [`FlareDbMetadataStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
 
+pub(crate) mod backups;
 pub(crate) mod keys;
 pub(crate) mod records;
 

@@ -3,8 +3,9 @@
 //! Ports are made before there is an instance, and deleted after its guest has ended. What is left if whoever makes them dies in between is
 //! found by who they say they are for ([`leftovers::Leftover`]).
 
-mod device;
+pub(crate) mod device;
 mod leftovers;
+mod lookup;
 mod plugs;
 mod ports;
 

@@ -109,7 +109,11 @@ impl Instance {
         let others = snapshots.values().flat_map(|snapshot| snapshot.volumes.iter().copied());
         let volume = |id: Uuid| Some((id, Arc::clone(wanted.volumes.get(id)?)));
         let volumes: BTreeMap<Uuid, Arc<VolumeRecord>> = own.chain(others).filter_map(volume).collect();
-        let images = volumes.values().filter_map(|volume| volume.image).chain(owned.record.image);
+        let images = volumes
+            .values()
+            .filter_map(|volume| volume.image)
+            .chain(owned.record.image)
+            .chain(owned.record.cdrom);
         let image = |id: Uuid| Some((id, Arc::clone(wanted.images.get(id)?)));
         let images = images.filter_map(image).collect();
         Self { id, owned, volumes, images, snapshots }

@@ -12,16 +12,18 @@ use photon_runtime::{
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        consoles_server::ConsolesServer, copies_server::CopiesServer, groups_server::GroupsServer,
-        guests_server::GuestsServer, images_server::ImagesServer, instances_server::InstancesServer,
-        key_pairs_server::KeyPairsServer, machines_server::MachinesServer,
+        backups_server::BackupsServer, consoles_server::ConsolesServer, copies_server::CopiesServer,
+        groups_server::GroupsServer, guests_server::GuestsServer, images_server::ImagesServer,
+        instances_server::InstancesServer, key_pairs_server::KeyPairsServer, machines_server::MachinesServer,
         operations_server::OperationsServer, projects_server::ProjectsServer,
-        snapshots_server::SnapshotsServer, templates_server::TemplatesServer, volumes_server::VolumesServer,
+        snapshots_server::SnapshotsServer, templates_server::TemplatesServer,
+        transfers_server::TransfersServer, volumes_server::VolumesServer,
     },
 };
 
 use crate::{
     api::{self, Api, Errands, Peers, Spot, ec2::Ec2},
+    backups::Targets,
     config::{Config, Ec2Config},
     editor::Editor,
     hosts::Hosts,
@@ -37,11 +39,22 @@ const STREAMS: &[&str] = &[
     "/photon.plasmavmc.v1.Operations/WatchOperation",
     "/photon.plasmavmc.v1.Consoles/ReadConsole",
     "/photon.plasmavmc.v1.Consoles/OpenConsole",
+    "/photon.plasmavmc.v1.Consoles/OpenScreen",
+    "/photon.plasmavmc.v1.Copies/ReceiveGuest",
+    "/photon.plasmavmc.v1.Transfers/CreateBackup",
+    "/photon.plasmavmc.v1.Transfers/ExportVolume",
+    "/photon.plasmavmc.v1.Transfers/CaptureImage",
+    "/photon.plasmavmc.v1.Transfers/MoveVolume",
 ];
 
 /// An image takes as long as it is large, and a program as long as it likes.
-const FINISHING: &[&str] =
-    &["/photon.plasmavmc.v1.Images/ImportImage", "/photon.plasmavmc.v1.Consoles/RunProgram"];
+const FINISHING: &[&str] = &[
+    "/photon.plasmavmc.v1.Images/ImportImage",
+    "/photon.plasmavmc.v1.Consoles/RunProgram",
+    "/photon.plasmavmc.v1.Copies/ReceiveVolume",
+    "/photon.plasmavmc.v1.Backups/DeleteBackup",
+    "/photon.plasmavmc.v1.Backups/ListBackups",
+];
 
 /// The PlasmaVMC server.
 #[derive(Debug)]
@@ -129,7 +142,18 @@ pub(crate) async fn start(
     };
     let (guests, peers) = (Guests::follow(store, hosts), Peers::new(context));
     let (errands, spot) = (Errands::new(context.tasks.clone()), Spot::new(config));
-    Ok(Api { editor, guests, projects, images, networks, keeper, peers, errands, spot })
+    Ok(Api {
+        editor,
+        guests,
+        projects,
+        images,
+        networks,
+        keeper,
+        peers,
+        errands,
+        spot,
+        backups: Targets::new(store.clone(), config),
+    })
 }
 
 /// What the process serves on its own port.
@@ -157,6 +181,8 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(SnapshotsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(GroupsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TemplatesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(BackupsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(TransfersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(CopiesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

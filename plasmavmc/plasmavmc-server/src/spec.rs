@@ -4,6 +4,7 @@
 //! not people's to say (ids, whose something is, where it is), and what is named and so has to be looked up, is filled in by [`crate::editor`].
 
 mod group;
+mod hardware;
 mod image;
 mod instance;
 mod interface;
@@ -23,6 +24,7 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     group::group,
+    hardware::hardware,
     image::image,
     instance::{DISKS_MAX, client_token, instance, new_instance, patience},
     key_pair::key_pair,
@@ -93,7 +95,7 @@ pub(crate) fn host_name(wanted: &str) -> Result<String, Invalid> {
     name(&wanted.to_ascii_lowercase())
 }
 
-fn text(field: &str, wanted: &str) -> Result<String, Invalid> {
+pub(crate) fn text(field: &str, wanted: &str) -> Result<String, Invalid> {
     text_within(field, wanted, TEXT_BYTES_MAX)
 }
 
@@ -116,7 +118,7 @@ fn tags(wanted: &HashMap<String, String>) -> Result<BTreeMap<String, String>, In
     wanted.iter().map(tag).collect()
 }
 
-fn in_range<T: PartialOrd + Copy + fmt::Display>(
+pub(crate) fn in_range<T: PartialOrd + Copy + fmt::Display>(
     field: &str,
     found: T,
     accepted: RangeInclusive<T>,

@@ -9,7 +9,9 @@
 //! - Whoever changes a file here has looked at its header before. A guest that runs has its disks to itself: QEMU's locks say so.
 
 mod begun;
+mod content;
 mod files;
+mod nbd;
 mod trash;
 
 use std::{
@@ -24,7 +26,11 @@ use photon_runtime::WholeFile;
 use uuid::Uuid;
 
 use self::files::{change, create, is_qcow2, is_unknown, name, open, remove};
-pub(crate) use self::trash::Trashed;
+pub(crate) use self::{
+    content::{CHUNK_BYTES, StagedVolume},
+    nbd::NbdDisk,
+    trash::Trashed,
+};
 use crate::{
     hypervisor::{Disk, Format},
     images::{
@@ -218,7 +224,8 @@ impl Volumes {
             remove(&copied)?;
             File::open(folder)?.sync_all()
         });
-        Ok(deleted.await?)
+        deleted.await?;
+        Ok(self.remove_unused_tpm(id)?)
     }
 
     /// All that there are.

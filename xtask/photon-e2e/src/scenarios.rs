@@ -42,6 +42,7 @@ mod scripts;
 mod signatures;
 mod suites;
 mod syscalls;
+mod systems;
 mod typed;
 mod up;
 mod writers;

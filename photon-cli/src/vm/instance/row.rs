@@ -10,8 +10,10 @@ use crate::{
     dns::told::utc,
     service::{called, names::Names},
     vm::{
+        backup::ScheduleRow,
         facts::{Fact, facts, tags},
         given::{MIB, shown},
+        hardware::HardwareRow,
         typed,
     },
 };
@@ -63,10 +65,18 @@ pub(in crate::vm) struct InstanceRow {
     host_name: String,
     recovers: bool,
     destination: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hardware: Option<HardwareRow>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    cdrom_image_id: String,
+    #[serde(skip)]
+    cdrom: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_schedule: Option<ScheduleRow>,
 }
 
 impl From<AttachedVolume> for AttachedRow {
-    fn from(AttachedVolume { volume_id, ends_with_instance, size_bytes }: AttachedVolume) -> Self {
+    fn from(AttachedVolume { volume_id, ends_with_instance, size_bytes, .. }: AttachedVolume) -> Self {
         Self { volume_id, ends_with_instance, size_bytes }
     }
 }
@@ -108,6 +118,10 @@ impl InstanceRow {
             host_name: instance.host_name,
             recovers: instance.recovers,
             destination: instance.destination,
+            hardware: instance.hardware.map(HardwareRow::from),
+            cdrom: images.of(&instance.cdrom_image_id),
+            cdrom_image_id: instance.cdrom_image_id,
+            backup_schedule: instance.backup_schedule.map(ScheduleRow::from),
         }
     }
 
@@ -144,6 +158,9 @@ impl InstanceRow {
             ("processors", self.cpus.to_string()),
             ("memory", self.memory()),
             ("image", self.image.clone()),
+            ("hardware", self.hardware.as_ref().map(HardwareRow::summary).unwrap_or_default()),
+            ("cd", self.cdrom.clone()),
+            ("backups", self.backup_schedule.as_ref().map(ScheduleRow::summary).unwrap_or_default()),
         ];
         let disks = self.volumes.iter().map(|volume| ("disk", volume.words(volumes)));
         let interfaces = self.interfaces.iter().map(|interface| ("network", interface.words()));
@@ -207,8 +224,12 @@ mod tests {
             addresses: vec!["10.0.0.5".to_owned(), "fd00:1::5".to_owned()],
             ..NetworkInterface::default()
         };
-        let volume =
-            AttachedVolume { volume_id: "v".to_owned(), ends_with_instance: true, size_bytes: 20 << 30 };
+        let volume = AttachedVolume {
+            device: String::new(),
+            volume_id: "v".to_owned(),
+            ends_with_instance: true,
+            size_bytes: 20 << 30,
+        };
         let instance = Instance {
             id: "i".to_owned(),
             name: "web".to_owned(),

@@ -64,6 +64,14 @@ impl VolumeRow {
             ("volume", called(&self.name, &self.id)),
             ("size", shown(self.size_bytes)),
             ("instance", self.instance.clone()),
+            (
+                "in guests",
+                self.id
+                    .replace('-', "")
+                    .get(12..)
+                    .map(|serial| format!("/dev/disk/by-id/virtio-{serial}"))
+                    .unwrap_or_default(),
+            ),
             ("machine", self.machine.clone()),
             ("copy at", self.copies.join(", ")),
             ("image", self.image.clone()),

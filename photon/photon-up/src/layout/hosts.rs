@@ -87,8 +87,9 @@ impl Layout {
         let net = self.nets.iter().find(|net| net.id == host.id).or_else(|| self.nets.first());
         let networks = net.map(|net| format!("[networks]\napi = \"{}\"\n\n", self.endpoint(net.port)));
         Ok(format!(
-            "data_dir = {}\n\n{}\n[metadata]\n{}\n{}{}{}{}{}",
+            "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n{}{}{}{}{}",
             quoted(&self.folder.join(host.name())),
+            quoted(&self.sealing_keys()),
             self.common("plasmavmc", &host.id.to_string(), host.port, host.admin_port),
             self.metadata("plasmavmc"),
             if host.has_machine { node.as_str() } else { "" },

@@ -12,12 +12,16 @@ use plasmavmc_proto::v1::{
     OpenConsoleRequest, OpenConsoleResponse, ReadConsoleRequest, ReadConsoleResponse, RunProgramRequest,
     RunProgramResponse, consoles_server::Consoles,
 };
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::UnixStream,
+};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     Api,
     caller::Caller,
-    peers::{Papers, Peer},
+    peers::{Papers, Seat},
 };
 use crate::{
     editor::{EditError, Stored},
@@ -31,34 +35,69 @@ const SHOWN_BYTES: u64 = 2 << 10;
 const TIMEOUT_S: u32 = 60;
 const TIMEOUT_S_MAX: u32 = 3_600;
 
-/// Who has the guest of an instance.
-enum Seat {
-    Here(Guest),
-    There(Box<Peer>),
-}
-
 impl Api {
     /// Where the guest of an instance is.
-    async fn seat(&self, stored: &Stored<InstanceRecord>, papers: Papers) -> Result<Seat, Status> {
-        let machine = &stored.record.machine;
-        if let Some(keeper) = self.keeper.as_ref().filter(|keeper| keeper.machine() == machine) {
-            let off = || Status::failed_precondition(format!("instance {} does not run", stored.record.name));
-            return keeper.guest(stored.id).map(Seat::Here).ok_or_else(off);
-        }
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
-        match sight.hosts.get(machine).filter(|_| sight.has(machine)) {
-            Some(host) => {
-                self.peers.at(machine, &host.record.api, papers).map(|peer| Seat::There(Box::new(peer)))
-            }
-            None => Err(Status::unavailable(format!("machine {machine} is away, and the instance with it"))),
+    async fn seat(&self, stored: &Stored<InstanceRecord>, papers: Papers) -> Result<Seat<Guest>, Status> {
+        let off = || Status::failed_precondition(format!("instance {} does not run", stored.record.name));
+        match self.node(&stored.record.machine, papers).await? {
+            Seat::Here(keeper) => keeper.guest(stored.id).map(Seat::Here).ok_or_else(off),
+            Seat::There(peer) => Ok(Seat::There(peer)),
         }
     }
+
+    /// Connects a caller with the screen or the serial console.
+    async fn attach(
+        &self,
+        request: Request<Streaming<OpenConsoleRequest>>,
+        is_screen: bool,
+    ) -> Result<Response<Output>, Status> {
+        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let mut typed = request.into_inner();
+        let first = typed.message().await?.unwrap_or_default();
+        let stored = self.get(&caller, &first.project, (Kind::Instance, &first.instance)).await?;
+        let shown = match self.seat(&stored, papers).await? {
+            Seat::Here(guest) if is_screen => relay(guest.screen().await?, typed),
+            Seat::Here(guest) => talk(guest.console(), first.data, typed),
+            Seat::There(mut peer) => {
+                let first =
+                    OpenConsoleRequest { project: stored.project, instance: stored.id.to_string(), ..first };
+                // If the caller is gone, so is the call that goes on from here.
+                let request =
+                    peer.request(stream::iter([first]).chain(typed.filter_map(|typed| ready(typed.ok()))));
+                let answered = if is_screen {
+                    peer.consoles.open_screen(request).await
+                } else {
+                    peer.consoles.open_console(request).await
+                };
+                answered.map_err(|status| peer.refusal(&status))?.into_inner().boxed()
+            }
+        };
+        Ok(Response::new(shown))
+    }
+}
+
+type Output = BoxStream<'static, Result<OpenConsoleResponse, Status>>;
+
+/// Passes bytes both ways, until either side ends.
+fn relay(socket: UnixStream, mut input: Streaming<OpenConsoleRequest>) -> Output {
+    let (reader, mut writer) = socket.into_split();
+    let upload = async move {
+        while let Ok(Some(message)) = input.message().await
+            && writer.write_all(&message.data).await.is_ok()
+        {}
+    };
+    let download = stream::try_unfold(reader, |mut reader| async move {
+        let mut data = Vec::with_capacity(64 << 10);
+        Ok((reader.read_buf(&mut data).await? > 0).then_some((OpenConsoleResponse { data }, reader)))
+    });
+    download.take_until(upload).boxed()
 }
 
 #[tonic::async_trait]
 impl Consoles for Api {
     type ReadConsoleStream = BoxStream<'static, Result<ReadConsoleResponse, Status>>;
-    type OpenConsoleStream = BoxStream<'static, Result<OpenConsoleResponse, Status>>;
+    type OpenConsoleStream = Output;
+    type OpenScreenStream = Output;
 
     async fn read_console(
         &self,
@@ -85,24 +124,15 @@ impl Consoles for Api {
     async fn open_console(
         &self,
         request: Request<Streaming<OpenConsoleRequest>>,
-    ) -> Result<Response<Self::OpenConsoleStream>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
-        let mut typed = request.into_inner();
-        let first = typed.message().await?.unwrap_or_default();
-        let stored = self.get(&caller, &first.project, (Kind::Instance, &first.instance)).await?;
-        let shown = match self.seat(&stored, papers).await? {
-            Seat::Here(guest) => talk(guest.console(), first.data, typed),
-            Seat::There(mut peer) => {
-                let (project, instance) = (stored.project, stored.id.to_string());
-                let first = OpenConsoleRequest { project, instance, ..first };
-                // If the caller is gone, so is the call that goes on from here.
-                let rest = typed.filter_map(|typed| ready(typed.ok()));
-                let request = peer.request(stream::iter([first]).chain(rest));
-                let answered = peer.consoles.open_console(request).await;
-                answered.map_err(|status| peer.refusal(&status))?.into_inner().boxed()
-            }
-        };
-        Ok(Response::new(shown))
+    ) -> Result<Response<Output>, Status> {
+        self.attach(request, false).await
+    }
+
+    async fn open_screen(
+        &self,
+        request: Request<Streaming<OpenConsoleRequest>>,
+    ) -> Result<Response<Output>, Status> {
+        self.attach(request, true).await
     }
 
     async fn run_program(

@@ -1,26 +1,60 @@
 //! What the processes of other machines ask for, whose volumes have copies at this one.
 
+use futures::stream::{self, BoxStream};
 use plasmavmc_proto::v1::{
-    CloseCopyRequest, CloseCopyResponse, OpenCopyRequest, OpenCopyResponse, copies_server,
+    CloseCopyRequest, CloseCopyResponse, OpenCopyRequest, OpenCopyResponse, ReceiveGuestRequest,
+    ReceiveGuestResponse, ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::{Api, caller::Caller};
-use crate::copies::{Copies, Writer, hex};
+use crate::{
+    copies::{Writer, hex},
+    keeper::Keeper,
+};
 
 /// What a key has.
 const KEY_BYTES: usize = 32;
 
 impl Api {
-    fn copies(&self) -> Result<&Copies, Status> {
-        let none = || Status::failed_precondition("there are no volumes here; this process has no machine");
-        self.keeper.as_ref().map(|keeper| keeper.copies()).ok_or_else(none)
+    fn own_node(&self) -> Result<&Keeper, Status> {
+        self.keeper.as_ref().ok_or_else(|| {
+            Status::failed_precondition("there are no volumes here; this process has no machine")
+        })
     }
 }
 
 #[tonic::async_trait]
 impl copies_server::Copies for Api {
+    type ReceiveGuestStream = BoxStream<'static, Result<ReceiveGuestResponse, Status>>;
+
+    async fn receive_volume(
+        &self,
+        request: Request<Streaming<ReceiveVolumeRequest>>,
+    ) -> Result<Response<ReceiveVolumeResponse>, Status> {
+        Caller::admit_machine(&request)?;
+        let mut messages = request.into_inner();
+        let first = messages.message().await?.unwrap_or_default();
+        self.own_node()?
+            .copies()
+            .receive(id("volume_id", &first.volume_id)?, &first.machine, messages)
+            .await?;
+        Ok(Response::new(ReceiveVolumeResponse {}))
+    }
+
+    async fn receive_guest(
+        &self,
+        request: Request<Streaming<ReceiveGuestRequest>>,
+    ) -> Result<Response<Self::ReceiveGuestStream>, Status> {
+        Caller::admit_machine(&request)?;
+        let mut messages = request.into_inner();
+        let first = messages.message().await?.unwrap_or_default();
+        let load =
+            self.own_node()?.receive_guest(id("instance_id", &first.instance_id)?, first, messages).await?;
+        Ok(Response::new(Box::pin(stream::once(async { load.await.map(|()| ReceiveGuestResponse {}) }))))
+    }
+
     async fn open_copy(
         &self,
         request: Request<OpenCopyRequest>,
@@ -37,8 +71,9 @@ impl copies_server::Copies for Api {
             machine: request.machine,
             key: hex(&request.key),
             is_new: request.is_new,
+            keeps_snapshots: request.keeps_snapshots,
         };
-        let copies = self.copies()?;
+        let copies = self.own_node()?.copies();
         let port = copies.open(&writer).await?.into();
         let address = copies.address.map(|address| address.to_string()).unwrap_or_default();
         Ok(Response::new(OpenCopyResponse { address, port }))
@@ -50,7 +85,7 @@ impl copies_server::Copies for Api {
     ) -> Result<Response<CloseCopyResponse>, Status> {
         Caller::admit_machine(&request)?;
         let volume = id("volume_id", &request.get_ref().volume_id)?;
-        self.copies()?.close(volume).await?;
+        self.own_node()?.copies().close(volume).await?;
         Ok(Response::new(CloseCopyResponse {}))
     }
 }

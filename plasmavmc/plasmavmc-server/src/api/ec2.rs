@@ -6,10 +6,11 @@
 //!
 //! # What is different
 //! - Wherever an id is taken, so is a name.
-//! - A subnet is a network. Instances are in its subnets of IPv4 and IPv6 at once.
+//! - A project is one VPC. A subnet is a network. Instances are in its subnets of IPv4 and IPv6 at once.
 //! - Each instance is described as a reservation of its own.
 //! - What is asked for by a parameter that is not there, is refused.
 
+mod attributes;
 mod call;
 mod console;
 mod fault;
@@ -20,6 +21,7 @@ mod instances;
 mod key_pairs;
 mod known;
 mod lists;
+mod networks;
 mod orders;
 mod places;
 mod run;
@@ -137,16 +139,24 @@ fn begin(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
         "DeregisterImage" => images::deregister(call).boxed(),
         "DescribeAvailabilityZones" => places::zones(call).boxed(),
         "DescribeImages" => images::describe(call).boxed(),
+        "DescribeInstanceAttribute" => attributes::describe(call).boxed(),
         "DescribeInstanceStatus" => instances::status(call).boxed(),
         "DescribeInstanceTypes" => types::describe(call).boxed(),
         "DescribeInstances" => instances::describe(call).boxed(),
         "DescribeKeyPairs" => key_pairs::describe(call).boxed(),
         "DescribeRegions" => places::regions(call).boxed(),
+        "DescribeSecurityGroups" => networks::security_groups(call).boxed(),
+        "DescribeSubnets" => networks::subnets(call).boxed(),
         "DescribeTags" => tags::describe(call).boxed(),
         "DescribeVolumes" => volumes::describe(call).boxed(),
+        "DescribeVolumesModifications" => volumes::modifications(call).boxed(),
+        "DescribeVpcs" => networks::vpcs(call).boxed(),
         "DetachVolume" => volumes::detach(call).boxed(),
         "GetConsoleOutput" => console::output(call).boxed(),
         "ImportKeyPair" => key_pairs::import(call).boxed(),
+        "ModifyInstanceAttribute" => attributes::modify(call).boxed(),
+        "ModifyNetworkInterfaceAttribute" => attributes::modify_interface(call).boxed(),
+        "ModifyVolume" => volumes::modify(call).boxed(),
         "RebootInstances" => orders::reboot(call).boxed(),
         "RunInstances" => run::run(call).boxed(),
         "StartInstances" => orders::start(call).boxed(),

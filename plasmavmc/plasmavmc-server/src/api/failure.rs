@@ -6,7 +6,9 @@ use photon_records::code;
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
-use crate::{editor::EditError, holdings::Withheld, hypervisor::Trouble, images::ImageError};
+use crate::{
+    editor::EditError, holdings::Withheld, hypervisor::Trouble, images::ImageError, volumes::VolumeError,
+};
 
 /// Whether a change may have been made all the same.
 pub(super) fn may_have_happened(error: &EditError) -> bool {
@@ -31,6 +33,8 @@ impl From<EditError> for Status {
             | EditError::Off
             | EditError::Runs
             | EditError::Moving
+            | EditError::Unsupported { .. }
+            | EditError::Precondition(_)
             | EditError::BootsFrom { .. }
             | EditError::NotAttached { .. }
             | EditError::Apart { .. }
@@ -63,5 +67,14 @@ impl From<Trouble> for Status {
     fn from(trouble: Trouble) -> Self {
         let code = if trouble.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable };
         Self::new(code, chain(&trouble).to_string())
+    }
+}
+
+impl From<VolumeError> for Status {
+    fn from(error: VolumeError) -> Self {
+        Self::new(
+            if error.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable },
+            chain(&error).to_string(),
+        )
     }
 }

@@ -87,7 +87,11 @@ impl Api {
     }
 
     /// Makes sure that nobody sends an image for nothing. Returns how large it may be.
-    async fn ensure_is_wanted(&self, project: &str, spec: &ImageSpec) -> Result<Allowance, EditError> {
+    pub(super) async fn ensure_is_wanted(
+        &self,
+        project: &str,
+        spec: &ImageSpec,
+    ) -> Result<Allowance, EditError> {
         spec::image(spec)?;
         let held = self.editor.held(project).await?;
         held.clone().gain(Quota::Images, 1)?;
@@ -126,7 +130,17 @@ impl Api {
         if matches!(imported, Err(ImageError::Storage(_))) {
             self.forget_image(id);
         }
-        let made = self.editor.edit(&project, &author, &CreateImage { id, record: imported? }).await;
+        self.add_image((project, author), id, imported?).await
+    }
+
+    /// Makes the record of an image whose data is stored.
+    pub(super) async fn add_image(
+        &self,
+        (project, author): (String, Author),
+        id: Uuid,
+        record: ImageRecord,
+    ) -> Result<Stored<ImageRecord>, Status> {
+        let made = self.editor.edit(&project, &author, &CreateImage { id, record }).await;
         // If it may be there all the same, it needs its data.
         if made.as_ref().is_err_and(|error| !may_have_happened(error)) {
             self.forget_image(id);
@@ -136,7 +150,7 @@ impl Api {
     }
 
     /// Has the data of an image deleted that has no record.
-    fn forget_image(&self, id: Uuid) {
+    pub(super) fn forget_image(&self, id: Uuid) {
         let images = self.images.clone();
         self.errands.begin("image remains", async move { remains::delete(&images, id).await });
     }
@@ -144,7 +158,7 @@ impl Api {
 
 /// How much may be sent of an image: as much as its project may still have. Otherwise, one that never ends would fill the disk here.
 #[derive(Debug)]
-struct Allowance {
+pub(super) struct Allowance {
     held: Held,
     sent_bytes: u64,
 }

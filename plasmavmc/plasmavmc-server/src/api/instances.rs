@@ -6,7 +6,7 @@ use photon_records::Listed;
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateInstanceRequest, DeleteInstanceRequest, DetachVolumeRequest,
-    GetInstanceRequest, Instance, ListInstancesRequest, ListInstancesResponse, MoveInstanceRequest,
+    GetInstanceRequest, Instance, ListInstancesRequest, ListInstancesResponse, MoveInstanceRequest, MoveMode,
     Operation, PauseInstanceRequest, RestartInstanceRequest, RestoreSnapshotRequest, ResumeInstanceRequest,
     StartInstanceRequest, StopInstanceRequest, UpdateInstanceRequest, instances_server::Instances,
 };
@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::{Api, Place, caller::Caller, failure::may_have_happened, wire};
 use crate::{
+    backups::Manifest,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
         MoveInstance, PowerOrder, Prospect, RestoreSnapshot, SetPower, Stored, UpdateInstance,
@@ -36,6 +37,7 @@ impl Api {
         self,
         (project, author): (String, Author),
         request: CreateInstanceRequest,
+        backup: Option<Manifest>,
     ) -> Result<Stored<InstanceRecord>, Status> {
         for _ in 0..NAMES_MAX {
             let name = match self.editor.prospect(&project, &request).await? {
@@ -44,7 +46,13 @@ impl Api {
             };
             let id = Uuid::now_v7();
             let nics = self.ports(&project, (id, &name), &request).await?;
-            let change = CreateInstance { id, request: &request, host_name: &name, nics: nics.clone() };
+            let change = CreateInstance {
+                id,
+                request: &request,
+                host_name: &name,
+                nics: nics.clone(),
+                backup: backup.as_ref(),
+            };
             let made = self.editor.launch(&project, &author, &change).await;
             let needs_ports = match &made {
                 Ok((made, _)) => made.is_new,
@@ -121,7 +129,7 @@ impl Api {
     /// An instance with the sizes of its disks.
     async fn whole(&self, stored: Stored<InstanceRecord>) -> Result<Response<Instance>, Status> {
         let sight = self.guests.sight().await.map_err(EditError::from)?;
-        let disks = stored.record.disks.iter();
+        let disks = stored.record.visible_disks();
         let volumes = disks.map(|disk| self.editor.get(Kind::Volume, &stored.project, disk.volume));
         let volumes: Vec<Result<Stored<VolumeRecord>, EditError>> = join_all(volumes).await;
         let standing = sight.standing(stored.id, &stored.record);
@@ -141,10 +149,11 @@ impl Instances for Api {
         request: Request<CreateInstanceRequest>,
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let request = request.into_inner();
+        let mut request = request.into_inner();
         let project = self.project(&caller, &request.project).await?;
+        let backup = self.backup_to_restore(&caller, &mut request).await?;
         // Whoever gives up while ports are made leaves none behind.
-        let creation = self.clone().create((project, caller.author()), request);
+        let creation = self.clone().create((project, caller.author()), request, backup);
         let stored = self.errands.run("instance creation", creation.boxed()).await?;
         self.begun(stored).await
     }
@@ -251,10 +260,15 @@ impl Instances for Api {
         request: Request<MoveInstanceRequest>,
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let MoveInstanceRequest { project, instance, machine, patience_s } = request.into_inner();
+        let mode = match request.get_ref().mode() {
+            MoveMode::Unspecified if request.get_ref().patience_s.is_some() => MoveMode::Restart,
+            mode => mode,
+        };
+        let MoveInstanceRequest { project, instance, machine, patience_s, .. } = request.into_inner();
         let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
         let machine = Some(machine.as_str()).filter(|machine| !machine.is_empty());
-        let change = MoveInstance { id: place.id, machine, patience_s: patience_s.unwrap_or(PATIENCE_S) };
+        let change =
+            MoveInstance { id: place.id, machine, mode, patience_s: patience_s.unwrap_or(PATIENCE_S) };
         self.order(&caller, place, &change).await
     }
 
@@ -263,10 +277,10 @@ impl Instances for Api {
         request: Request<AttachVolumeRequest>,
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let AttachVolumeRequest { project, instance, volume } = request.into_inner();
+        let AttachVolumeRequest { project, instance, volume, device } = request.into_inner();
         let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
         let volume = self.editor.id(Kind::Volume, &place.project, &volume).await?;
-        let change = AttachVolume { id: place.id, volume };
+        let change = AttachVolume { id: place.id, volume, device };
         self.order(&caller, place, &change).await
     }
 

@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, caller::Caller, wire};
 use crate::{
-    editor::{DeleteInstance, EditError, PowerOrder, SetPower, Stored},
+    editor::{DeleteInstance, EditError, MoveInstance, PowerOrder, SetPower, Stored},
     metadata::{keys::Kind, records::InstanceRecord},
     spec::{Invalid, quoted},
     status::{Operation, Order, Outcome, Remedy, Sight},
@@ -196,6 +196,15 @@ impl Operations for Api {
         let (record, version) = match order.remedy(standing.state).map_err(refused)? {
             Remedy::Delete => {
                 self.editor.edit(&project, &author, &DeleteInstance { id, expected: version }).await?
+            }
+            Remedy::Stay => {
+                let change = MoveInstance {
+                    id,
+                    machine: Some(&record.machine),
+                    patience_s: record.patience_s,
+                    mode: v1::MoveMode::Unspecified,
+                };
+                self.editor.edit(&project, &author, &change).await?
             }
             Remedy::RunOn => {
                 self.editor.edit(&project, &author, &SetPower { id, order: PowerOrder::Start }).await?

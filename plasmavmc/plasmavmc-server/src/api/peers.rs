@@ -9,13 +9,16 @@ use photon_runtime::{
     client::{BearerToken, ClientError},
     errors::chain,
 };
-use plasmavmc_proto::v1::consoles_client::ConsolesClient;
+use plasmavmc_proto::v1::{consoles_client::ConsolesClient, transfers_client::TransfersClient};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataValue},
     service::interceptor::InterceptedService,
     transport::Channel,
 };
+
+use super::Api;
+use crate::{editor::EditError, keeper::Keeper};
 
 /// A machine that is away keeps nobody waiting for longer.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
@@ -44,6 +47,7 @@ pub(super) struct Peer {
     machine: String,
     credentials: ClientTls,
     pub(super) consoles: ConsolesClient<InterceptedService<Channel, BearerToken>>,
+    pub(super) transfers: TransfersClient<InterceptedService<Channel, BearerToken>>,
 }
 
 impl Peers {
@@ -67,7 +71,29 @@ impl Peers {
         let endpoint = credentials.endpoint(api).map_err(away)?.connect_timeout(CONNECTED_WITHIN);
         let consoles = ConsolesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer())
             .max_decoding_message_size(ANSWER_BYTES_MAX);
-        Ok(Peer { machine: machine.to_owned(), credentials, consoles })
+        let transfers = TransfersClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
+        Ok(Peer { machine: machine.to_owned(), credentials, consoles, transfers })
+    }
+}
+
+/// Who answers for a node.
+pub(super) enum Seat<T> {
+    Here(T),
+    There(Box<Peer>),
+}
+
+impl Api {
+    pub(super) async fn node(&self, machine: &str, papers: Papers) -> Result<Seat<Keeper>, Status> {
+        if let Some(keeper) = self.keeper.as_ref().filter(|keeper| keeper.machine() == machine) {
+            return Ok(Seat::Here(keeper.clone()));
+        }
+        let sight = self.guests.sight().await.map_err(EditError::from)?;
+        match sight.hosts.get(machine).filter(|_| sight.has(machine)) {
+            Some(host) => {
+                self.peers.at(machine, &host.record.api, papers).map(|peer| Seat::There(Box::new(peer)))
+            }
+            None => Err(Status::unavailable(format!("machine {machine} is away, and the instance with it"))),
+        }
     }
 }
 

@@ -6,10 +6,14 @@ use uuid::Uuid;
 
 use crate::{
     editor::Stored,
+    hardware::{Firmware, Hardware},
     hosts::Host,
-    metadata::records::{
-        DiskRecord, Format, GroupRecord, ImageRecord, InstanceRecord, KeyPairRecord, NicRecord, Power,
-        SnapshotRecord, SnapshotState, TemplateCopy, TemplateRecord, TemplateState, VolumeRecord,
+    metadata::{
+        backups::BackupSchedule,
+        records::{
+            DiskRecord, Format, GroupRecord, ImageRecord, InstanceRecord, KeyPairRecord, LiveMove, NicRecord,
+            Power, SnapshotRecord, SnapshotState, TemplateCopy, TemplateRecord, TemplateState, VolumeRecord,
+        },
     },
     status::Standing,
 };
@@ -18,6 +22,17 @@ use crate::{
 pub(super) fn instance(stored: Stored<InstanceRecord>, standing: Standing) -> v1::Instance {
     let Stored { project, id, version, record } = stored;
     v1::Instance {
+        volumes: record.visible_disks().map(|own| disk(*own, record.devices.get(&own.volume))).collect(),
+        move_mode: match (&record.destination, record.live_move) {
+            (None, _) => v1::MoveMode::Unspecified,
+            (_, None) => v1::MoveMode::Restart,
+            (_, Some(LiveMove::Running)) => v1::MoveMode::Live,
+            (_, Some(LiveMove::Paused)) => v1::MoveMode::Paused,
+        }
+        .into(),
+        hardware: record.hardware.map(hardware),
+        cdrom_image_id: optional(record.cdrom),
+        backup_schedule: record.backup_schedule.map(schedule),
         id: id.to_string(),
         project_id: project,
         name: record.name,
@@ -25,7 +40,6 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, standing: Standing) -> v1
         cpus: record.cpus,
         memory_mib: record.memory_mib,
         image_id: optional(record.image),
-        volumes: record.disks.into_iter().map(disk).collect(),
         interfaces: record.nics.into_iter().map(nic).collect(),
         power: power(record.power).into(),
         state: standing.state.into(),
@@ -47,6 +61,30 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, standing: Standing) -> v1
     }
 }
 
+fn hardware(hardware: Hardware) -> v1::Hardware {
+    let firmware = match hardware.firmware {
+        Firmware::Bios => v1::Firmware::Bios,
+        Firmware::Uefi => v1::Firmware::Uefi,
+        Firmware::SecureBoot => v1::Firmware::SecureBoot,
+    };
+    v1::Hardware {
+        firmware: firmware.into(),
+        has_tpm: hardware.has_tpm,
+        disk_bus: if hardware.has_sata_disks { v1::DiskBus::Sata } else { v1::DiskBus::Virtio }.into(),
+        nic_model: if hardware.has_e1000 { v1::NicModel::E1000 } else { v1::NicModel::Virtio }.into(),
+        boot_device: if hardware.boots_cdrom_first { v1::BootDevice::Cdrom } else { v1::BootDevice::Disk }
+            .into(),
+        cpu_model: hardware.cpu_model.unwrap_or_else(|| "auto".to_owned()),
+        cpu_features: hardware.cpu_features.into_iter().collect(),
+    }
+}
+
+fn schedule(
+    BackupSchedule { target, interval_s, keep, last_attempt_unix_ms, error }: BackupSchedule,
+) -> v1::BackupSchedule {
+    v1::BackupSchedule { target, interval_s, keep, last_attempt_unix_ms: signed(last_attempt_unix_ms), error }
+}
+
 fn power(power: Power) -> v1::Power {
     match power {
         Power::Running => v1::Power::Running,
@@ -55,8 +93,16 @@ fn power(power: Power) -> v1::Power {
     }
 }
 
-fn disk(DiskRecord { volume, ends_with_instance }: DiskRecord) -> v1::AttachedVolume {
-    v1::AttachedVolume { volume_id: volume.to_string(), ends_with_instance, size_bytes: 0 }
+fn disk(
+    DiskRecord { volume, ends_with_instance }: DiskRecord,
+    device: Option<&String>,
+) -> v1::AttachedVolume {
+    v1::AttachedVolume {
+        volume_id: volume.to_string(),
+        ends_with_instance,
+        size_bytes: 0,
+        device: device.cloned().unwrap_or_default(),
+    }
 }
 
 fn nic(nic: NicRecord) -> v1::NetworkInterface {
@@ -84,6 +130,8 @@ pub(super) fn volume(stored: Stored<VolumeRecord>) -> v1::Volume {
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
         copies: record.copies.into_iter().collect(),
+        zone: record.zone,
+        volume_type: record.volume_type,
     }
 }
 
@@ -143,6 +191,7 @@ pub(super) fn key_pair(stored: Stored<KeyPairRecord>, fingerprint: String) -> v1
         project_id: project,
         name: record.name,
         public_key: record.public_key,
+        tags: record.tags.into_iter().collect(),
         fingerprint,
         created_unix_ms: signed(record.stamp.created_unix_ms),
     }

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
-use photon_runtime::client::Endpoint;
-use photon_runtime::{ClientTls, Context, errors::chain};
+use photon_runtime::{
+    ClientTls, Context,
+    client::{BearerToken, Endpoint},
+    errors::chain,
+};
 use plasmavmc_proto::v1::{CloseCopyRequest, OpenCopyRequest, OpenCopyResponse, copies_client::CopiesClient};
 use tokio::{net::TcpStream, time::timeout};
-use tonic::Status;
+use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
 
 use crate::{editor::EditError, hosts::Hosts, hypervisor::Way};
 
@@ -54,6 +57,15 @@ impl Ways {
         let endpoint = self.endpoint(machine).await?.timeout(ANSWERED_WITHIN);
         let mut client = CopiesClient::with_interceptor(endpoint.connect_lazy(), self.own.bearer());
         client.close_copy(CloseCopyRequest { volume_id }).await.map(drop)
+    }
+
+    /// A client for long calls, which end when the other node stops answering.
+    pub(crate) async fn client(
+        &self,
+        machine: &str,
+    ) -> Result<CopiesClient<InterceptedService<Channel, BearerToken>>, Status> {
+        let endpoint = self.endpoint(machine).await?;
+        Ok(CopiesClient::with_interceptor(endpoint.connect_lazy(), self.own.bearer()))
     }
 
     async fn endpoint(&self, machine: &str) -> Result<Endpoint, Status> {

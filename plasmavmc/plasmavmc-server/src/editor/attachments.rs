@@ -2,14 +2,14 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, draft::Draft};
+use super::{Change, EditError, disks::apart, draft::Draft, hardware::check_devices};
 use crate::{
     holdings::gib,
     metadata::{
         keys::Kind,
         records::{DiskRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
-    spec::{DISKS_MAX, Invalid},
+    spec::{self, DISKS_MAX, Invalid, quoted},
 };
 
 /// Gives a volume that nobody has to an instance. If it has that already, nothing changes.
@@ -17,19 +17,21 @@ use crate::{
 pub(crate) struct AttachVolume {
     pub(crate) id: Uuid,
     pub(crate) volume: Uuid,
+    /// May be empty.
+    pub(crate) device: String,
 }
 
 impl Change for AttachVolume {
     type Made = InstanceRecord;
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let Self { id, volume } = *self;
+        let Self { id, volume, .. } = *self;
         let (version, mut record) = draft.instance(id).await?;
         if record.disks.iter().any(|disk| disk.volume == volume) {
             return Ok(record);
         }
-        ensure_stays(&record)?;
-        if record.disks.len() >= DISKS_MAX {
+        draft.ensure_disks_can_change(id, &record).await?;
+        if record.visible_disks().count() >= DISKS_MAX {
             let found = format!("one with {DISKS_MAX} volumes");
             return Err(Invalid::new("instance", found, "one with fewer").into());
         }
@@ -47,6 +49,18 @@ impl Change for AttachVolume {
             }
         }
         record.disks.push(DiskRecord { volume, ends_with_instance: false });
+        check_devices(&record)?;
+        if record.devices.values().any(|taken| *taken == self.device) {
+            return Err(Invalid::new(
+                "device",
+                quoted(&self.device),
+                "a name that no other volume of the instance has",
+            )
+            .into());
+        }
+        if !self.device.is_empty() {
+            record.devices.insert(volume, spec::text("device", &self.device)?);
+        }
         draft.order(id, version, record, "attach")
     }
 }
@@ -64,27 +78,78 @@ impl Change for DetachVolume {
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, volume } = *self;
         let (version, mut record) = draft.instance(id).await?;
-        ensure_stays(&record)?;
+        draft.ensure_disks_can_change(id, &record).await?;
+        if record.detaching.contains(&volume) {
+            return draft.order(id, version, record, "detach");
+        }
         let is_it = |disk: &DiskRecord| disk.volume == volume;
         let index = record.disks.iter().position(is_it).ok_or(EditError::NotAttached { volume })?;
         let disk = record.disks.remove(index);
         // An instance of a kernel boots from none.
-        if index == 0 && (disk.ends_with_instance || record.image.is_none()) {
+        if (index == 0 && (disk.ends_with_instance || record.image.is_none()))
+            || record.firmware_volume() == Some(volume)
+        {
             return Err(EditError::BootsFrom { volume });
         }
-        let has_data = draft.take_back(volume).await?;
-        if !has_data {
-            let give_back = |reserved: &mut ReservedRecord| {
-                reserved.volumes.remove(&volume);
-            };
-            draft.reserve(&record.machine, give_back).await?;
+        if draft.is_upgraded(&record.machine) {
+            record.detaching.insert(volume);
+        } else {
+            draft.free_volume(volume, &mut record).await?;
         }
         draft.order(id, version, record, "detach")
     }
 }
 
+/// Ends a detachment: no guest has the volume open any more. Again, it changes nothing.
+#[derive(Debug)]
+pub(crate) struct ReleaseVolume {
+    pub(crate) id: Uuid,
+    pub(crate) volume: Uuid,
+}
+
+impl Change for ReleaseVolume {
+    type Made = ();
+
+    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record) = draft.instance(self.id).await?;
+        if !record.detaching.remove(&self.volume) {
+            return Ok(());
+        }
+        draft.free_volume(self.volume, &mut record).await?;
+        draft.replace((Kind::Instance, self.id), version, &record)
+    }
+}
+
+impl Draft<'_, '_> {
+    /// Makes a volume available to other instances.
+    pub(super) async fn free_volume(
+        &mut self,
+        volume: Uuid,
+        instance: &mut InstanceRecord,
+    ) -> Result<(), EditError> {
+        instance.devices.remove(&volume);
+        let has_data = self.take_back(volume).await?;
+        if has_data {
+            Ok(())
+        } else {
+            self.free([(instance.machine.clone(), vec![volume])].into(), None).await
+        }
+    }
+
+    async fn ensure_disks_can_change(&self, id: Uuid, record: &InstanceRecord) -> Result<(), EditError> {
+        if record.hardware.as_ref().is_some_and(|hardware| hardware.has_sata_disks)
+            && !self.is_off(id, record).await?
+        {
+            return Err(EditError::Precondition(
+                "disks on SATA are attached and detached while the instance is off; stop it first",
+            ));
+        }
+        ensure_stays(record)
+    }
+}
+
 /// Refuses to change the disks of an instance that is on its way: there is room at its destination for those that it had, and they are copied.
-fn ensure_stays(record: &InstanceRecord) -> Result<(), EditError> {
+pub(super) fn ensure_stays(record: &InstanceRecord) -> Result<(), EditError> {
     if record.destination.is_some() { Err(EditError::Moving) } else { Ok(()) }
 }
 

@@ -82,7 +82,7 @@ impl Change for CountCopy<'_> {
     }
 }
 
-fn ensure_is_at(id: Uuid, record: &VolumeRecord, machine: &str) -> Result<(), EditError> {
+pub(super) fn ensure_is_at(id: Uuid, record: &VolumeRecord, machine: &str) -> Result<(), EditError> {
     match record.machine.as_deref() {
         Some(known) if known == machine => Ok(()),
         other => Err(apart(id, other.unwrap_or_default(), machine)),
@@ -91,7 +91,7 @@ fn ensure_is_at(id: Uuid, record: &VolumeRecord, machine: &str) -> Result<(), Ed
 
 impl Draft<'_, '_> {
     /// Takes room at a machine of the first of these sets that has one.
-    async fn room_for_copy(
+    pub(super) async fn room_for_copy(
         &mut self,
         id: Uuid,
         disk_gib: u64,

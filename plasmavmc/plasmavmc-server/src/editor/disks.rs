@@ -8,10 +8,12 @@ use uuid::Uuid;
 
 use super::{EditError, draft::Draft};
 use crate::{
+    backups::Manifest,
     holdings::{Quota, gib},
     metadata::{
+        backups::BackupDisk,
         keys::{self, Kind},
-        records::{DeletionRecord, DiskRecord, HostRecord, ImageRecord, Stamp, VolumeRecord},
+        records::{DeletionRecord, DiskRecord, Format, HostRecord, ImageRecord, VolumeRecord},
     },
     spec::{self, Invalid, quoted},
 };
@@ -24,10 +26,12 @@ pub(super) struct Disks {
     pub(super) new_gib: BTreeMap<Uuid, u64>,
     /// Where the data of the others is, by one of them.
     data: Option<(Uuid, String)>,
+    /// Where the UEFI variables are restored from.
+    pub(super) firmware_backup: Option<BackupDisk>,
 }
 
 impl Disks {
-    fn push(
+    pub(super) fn push(
         &mut self,
         volume: Uuid,
         record: &VolumeRecord,
@@ -70,23 +74,36 @@ impl Draft<'_, '_> {
         instance: Uuid,
         request: &CreateInstanceRequest,
         image: Option<&(Uuid, ImageRecord)>,
+        backup: Option<&Manifest>,
     ) -> Result<Disks, EditError> {
         let mut disks = Disks::default();
         if let Some(size_bytes) = spec::disk(request.disk_bytes, image.map(|(_, record)| record))? {
-            let volume = VolumeRecord {
-                name: String::new(),
-                description: String::new(),
-                size_bytes,
-                image: image.map(|(id, _)| *id),
-                machine: None,
-                twin: None,
-                copies: BTreeSet::new(),
-                instance: Some(instance),
-                tags: BTreeMap::new(),
-                stamp: Stamp::default(),
-            };
+            let image = image.filter(|(_, record)| record.format != Format::Iso).map(|(id, _)| *id);
+            let volume =
+                VolumeRecord { size_bytes, image, instance: Some(instance), ..VolumeRecord::default() };
             let (id, volume) = self.add_volume(volume).await?;
             disks.push(id, &volume, true)?;
+        }
+        if let Some(manifest) = backup {
+            for (index, disk) in manifest.disks.iter().enumerate() {
+                let backup = Some(BackupDisk {
+                    target: request.backup_target.clone(),
+                    manifest: manifest.key(),
+                    index,
+                });
+                if manifest.hardware.firmware_volume == Some(disk.volume) {
+                    disks.firmware_backup = backup;
+                    continue;
+                }
+                let volume = VolumeRecord {
+                    size_bytes: disk.size_bytes,
+                    instance: Some(instance),
+                    backup,
+                    ..VolumeRecord::default()
+                };
+                let (id, volume) = self.add_volume(volume).await?;
+                disks.push(id, &volume, disk.ends_with_instance)?;
+            }
         }
         let boots_from = match &request.source {
             Some(Source::Volume(named)) => Some(named),

@@ -12,15 +12,18 @@ use super::{
     Change, EditError,
     disks::Disks,
     draft::{Draft, expect},
+    hardware::{check_devices, check_node},
     requests::made_before,
     templates::Origin,
 };
 use crate::{
+    backups::Manifest,
+    hardware::Hardware,
     holdings::Quota,
     metadata::{
         keys::{self, Kind},
         records::{
-            FirstBootRecord, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord,
+            FirstBootRecord, Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord,
             KeyPairRecord, NicRecord, ReservedRecord, TemplateRecord,
         },
     },
@@ -36,6 +39,8 @@ pub(crate) struct CreateInstance<'a> {
     /// What it is called, as [`Editor::prospect`](super::Editor::prospect) says.
     pub(crate) host_name: &'a str,
     pub(crate) nics: Vec<NicRecord>,
+    /// The backup that the request names.
+    pub(crate) backup: Option<&'a Manifest>,
 }
 
 /// What a request for an instance has made.
@@ -51,15 +56,34 @@ impl Change for CreateInstance<'_> {
     type Made = Created;
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Created, EditError> {
-        let Self { id, request, .. } = *self;
+        let Self { id, request, backup, .. } = *self;
         if let Some(made) = made_before(draft.records.store(), draft.project, request).await? {
             return Ok(made);
         }
-        let Origin { new, image, template } = draft.origin(request).await?;
+        let Origin { mut new, image, template } = draft.origin(request).await?;
         let name = spec::host_name(self.host_name)?;
         let mut keys = draft.keys(&request.key_pairs).await?;
         keys.extend(new.first_boot.keys.clone());
-        let disks = draft.disks(id, request, image.as_ref()).await?;
+        let mut disks = draft.disks(id, request, image.as_ref(), backup).await?;
+        if template.is_none() {
+            let before =
+                backup.map(|manifest| Hardware { firmware_volume: None, ..manifest.hardware.clone() });
+            let mut hardware = draft
+                .with_cpu_features(spec::hardware(request.hardware.as_ref(), before.unwrap_or_default())?)
+                .await?;
+            draft.add_firmware_volume(id, &mut hardware, &mut disks).await?;
+            new.hardware = Some(hardware);
+        }
+        let cdrom = match image.as_ref().filter(|(_, record)| record.format == Format::Iso) {
+            Some(_) if !request.cdrom.is_empty() => {
+                return Err(
+                    Invalid::new("cdrom", "a second ISO image", "one; it can be changed later").into()
+                );
+            }
+            Some((image, _)) => image.to_string(),
+            None => request.cdrom.clone(),
+        };
+        draft.insert_cdrom(id, &mut new, &cdrom).await?;
         draft.held.gain(Quota::Instances, 1)?;
         draft.held.gain(Quota::Cpus, new.cpus.into())?;
         draft.held.gain(Quota::MemoryMib, new.memory_mib.into())?;
@@ -83,6 +107,13 @@ impl Change for CreateInstance<'_> {
             stamp: draft.stamp(),
             ..new
         };
+        check_devices(&record)?;
+        if (backup.is_some() || record.cdrom.is_some()) && !draft.is_upgraded(&record.machine) {
+            return Err(EditError::Unsupported {
+                machine: record.machine,
+                why: "it runs an older release".to_owned(),
+            });
+        }
         draft.add(Kind::Instance, id, &record)?;
         Ok(Created { instance: id, record, is_new: true })
     }
@@ -111,9 +142,12 @@ impl Change for UpdateInstance<'_> {
             },
             None => None,
         };
-        let record = spec::instance(request, before.clone(), image.as_ref())?;
-        if record.cpus < before.cpus || record.memory_mib < before.memory_mib {
-            draft.ensure_is_off(id, &before).await?;
+        let mut record = spec::instance(request, before.clone(), image.as_ref())?;
+        draft.update_hardware(id, &mut record, request).await?;
+        if (record.cpus < before.cpus || record.memory_mib < before.memory_mib)
+            && !draft.is_off(id, &before).await?
+        {
+            return Err(EditError::Runs);
         }
         draft.exchange(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
         draft.exchange(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
@@ -128,6 +162,9 @@ impl Change for UpdateInstance<'_> {
             }
         }
         draft.rename(Kind::Instance, id, &before.name, &record.name).await?;
+        if record.cdrom != before.cdrom {
+            return draft.order(id, version, record, "change the CD");
+        }
         let record = InstanceRecord { stamp: draft.restamp(&before.stamp), ..record };
         draft.replace((Kind::Instance, id), version, &record)?;
         Ok(record)
@@ -156,16 +193,17 @@ impl Draft<'_, '_> {
                 Ok(Some((id, self.image(id).await?)))
             }
             Some(Source::Volume(_) | Source::Template(_)) => Ok(None),
+            None if !request.backup.is_empty() => Ok(None),
             None => Err(Invalid::new("image", "nothing", "an image, or a volume that it boots from").into()),
         }
     }
 
-    /// Makes sure that an instance has no guest, as its machine says. It gets none without an order, which is a change of the instance.
-    async fn ensure_is_off(&self, id: Uuid, record: &InstanceRecord) -> Result<(), EditError> {
+    /// Whether an instance has no guest, as its machine says. It gets none without an order, which is a change of the instance.
+    pub(super) async fn is_off(&self, id: Uuid, record: &InstanceRecord) -> Result<bool, EditError> {
         let found = self.records.look::<GuestRecord>(&keys::guest(&record.machine, id)).await?;
         let is_off =
             |guest: &GuestRecord| guest.state == GuestState::Off && guest.generation == record.generation;
-        found.filter(|(_, guest)| is_off(guest)).map(drop).ok_or(EditError::Runs)
+        Ok(found.is_some_and(|(_, guest)| is_off(&guest)))
     }
 
     /// Public keys by the names of their key pairs.
@@ -195,10 +233,12 @@ impl Draft<'_, '_> {
             None => None,
         };
         let (own, disk_gib) = (size(record), disks.new_gib.values().sum());
+        let machine = disks.machine(given(&request.machine))?;
+        let suitable = self.suitable_nodes(machine, |host| check_node(record, host)).await?;
         let wish = Wish {
             resources: Resources { disk_gib, ..own },
-            machine: disks.machine(given(&request.machine))?,
-            among: None,
+            machine,
+            among: suitable.as_ref(),
             zone: given(&request.zone),
             group: group.as_ref().map(|(_, (_, group))| group.as_rule(&group.members)),
         };

@@ -6,14 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::Version;
 use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, draft::Draft, instances::size};
+use super::{Change, EditError, disks::apart, draft::Draft, hardware::check_node, instances::size};
 use crate::{
     holdings::gib,
     metadata::{
         keys::Kind,
-        records::{DeletionRecord, GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
+        records::{
+            DeletionRecord, GroupRecord, HostRecord, InstanceRecord, LiveMove, ReservedRecord, SnapshotState,
+            VolumeRecord,
+        },
     },
     spec,
 };
@@ -29,13 +33,14 @@ pub(crate) struct MoveInstance<'a> {
     pub(crate) machine: Option<&'a str>,
     /// How long its guest may take to switch itself off.
     pub(crate) patience_s: u32,
+    pub(crate) mode: MoveMode,
 }
 
 impl Change for MoveInstance<'_> {
     type Made = InstanceRecord;
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let Self { id, machine, patience_s } = *self;
+        let Self { id, machine, patience_s, mode } = *self;
         let patience_s = spec::patience(patience_s)?;
         let (version, record) = draft.instance(id).await?;
         let goes_to = record.destination.as_deref();
@@ -43,29 +48,71 @@ impl Change for MoveInstance<'_> {
             Some(machine) => goes_to.unwrap_or(&record.machine) == machine,
             None => goes_to.is_some(),
         };
+        let source = draft.hosts.get(&record.machine).map(|host| host.record).unwrap_or_default();
         if is_so {
-            return Ok(record);
+            let Some(destination) = goes_to.filter(|_| mode != MoveMode::Unspecified) else {
+                return Ok(record);
+            };
+            let live_move = draft.live_move(&record, &source, destination, mode)?;
+            if live_move == record.live_move {
+                return Ok(record);
+            }
+            return draft.order(id, version, InstanceRecord { live_move, patience_s, ..record }, "move");
         }
-        if let Some(snapshot) = draft.snapshots_of(id).await?.first() {
+        let snapshots = draft.snapshots_of(id).await?;
+        if let Some(snapshot) = snapshots.first().filter(|_| source.capabilities.is_none()) {
             return Err(EditError::in_use(Kind::Instance, "snapshot", snapshot.id));
         }
+        if snapshots
+            .iter()
+            .any(|snapshot| snapshot.record.is_temporary && snapshot.record.state != SnapshotState::Going)
+        {
+            return Err(EditError::Precondition(
+                "a backup or an export of the instance is running; move it afterwards",
+            ));
+        }
+        if !record.detaching.is_empty() {
+            return Err(EditError::Precondition(
+                "the guest has not released a volume that is being detached",
+            ));
+        }
         draft.keep_project();
-        // What was to be at another destination is not.
-        let mut free: BTreeMap<String, Vec<Uuid>> = BTreeMap::new();
-        free.extend(goes_to.map(|before| (before.to_owned(), Vec::new())));
         let volumes = draft.volumes(&record).await?;
-        let destination = match machine {
-            Some(machine) if machine == record.machine => None,
-            machine => Some(draft.destination((id, &record), &volumes, machine).await?),
-        };
-        draft.redirect(volumes, (destination.as_ref(), record.recovers), &mut free).await?;
-        draft.free(free, Some(id)).await?;
-        draft.tell_group((id, &record), destination.as_ref().unwrap_or(&record.machine)).await?;
-        draft.order(id, version, InstanceRecord { destination, patience_s, ..record }, "move")
+        let (mut destination, mut live_move) = (None, None);
+        if machine != Some(&record.machine) {
+            let can_start = |host: &HostRecord| match host.capabilities {
+                None if !snapshots.is_empty() => {
+                    Err("it runs an older release, which takes no snapshots".to_owned())
+                }
+                _ => check_node(&record, host),
+            };
+            let can_continue =
+                |host: &HostRecord| can_start(host).and_then(|()| check_live(&record, &source, host));
+            let mut preferences = vec![draft.suitable_nodes(machine, can_start).await?];
+            if let Ok(Some(better)) = draft.suitable_nodes(machine, can_continue).await {
+                preferences.insert(0, Some(better));
+            }
+            let chosen =
+                destination.insert(draft.destination((id, &record), &volumes, machine, &preferences).await?);
+            live_move = draft.live_move(&record, &source, chosen, mode)?;
+        }
+        draft.change_destination((id, &record), volumes, destination.as_ref()).await?;
+        draft.order(id, version, InstanceRecord { destination, live_move, patience_s, ..record }, "move")
     }
 }
 
-/// Notes that an instance is at its destination, which has all of its data. Its guest has ended where it was, and whoever has run it says this.
+/// Says why a guest cannot continue on another node.
+fn check_live(record: &InstanceRecord, from: &HostRecord, to: &HostRecord) -> Result<(), String> {
+    match (&from.capabilities, &to.capabilities) {
+        _ if from.accelerator != to.accelerator => {
+            Err(format!("it uses {}, and not {}", to.accelerator, from.accelerator))
+        }
+        (Some(from), Some(to)) => record.hardware.clone().unwrap_or_default().check_migration(from, to),
+        _ => Err("one of the nodes runs an older release".to_owned()),
+    }
+}
+
+/// Notes that an instance is at its destination, which has all of its data. Its guest has ended or is paused for good where it was, and whoever has run it says this.
 #[derive(Debug)]
 pub(crate) struct ArriveInstance<'a> {
     pub(crate) id: Uuid,
@@ -73,15 +120,23 @@ pub(crate) struct ArriveInstance<'a> {
     pub(crate) machine: &'a str,
     /// What is left there is as good as what is at the destination.
     pub(crate) is_clean: bool,
+    /// The order that the destination was prepared for.
+    pub(crate) generation: u64,
+    /// The migration that has copied its memory.
+    pub(crate) migration: Option<Uuid>,
 }
 
 impl Change for ArriveInstance<'_> {
     type Made = ();
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let Self { id, machine, is_clean } = *self;
+        let Self { id, machine, is_clean, generation, migration } = *self;
         let (version, record) = draft.instance(id).await?;
-        let Some(destination) = record.destination.clone().filter(|_| record.machine == machine) else {
+        let Some(destination) = record
+            .destination
+            .clone()
+            .filter(|_| record.machine == machine && record.generation == generation)
+        else {
             // It is there already, or stays.
             return Ok(());
         };
@@ -108,12 +163,54 @@ impl Change for ArriveInstance<'_> {
         draft.watch_if(record.is_leased, &destination).await?;
         draft.tell_group((id, &record), &destination).await?;
         let epoch = record.epoch + 1;
-        let record = InstanceRecord { machine: destination, destination: None, epoch, ..record };
+        let record = InstanceRecord {
+            machine: destination,
+            destination: None,
+            live_move: None,
+            migration,
+            epoch,
+            ..record
+        };
         draft.replace((Kind::Instance, id), version, &record)
     }
 }
 
 impl Draft<'_, '_> {
+    /// How a guest gets to its destination.
+    fn live_move(
+        &self,
+        record: &InstanceRecord,
+        from: &HostRecord,
+        to: &str,
+        mode: MoveMode,
+    ) -> Result<Option<LiveMove>, EditError> {
+        match (
+            mode,
+            check_live(record, from, &self.hosts.get(to).map(|host| host.record).unwrap_or_default()),
+        ) {
+            (MoveMode::Restart, _) | (MoveMode::Unspecified, Err(_)) => Ok(None),
+            (_, Err(why)) => Err(EditError::Unsupported {
+                machine: to.to_owned(),
+                why: format!("{why}; move it with a restart"),
+            }),
+            (MoveMode::Paused, Ok(())) => Ok(Some(LiveMove::Paused)),
+            (_, Ok(())) => Ok(Some(LiveMove::Running)),
+        }
+    }
+
+    /// Frees what an instance has at its present destination, and points its volumes and its group at the next one, if any.
+    pub(super) async fn change_destination(
+        &mut self,
+        (id, record): (Uuid, &InstanceRecord),
+        volumes: Volumes,
+        next: Option<&String>,
+    ) -> Result<(), EditError> {
+        let mut free = record.destination.iter().map(|before| (before.clone(), Vec::new())).collect();
+        self.redirect(volumes, (next, record.recovers), &mut free).await?;
+        self.free(free, Some(id)).await?;
+        self.tell_group((id, record), next.unwrap_or(&record.machine)).await
+    }
+
     /// Tells the group of an instance where that is from now on. The others go by where it will be, or two that move would come to one place.
     pub(super) async fn tell_group(
         &mut self,
@@ -155,7 +252,7 @@ impl Draft<'_, '_> {
     }
 
     /// The disks of an instance.
-    async fn volumes(&mut self, record: &InstanceRecord) -> Result<Volumes, EditError> {
+    pub(super) async fn volumes(&mut self, record: &InstanceRecord) -> Result<Volumes, EditError> {
         let mut volumes = Volumes::new();
         for disk in &record.disks {
             let (version, volume): (_, VolumeRecord) = self.object(Kind::Volume, disk.volume).await?;
@@ -164,12 +261,13 @@ impl Draft<'_, '_> {
         Ok(volumes)
     }
 
-    /// Takes room for an instance with all of its disks at another machine. The one that has their copies is the first choice.
+    /// Takes room for an instance with all of its disks at another machine. Within each preferred set, the one that has their copies comes first.
     async fn destination(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
         volumes: &[(Uuid, Version, VolumeRecord)],
         machine: Option<&str>,
+        preferences: &[Option<BTreeSet<String>>],
     ) -> Result<String, EditError> {
         let hosts = self.hosts.all().await?;
         let twins: BTreeSet<String> =
@@ -185,7 +283,11 @@ impl Draft<'_, '_> {
         let (own, mut refused) = (size(record), None);
         let all: BTreeMap<Uuid, u64> =
             volumes.iter().map(|(id, _, volume)| (*id, gib(volume.size_bytes))).collect();
-        for among in [twins, others].iter().filter(|among| !among.is_empty()) {
+        let within = |set: &Option<BTreeSet<String>>| {
+            [&twins, &others].map(|nodes| nodes & set.as_ref().unwrap_or(nodes))
+        };
+        let choices: Vec<_> = preferences.iter().flat_map(within).collect();
+        for among in choices.iter().filter(|among| !among.is_empty()) {
             let is_there =
                 |volume: &VolumeRecord| volume.twin.as_ref().is_some_and(|twin| among.contains(twin));
             let new = volumes.iter().filter(|(_, _, volume)| !is_there(volume));

@@ -38,6 +38,13 @@ impl Editor {
         home(self.store(), id).await
     }
 
+    /// Something in whichever project, also a deleted image that is still in use. For nodes.
+    pub(crate) async fn find<E: Entity>(&self, kind: Kind, id: Uuid) -> Result<Stored<E>, EditError> {
+        let missing = || EditError::Missing { kind, named: id.to_string() };
+        let key = keys::object(kind, &self.home(id).await?.ok_or_else(missing)?, id);
+        Ok(Stored::read(&self.store().get(&key, Version::ABSENT).await?.ok_or_else(missing)?)?)
+    }
+
     /// Something of a project, or an image that is for all projects.
     pub(crate) async fn get<E: Entity>(
         &self,

@@ -69,7 +69,7 @@ impl Change for ForgetInstance {
         draft.held.lose(Quota::Cpus, record.cpus.into());
         draft.held.lose(Quota::MemoryMib, record.memory_mib.into());
         draft.rename(Kind::Instance, id, &record.name, "").await?;
-        if let Some(image) = record.image {
+        for image in record.image.into_iter().chain(record.cdrom) {
             draft.release(image, id);
         }
         draft.records.delete_along(keys::guest(&record.machine, id));
@@ -95,6 +95,11 @@ impl Draft<'_, '_> {
                 free.push(disk.volume);
             } else if !self.take_back(disk.volume).await? {
                 free.push(disk.volume);
+            }
+        }
+        for volume in &record.detaching {
+            if !self.take_back(*volume).await? {
+                free.push(*volume);
             }
         }
         if let Some(destination) = &record.destination {

@@ -6,14 +6,15 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError, Stored,
+    attachments::ensure_stays,
     draft::{Draft, expect},
     read::all,
 };
 use crate::{
-    holdings::Quota,
+    holdings::{Quota, gib},
     metadata::{
         keys::{self, Kind},
-        records::{InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState},
+        records::{InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
     },
     spec::{self, Invalid},
 };
@@ -32,8 +33,43 @@ impl Change for CreateSnapshot<'_> {
     type Made = (Uuid, SnapshotRecord);
 
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let instance = self.instance;
-        let (version, InstanceRecord { disks, destination, .. }) = draft.instance(instance).await?;
+        draft.add_snapshot(Uuid::now_v7(), self.instance, spec::snapshot(self.request)?).await
+    }
+}
+
+/// Wants one for a backup or an export. Its size does not count.
+#[derive(Debug)]
+pub(crate) struct CreateTemporarySnapshot {
+    pub(crate) id: Uuid,
+    pub(crate) instance: Uuid,
+}
+
+impl Change for CreateTemporarySnapshot {
+    type Made = (Uuid, SnapshotRecord);
+
+    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+        let request = CreateSnapshotRequest {
+            description: "for a backup or an export".to_owned(),
+            ..Default::default()
+        };
+        draft
+            .add_snapshot(
+                self.id,
+                self.instance,
+                SnapshotRecord { is_temporary: true, ..spec::snapshot(&request)? },
+            )
+            .await
+    }
+}
+
+impl Draft<'_, '_> {
+    async fn add_snapshot(
+        &mut self,
+        id: Uuid,
+        instance: Uuid,
+        mut record: SnapshotRecord,
+    ) -> Result<(Uuid, SnapshotRecord), EditError> {
+        let (version, InstanceRecord { disks, destination, .. }) = self.instance(instance).await?;
         if destination.is_some() {
             return Err(EditError::Moving);
         }
@@ -42,19 +78,25 @@ impl Change for CreateSnapshot<'_> {
                 Invalid::new("instance", "one without a disk", "one that has something to keep").into()
             );
         }
-        if draft.snapshots_of(instance).await?.len() >= SNAPSHOTS_MAX {
+        if self.snapshots_of(instance).await?.len() >= SNAPSHOTS_MAX {
             let found = format!("one with {SNAPSHOTS_MAX} snapshots");
             return Err(Invalid::new("instance", found, "one with fewer; delete some").into());
         }
-        let volumes = disks.iter().map(|disk| disk.volume).collect();
-        let stamp = draft.stamp();
-        let record = SnapshotRecord { instance, volumes, stamp, ..spec::snapshot(self.request)? };
-        let id = Uuid::now_v7();
-        draft.held.gain(Quota::Snapshots, 1)?;
-        draft.rename(Kind::Snapshot, id, "", &record.name).await?;
-        draft.add(Kind::Snapshot, id, &record)?;
+        (record.instance, record.stamp) = (instance, self.stamp());
+        record.volumes = disks.iter().map(|disk| disk.volume).collect();
+        self.held.gain(Quota::Snapshots, 1)?;
+        if !record.is_temporary {
+            // Each can come to hold as much as the disks themselves.
+            let mut size_gib = 0;
+            for volume in &record.volumes {
+                size_gib += gib(self.object::<VolumeRecord>(Kind::Volume, *volume).await?.1.size_bytes);
+            }
+            self.held.gain(Quota::VolumeGib, *record.quota_gib.insert(size_gib))?;
+        }
+        self.rename(Kind::Snapshot, id, "", &record.name).await?;
+        self.add(Kind::Snapshot, id, &record)?;
         // If the instance begins to go, or has other disks, this is decided again.
-        draft.records.keep(keys::object(Kind::Instance, draft.project, instance), version);
+        self.records.keep(keys::object(Kind::Instance, self.project, instance), version);
         Ok((id, record))
     }
 }
@@ -99,6 +141,9 @@ impl Change for DeleteSnapshot {
             return Ok(());
         }
         expect(self.expected, version)?;
+        // It may have been copied to the destination already.
+        let owner = draft.records.read(&keys::object(Kind::Instance, draft.project, record.instance)).await?;
+        owner.map_or(Ok(()), |(_, instance)| ensure_stays(&instance))?;
         let stamp = draft.restamp(&record.stamp);
         let record = SnapshotRecord { state: SnapshotState::Going, stamp, ..record };
         draft.replace((Kind::Snapshot, self.id), version, &record)
@@ -135,6 +180,7 @@ impl Change for RestoreSnapshot {
     async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, snapshot } = *self;
         let (version, record) = draft.instance(id).await?;
+        ensure_stays(&record)?;
         let (found, known): (_, SnapshotRecord) = draft.object(Kind::Snapshot, snapshot).await?;
         if known.instance != id {
             return Err(EditError::Missing { kind: Kind::Snapshot, named: snapshot.to_string() });
@@ -184,6 +230,7 @@ impl Draft<'_, '_> {
         (version, record): (Version, &SnapshotRecord),
     ) -> Result<(), EditError> {
         self.held.lose(Quota::Snapshots, 1);
+        self.held.lose(Quota::VolumeGib, record.quota_gib.unwrap_or_default());
         self.rename(Kind::Snapshot, id, &record.name, "").await?;
         self.remove(Kind::Snapshot, id, version);
         Ok(())

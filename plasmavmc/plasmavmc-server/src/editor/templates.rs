@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::{Change, EditError, draft::Draft, read::home};
 use crate::{
+    hardware::Hardware,
     holdings::Quota,
     metadata::{
         keys::{self, Kind},
@@ -41,7 +42,8 @@ impl Change for CreateTemplate<'_> {
         let new = spec::template(self.request, &made_of)?;
         let wanted = TemplateCopy { state: TemplateState::Wanted, error: String::new() };
         let copies = [(draft.place_of(&new).await?, wanted)].into();
-        let record = TemplateRecord { image, copies, stamp: draft.stamp(), ..new };
+        let hardware = Some(draft.with_cpu_features(Hardware::default()).await?);
+        let record = TemplateRecord { image, copies, hardware, stamp: draft.stamp(), ..new };
         let id = Uuid::now_v7();
         draft.held.gain(Quota::Templates, 1)?;
         draft.rename(Kind::Template, id, "", &record.name).await?;

@@ -135,7 +135,8 @@ async fn launch(
         Prospect::Made(made) => return Ok(*made),
         Prospect::New(host_name) => host_name,
     };
-    let change = CreateInstance { id: Uuid::now_v7(), request, host_name: &host_name, nics: Vec::new() };
+    let change =
+        CreateInstance { backup: None, id: Uuid::now_v7(), request, host_name: &host_name, nics: Vec::new() };
     Ok(editor.launch(project, &author(), &change).await?.0)
 }
 

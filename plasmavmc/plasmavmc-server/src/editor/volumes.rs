@@ -99,6 +99,9 @@ impl Draft<'_, '_> {
         let mut machines: BTreeSet<String> = record.machine.iter().chain(&record.twin).cloned().collect();
         if let Some(instance) = record.instance {
             let (version, found) = self.instance(instance).await?;
+            if found.firmware_volume() == Some(id) {
+                return Err(EditError::Precondition("the volume of UEFI variables has a fixed size"));
+            }
             machines.insert(found.machine.clone());
             machines.extend(found.destination.clone());
             self.order(instance, version, found, "grow")?;

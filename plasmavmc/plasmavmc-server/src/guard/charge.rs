@@ -11,6 +11,8 @@ pub(crate) const GUEST: &str = "guest";
 pub(crate) const ENDED: &str = "ended.json";
 /// This is there from when its machine's lease does not matter for it any more.
 pub(crate) const RELEASED: &str = "released";
+/// This is there while it waits to be activated after a migration. Its processors do not run, so it needs no lease.
+pub(crate) const INCOMING: &str = "incoming";
 /// What it has written to its serial console.
 pub(crate) const LOG: &str = "console.log";
 

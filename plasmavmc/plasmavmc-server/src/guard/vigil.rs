@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    charge::RELEASED,
+    charge::{INCOMING, RELEASED},
     lease::{Lease, boot, since_boot},
 };
 
@@ -17,16 +17,21 @@ pub(super) struct Vigil {
     file: PathBuf,
     boot: String,
     until: Duration,
+    may_be_incoming: bool,
 }
 
 impl Vigil {
     /// `file`: where the lease is written again and again.
     pub(super) fn new(file: &Path) -> io::Result<Self> {
-        Ok(Self { file: file.to_owned(), boot: boot()?, until: Duration::ZERO })
+        Ok(Self { file: file.to_owned(), boot: boot()?, until: Duration::ZERO, may_be_incoming: true })
     }
 
     /// Whether the guest may not run any more.
     pub(super) fn is_over(&mut self) -> bool {
+        self.may_be_incoming = self.may_be_incoming && Path::new(INCOMING).exists();
+        if self.may_be_incoming {
+            return false;
+        }
         // What was read last counts on while the file cannot be read.
         let read = fs::read(&self.file).ok().and_then(|data| serde_json::from_slice::<Lease>(&data).ok());
         if let Some(lease) = read.filter(|lease| lease.boot == self.boot) {

@@ -195,10 +195,13 @@ fn shorten(log: &File, cut_bytes: &mut u64) -> io::Result<()> {
 }
 
 fn ending(status: ExitStatus, words: &str) -> Ending {
-    let last = words.lines().rev().map(str::trim).find(|line| !line.is_empty());
+    let last =
+        words.lines().rev().map(str::trim).find(|line| !line.is_empty() && !line.contains(": warning: "));
     match (status.code(), status.signal()) {
         (Some(0), _) if words.contains(BY_SIGNAL) => Ending::Killed,
         (Some(0), _) => Ending::SwitchedOff,
+        // QEMU explains every other failure.
+        (Some(1), _) if last.is_none() => Ending::Failed("its kernel has panicked".to_owned()),
         (_, Some(SIGKILL)) => Ending::Killed,
         _ => Ending::Failed(last.map_or_else(|| format!("QEMU has ended with {status}"), str::to_owned)),
     }

@@ -6,13 +6,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use qapi_qga::{GuestExecCaptureOutput, GuestExecStatus, guest_exec, guest_exec_status, guest_sync};
+use qapi_qga::{
+    GuestExecCaptureOutput, GuestExecStatus, guest_exec, guest_exec_status, guest_fsfreeze_freeze,
+    guest_fsfreeze_thaw, guest_ping, guest_set_time, guest_sync,
+};
 use qapi_qmp::query_chardev;
 use qapi_spec::Command;
+use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    folder::AGENT,
+    Activity,
+    folder::{AGENT, FROZEN},
     guest::Guest,
     trouble::Trouble,
     wire::{self, Wire},
@@ -20,6 +25,7 @@ use super::{
 
 /// How long the agent may take to answer. It does so while programs run.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two questions whether a program has ended: at first, and at most.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// The agent keeps 16 MiB of what a program writes, and as much of what it complains about. Here they are longer by a third.
@@ -71,6 +77,31 @@ impl Guest {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE.1);
         }
+    }
+
+    /// Has the guest flush its file systems and hold writes back, if it has an agent.
+    pub(crate) async fn freeze(&self) -> Result<(), Trouble> {
+        if self.activity().await? == Activity::Running && self.ask_agent(guest_ping {}).await.is_ok() {
+            self.folder().set_mark(FROZEN, true)?;
+            // Without it, the disks are as after a power cut.
+            drop(self.ask_agent(guest_fsfreeze_freeze {}).await);
+        }
+        Ok(())
+    }
+
+    /// Ends that, also if an earlier process has begun it. If the agent is silent, the next call tries again.
+    pub(crate) async fn thaw(&self) {
+        if self.folder().has_mark(FROZEN).unwrap_or(true)
+            && matches!(self.ask_agent(guest_fsfreeze_thaw {}).await, Ok(_) | Err(Trouble::Unable(..)))
+        {
+            drop(self.folder().set_mark(FROZEN, false));
+        }
+    }
+
+    /// Corrects the guest's clock after a pause, if it has an agent.
+    pub(crate) async fn set_clock(&self) {
+        let time = i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).ok();
+        drop(timeout(CLOCK_TIMEOUT, self.ask_agent(guest_set_time { time })).await);
     }
 
     async fn ask_agent<C: Command>(&self, command: C) -> Result<C::Ok, Trouble> {

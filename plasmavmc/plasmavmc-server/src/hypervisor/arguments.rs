@@ -1,6 +1,6 @@
 //! QEMU's command line. Pure.
 //!
-//! A guest has what is said here and nothing else: no configuration file and no default device, and virtio devices only. Its process opens no files:
+//! A guest has what is said here and nothing else: no configuration file and no default device. Its process opens no files:
 //! it gets them open, under numbers that are the same there, and may neither start programs nor become another user.
 
 use std::os::fd::RawFd;
@@ -10,16 +10,13 @@ use serde_json::{Value, json};
 use super::{
     accelerator::Accelerator,
     order::{Boot, Order},
-    parts,
+    parts, peripherals,
     record::{PORTS_OF_A_DEVICE, Record, Seats},
 };
 
-/// As old as processors are that Linux distributions still support. QEMU emulates all that it has, and KVM has it on every machine, so guests find
-/// the same one everywhere.
-const PROCESSOR: &str = "Westmere-v1";
 const SANDBOX: &str = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny";
 /// What else the computer could have, and guests do not need.
-const ABSENT: &str = "usb=off,sata=off,smbus=off,vmport=off,smm=off,dump-guest-core=off";
+const ABSENT: &str = "usb=off,smbus=off,vmport=off,dump-guest-core=off";
 /// Devices that stay, by their places. Those that can go have ports before them.
 const SERIAL_PORTS: &str = "1c";
 const RANDOM_NUMBERS: &str = "1d";
@@ -50,15 +47,25 @@ pub(super) struct Files {
     pub(super) seed: Option<RawFd>,
     /// Absent: the guest has its memory to itself.
     pub(super) shared: Option<Shared>,
+    pub(super) cdrom: Option<RawFd>,
+    /// The code of UEFI.
+    pub(super) firmware: Option<RawFd>,
+    pub(super) tpm: Option<RawFd>,
+    /// One for each network interface, or none.
+    pub(super) vhosts: Vec<RawFd>,
+    /// What this node's file system and QEMU can do.
+    pub(super) has_direct_io: bool,
+    pub(super) exits_on_panic: bool,
 }
 
 /// Words of a command line.
 #[derive(Debug, Default)]
-struct Words(Vec<String>);
+pub(super) struct Words(Vec<String>);
 
 /// What QEMU is started with.
 pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &Files) -> Vec<String> {
-    let Record { order, board, seats } = record;
+    let Record { order, board, seats, is_migrated_clone } = record;
+    let is_clone = files.shared.is_some() || *is_migrated_clone;
     let mut words = Words::default();
     words.0.extend(["-nodefaults", "-no-user-config"].map(str::to_owned));
     // By these, whoever looks at the machine's processes knows which one it is.
@@ -66,10 +73,10 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
     words.add("-uuid", order.id.to_string());
     words.add("-sandbox", SANDBOX);
     words.add("-object", format!("throttle-group,id={}", parts::UNLIMITED));
-    let backend = if files.shared.is_some() { ",memory-backend=memory" } else { "" };
-    words.add("-machine", format!("{board},{ABSENT}{backend}"));
+    let backend = if is_clone { ",memory-backend=memory" } else { "" };
+    words.add("-machine", format!("{board},{ABSENT},{}{backend}", peripherals::machine_options(order)));
     words.add("-accel", accelerator.option(order.memory_mib));
-    words.add("-cpu", PROCESSOR);
+    words.add("-cpu", peripherals::cpu(order, accelerator));
     words.add("-smp", format!("cpus={}", order.cpus));
     words.add("-m", format!("size={}M", order.memory_mib));
     words.add("-display", "none");
@@ -77,13 +84,23 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
     words.sockets(files);
     words.memory(order, files);
     words.boot(order, files);
+    if *is_migrated_clone {
+        words.add("-object", format!("memory-backend-ram,id=memory,size={}M", order.memory_mib));
+        words.add("-chardev", "null,id=clone");
+    }
+    if order.migration.is_some() {
+        words.add("-incoming", "defer");
+    }
+    if let Some(hardware) = &order.hardware {
+        words.peripherals(hardware, files);
+    }
     words.ports(seats);
     words.disks(order, seats, files);
     words.nics(order, seats, files);
     words.device(&json!({ "driver": "virtio-serial-pci", "addr": SERIAL_PORTS }));
     words
         .device(&json!({ "driver": "virtserialport", "chardev": "agent", "name": "org.qemu.guest_agent.0" }));
-    if files.shared.is_some() {
+    if is_clone {
         words.device(&json!({ "driver": "virtserialport", "chardev": "clone", "name": "photon.clone" }));
     }
     words.device(&json!({ "driver": "virtio-rng-pci", "addr": RANDOM_NUMBERS }));
@@ -91,17 +108,17 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
 }
 
 impl Words {
-    fn add(&mut self, option: &str, value: impl Into<String>) {
+    pub(super) fn add(&mut self, option: &str, value: impl Into<String>) {
         self.0.extend([option.to_owned(), value.into()]);
     }
 
     /// All devices are in JSON: QEMU makes others first, whatever stands first.
-    fn device(&mut self, device: &Value) {
+    pub(super) fn device(&mut self, device: &Value) {
         self.add("-device", device.to_string());
     }
 
     /// Lets QEMU open a file by a name, once for each way in which it wants to have it.
-    fn file(&mut self, number: RawFd) -> String {
+    pub(super) fn file(&mut self, number: RawFd) -> String {
         self.add("-add-fd", format!("fd={number},set={number}"));
         format!("/dev/fdset/{number}")
     }
@@ -159,16 +176,22 @@ impl Words {
     }
 
     fn disks(&mut self, order: &Order, seats: &Seats, files: &Files) {
-        for (index, (disk, (own, base))) in order.disks.iter().zip(&files.disks).enumerate() {
+        let mut index = 0;
+        for (disk, (own, base)) in order.disks.iter().zip(&files.disks) {
             let (own, base) = (self.file(*own), base.map(|base| self.file(base)));
-            for node in parts::nodes(disk, &own, base.as_deref()) {
+            for node in parts::nodes(disk, &own, base.as_deref(), files.has_direct_io) {
                 self.add("-blockdev", node.to_string());
             }
             let seat = seats.of(disk.id).unwrap_or_default();
             // A kernel that is given has the place before the first.
-            for device in parts::disk_devices(disk, seat, Some(index + 1)) {
-                self.device(&device);
-            }
+            let devices = match &order.hardware {
+                _ if order.is_firmware(disk.id) => continue,
+                Some(hardware) if hardware.has_sata_disks => vec![peripherals::sata_disk(disk.id, index)],
+                Some(_) => parts::disk_devices(disk, seat, Some(index + peripherals::FIRST_DISK), true),
+                None => parts::disk_devices(disk, seat, Some(index + 1), false),
+            };
+            devices.iter().for_each(|device| self.device(device));
+            index += 1;
         }
         if let Some(seed) = files.seed {
             let (node, device) = parts::seed_parts(&self.file(seed), seats.seed());
@@ -178,9 +201,16 @@ impl Words {
     }
 
     fn nics(&mut self, order: &Order, seats: &Seats, files: &Files) {
-        for (nic, file) in order.nics.iter().zip(&files.nics) {
-            self.add("-netdev", parts::link(nic.port, &file.to_string()).to_string());
-            self.device(&parts::nic_device(nic, seats.of(nic.port).unwrap_or_default()));
+        for (index, (nic, file)) in order.nics.iter().zip(&files.nics).enumerate() {
+            self.add(
+                "-netdev",
+                parts::link(nic.port, &file.to_string(), files.vhosts.get(index).map(RawFd::to_string))
+                    .to_string(),
+            );
+            self.device(&match &order.hardware {
+                Some(hardware) if hardware.has_e1000 => peripherals::e1000(nic, index),
+                _ => parts::nic_device(nic, seats.of(nic.port).unwrap_or_default()),
+            });
         }
     }
 }
@@ -212,8 +242,14 @@ mod tests {
         let (kernel, initrd) = (PathBuf::from("/images/vmlinuz"), None);
         order.boot = Boot::Kernel { kernel, initrd, arguments: "console=ttyS0 quiet".to_owned() };
         let seats = Seats::arrange(&Seats::default(), &order);
-        let record = Record { order, board: "pc-q35-7.2".to_owned(), seats };
+        let record = Record { is_migrated_clone: false, order, board: "pc-q35-7.2".to_owned(), seats };
         let files = Files {
+            cdrom: None,
+            firmware: None,
+            tpm: None,
+            vhosts: Vec::new(),
+            has_direct_io: false,
+            exits_on_panic: false,
             monitor: 10,
             console: 11,
             agent: 12,
@@ -247,7 +283,7 @@ mod tests {
         let words = |is_given| {
             let order = examples::order();
             let seats = Seats::arrange(&Seats::default(), &order);
-            let record = Record { order, board: "pc-q35-7.2".to_owned(), seats };
+            let record = Record { is_migrated_clone: false, order, board: "pc-q35-7.2".to_owned(), seats };
             let shared = Some(Shared { memory: 20, clone: 21, is_given });
             arguments(&record, &Accelerator::emulated("tests want it"), &Files { shared, ..Files::default() })
         };

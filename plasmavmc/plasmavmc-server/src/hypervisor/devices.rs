@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, os::fd::OwnedFd, time::Duration};
 use qapi_qmp::{add_fd, block_resize, blockdev_del, device_del, getfd, netdev_del, qom_list, remove_fd};
 use qapi_spec::ErrorClass;
 use serde_json::Value;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{
@@ -22,8 +22,8 @@ use super::{
     trouble::Trouble,
 };
 
-/// How long a guest may take to let go of a device, and how often it is asked meanwhile. It does not hear that before it has booted.
-const LETS_GO: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3));
+/// How long one attempt waits for the guest to release a device. Other orders have their turn between attempts.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Where QEMU has all devices that have names.
 const DEVICES: &str = "/machine/peripheral";
 
@@ -32,7 +32,7 @@ impl Guest {
     pub(crate) async fn add_disk(&self, disk: &Disk) -> Result<(), Trouble> {
         let _alone = self.change().await;
         if let Some((record, seat)) = self.announce(disk.id, |order| order.disks.push(disk.clone()))? {
-            self.monitor().add_disk(disk, seat).await?;
+            self.monitor().add_disk(disk, seat, record.order.hardware.is_some()).await?;
             self.history().add(record);
         }
         Ok(())
@@ -56,9 +56,10 @@ impl Guest {
         if self.order().has(id) {
             self.monitor().take_back(&parts::disk_name(id), id).await?;
             self.monitor().forget_node(id).await?;
-            self.forget_device(id)?;
+            return self.forget_device(id);
         }
-        Ok(())
+        // The device may have gone while no process looked.
+        self.monitor().forget_node(id).await
     }
 
     /// Gives a disk more room, if it has less. The guest sees that at once.
@@ -81,7 +82,7 @@ impl Guest {
     pub(crate) async fn add_nic(&self, nic: &Nic) -> Result<(), Trouble> {
         let _alone = self.change().await;
         if let Some((record, seat)) = self.announce(nic.port, |order| order.nics.push(nic.clone()))? {
-            self.monitor().add_nic(nic, seat).await?;
+            self.monitor().add_nic(nic, seat, record.order.has_vhost).await?;
             self.history().add(record);
         }
         Ok(())
@@ -126,7 +127,7 @@ impl Monitor {
         Ok(devices.into_iter().map(|device| device.name).collect())
     }
 
-    async fn add_disk(&self, disk: &Disk, seat: u16) -> Result<(), Trouble> {
+    async fn add_disk(&self, disk: &Disk, seat: u16, is_tuned: bool) -> Result<(), Trouble> {
         // An earlier attempt may have come so far.
         self.forget_node(disk.id).await?;
         let own = self.lend(files::disk(&disk.path, disk.is_read_only)?).await?;
@@ -135,14 +136,19 @@ impl Monitor {
             None => None,
         };
         let name = |set: i64| format!("/dev/fdset/{set}");
-        let nodes = parts::nodes(disk, &name(own), base.map(name).as_deref());
+        let nodes = parts::nodes(
+            disk,
+            &name(own),
+            base.map(name).as_deref(),
+            is_tuned && files::has_direct_io(&disk.path),
+        );
         let added = self.add_nodes(nodes).await;
         // By now, QEMU has opened them under other numbers.
         for set in [Some(own), base].into_iter().flatten() {
             self.ask(remove_fd { fdset_id: set, fd: None }).await?;
         }
         added?;
-        for device in parts::disk_devices(disk, seat, None) {
+        for device in parts::disk_devices(disk, seat, None, is_tuned) {
             self.ask(AddDevice(device)).await?;
         }
         Ok(())
@@ -156,35 +162,34 @@ impl Monitor {
     }
 
     /// Gives QEMU an open file, and returns by which number it opens that.
-    async fn lend(&self, file: OwnedFd) -> Result<i64, Trouble> {
+    pub(super) async fn lend(&self, file: OwnedFd) -> Result<i64, Trouble> {
         Ok(self.hand(add_fd { fdset_id: None, opaque: None }, file).await?.fdset_id)
     }
 
-    async fn add_nic(&self, nic: &Nic, seat: u16) -> Result<(), Trouble> {
+    async fn add_nic(&self, nic: &Nic, seat: u16, has_vhost: bool) -> Result<(), Trouble> {
         self.forget_link(nic.port).await?;
         let name = parts::link_name(nic.port);
-        self.hand(getfd { fdname: name.clone() }, files::tap(&nic.device)?).await?;
-        self.ask(AddLink(parts::link(nic.port, &name))).await?;
+        self.hand(getfd { fdname: name.clone() }, files::tap(&nic.device, false)?).await?;
+        let vhost = has_vhost.then(|| format!("vhost-{}", nic.port));
+        if let Some(fdname) = vhost.clone() {
+            self.hand(getfd { fdname }, files::vhost()?).await?;
+        }
+        self.ask(AddLink(parts::link(nic.port, &name, vhost))).await?;
         self.ask(AddDevice(parts::nic_device(nic, seat))).await?;
         Ok(())
     }
 
     /// Has the guest let go of a device. `id` is what people call it.
     async fn take_back(&self, name: &str, id: Uuid) -> Result<(), Trouble> {
-        let (mut gone, begin) = (self.gone(), Instant::now());
-        while begin.elapsed() < LETS_GO.0 {
-            match self.ask(device_del { id: name.to_owned() }).await {
-                Err(trouble) if is_missing(&trouble) => return Ok(()),
-                // The guest is still busy with the last request.
-                Ok(_) | Err(Trouble::Refused(..)) => {}
-                Err(trouble) => return Err(trouble),
-            }
-            let lets_go = async { while gone.recv().await.as_deref() != Ok(name) {} };
-            if timeout(LETS_GO.1, lets_go).await.is_ok() {
-                return Ok(());
-            }
+        let mut gone = self.gone();
+        match self.ask(device_del { id: name.to_owned() }).await {
+            Err(trouble) if is_missing(&trouble) => return Ok(()),
+            // The guest is still busy with the last request.
+            Ok(_) | Err(Trouble::Refused(..)) => {}
+            Err(trouble) => return Err(trouble),
         }
-        Err(Trouble::Held(id))
+        let released = async { while gone.recv().await.as_deref() != Ok(name) {} };
+        timeout(RELEASE_TIMEOUT, released).await.map_err(|_elapsed| Trouble::Held(id))
     }
 
     /// Closes the data of a disk, if it is open, and that of its copy.

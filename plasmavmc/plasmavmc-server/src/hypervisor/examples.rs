@@ -22,6 +22,10 @@ pub(super) fn order() -> Order {
         disks: Vec::new(),
         nics: Vec::new(),
         seed: None,
+        hardware: None,
+        cdrom: None,
+        migration: None,
+        has_vhost: false,
     }
 }
 

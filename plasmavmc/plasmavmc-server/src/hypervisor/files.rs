@@ -11,6 +11,7 @@ use std::{
 };
 
 use nix::{errno::Errno, libc, net::if_::if_nametoindex};
+use rustix::fs::OpenOptionsExt as _;
 
 use super::{
     arguments::{Files, Shared},
@@ -42,16 +43,26 @@ pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, Trouble> 
 }
 
 /// Opens a device of PrismNET's: what is written there, the guest has sent. Packets may be larger than the network takes, and their checksums may be
-/// missing; whoever sends them on does the rest.
-pub(super) fn tap(device: &str) -> Result<OwnedFd, Trouble> {
-    open_tap(device).map_err(|error| Trouble::File(device.into(), error))
+/// missing; whoever sends them on does the rest. A migrating guest gets a new one, which PrismNET adopts when the port moves.
+pub(super) fn tap(device: &str, is_new: bool) -> Result<OwnedFd, Trouble> {
+    open_tap(device, is_new).map_err(|error| Trouble::File(device.into(), error))
 }
 
-fn open_tap(device: &str) -> io::Result<OwnedFd> {
-    // If there is none, the kernel would make one.
-    if_nametoindex(device)?;
+/// Opens the device by which the kernel serves the queues of one network interface.
+pub(super) fn vhost() -> Result<OwnedFd, Trouble> {
+    disk(Path::new("/dev/vhost-net"), false)
+}
+
+/// Whether a guest's writes to this file can bypass the node's page cache.
+pub(super) fn has_direct_io(path: &Path) -> bool {
+    File::options().read(true).custom_flags(libc::O_DIRECT).open(path).is_ok()
+}
+
+fn open_tap(device: &str, is_new: bool) -> io::Result<OwnedFd> {
+    // If there is none, the kernel makes one.
+    let exclusive = if is_new { libc::IFF_TUN_EXCL } else { if_nametoindex(device).map(|_index| 0)? };
     let tap = File::options().read(true).write(true).open(TAPS)?;
-    let flags = u16::try_from(libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR);
+    let flags = u16::try_from(libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR | exclusive);
     let mut request =
         Request { name: [0; libc::IFNAMSIZ], flags: flags.map_err(io::Error::other)?, others: [0; 22] };
     // The last byte stays 0.
@@ -71,6 +82,14 @@ impl Open {
             console: open.add(folder.listen(CONSOLE)?),
             agent: open.add(folder.listen(AGENT)?),
             log: open.add(log(folder)?),
+            cdrom: order
+                .cdrom
+                .as_ref()
+                .map(|(_, path)| disk(path, true))
+                .transpose()?
+                .map(|file| open.add(file)),
+            has_direct_io: order.hardware.is_some()
+                && order.disks.iter().all(|disk| has_direct_io(&disk.path)),
             ..Files::default()
         };
         if let Boot::Kernel { kernel, initrd, .. } = &order.boot {
@@ -83,7 +102,7 @@ impl Open {
             files.disks.push((own, base.map(|base| open.add(base))));
         }
         for nic in &order.nics {
-            files.nics.push(open.add(tap(&nic.device)?));
+            files.nics.push(open.add(tap(&nic.device, order.migration.is_some())?));
         }
         if let Some(data) = &order.seed {
             files.seed = Some(open.add(seed(folder, data)?));
@@ -97,7 +116,7 @@ impl Open {
         Ok(Shared { memory: self.add(memory.file), clone, is_given })
     }
 
-    fn add(&mut self, file: impl Into<OwnedFd>) -> RawFd {
+    pub(super) fn add(&mut self, file: impl Into<OwnedFd>) -> RawFd {
         let file = file.into();
         let number = file.as_raw_fd();
         self.0.push(file);

@@ -44,6 +44,11 @@ const ORDER: &str = "order.json";
 /// It is there as long as nobody may have the guest.
 const APART: &str = "apart";
 
+/// It is there while another node may have taken the guest over.
+pub(super) const DEPARTING: &str = "departing";
+/// It is there while the guest's file systems may be frozen.
+pub(super) const FROZEN: &str = "frozen";
+
 /// The folder of a guest.
 #[derive(Debug)]
 pub(super) struct Folder {
@@ -140,7 +145,16 @@ impl Folder {
 
     /// Notes whether the guest is one that nobody may have: it belongs to a template, or is a clone that has the secrets of others still.
     pub(super) fn set_apart(&self, is_apart: bool) -> io::Result<()> {
-        if is_apart { fs::write(self.file(APART), "") } else { self.remove(APART) }
+        self.set_mark(APART, is_apart)
+    }
+
+    /// Creates or removes an empty file.
+    pub(super) fn set_mark(&self, name: &str, is_set: bool) -> io::Result<()> {
+        if is_set { fs::write(self.file(name), "") } else { self.remove(name) }
+    }
+
+    pub(super) fn has_mark(&self, name: &str) -> io::Result<bool> {
+        self.file(name).try_exists()
     }
 
     pub(super) fn is_apart(&self) -> io::Result<bool> {

@@ -3,8 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use photon_runtime::errors::chain;
-use qapi_qmp::{cont, query_fdsets, query_status, query_uuid, quit, remove_fd, stop, system_powerdown};
+use qapi_qmp::{
+    RunState, cont, query_fdsets, query_status, query_uuid, quit, remove_fd, stop, system_powerdown,
+};
+use serde_json::json;
 use tokio::{
+    net::UnixStream,
     sync::{Mutex, MutexGuard, watch},
     task::JoinSet,
     time::{sleep, timeout},
@@ -12,14 +16,16 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    charge::Ending,
+    charge::{Ending, INCOMING},
     console::Console,
     folder::Folder,
     limits::Limits,
     monitor::Monitor,
     order::Order,
     parts,
+    peripherals::BIOS_LOG,
     record::{History, Record},
+    tpm,
     trouble::Trouble,
 };
 
@@ -51,8 +57,9 @@ struct Parts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Activity {
     Running,
-    /// Because somebody wants it so, or because its disk has no room.
     Paused,
+    /// QEMU has paused it, because a write has failed.
+    IoError,
 }
 
 impl Guest {
@@ -75,8 +82,10 @@ impl Guest {
         }
         // What was about to be added when somebody wrote this down may not be there.
         let devices = monitor.devices().await?;
+        let order = record.order.clone();
         record.retain(|id| {
-            [parts::disk_name(id), parts::nic_name(id)].iter().any(|name| devices.contains(name))
+            order.is_firmware(id)
+                || [parts::disk_name(id), parts::nic_name(id)].iter().any(|name| devices.contains(name))
         });
         let (end, ending) = watch::channel(None);
         tasks.spawn(watch_over(Arc::clone(&folder), limits.clone(), record.order.id, end));
@@ -134,7 +143,31 @@ impl Guest {
 
     pub(crate) async fn activity(&self) -> Result<Activity, Trouble> {
         let status = self.0.monitor.ask(query_status {}).await?;
-        Ok(if status.running { Activity::Running } else { Activity::Paused })
+        Ok(match status.status {
+            RunState::running => Activity::Running,
+            RunState::io_error => Activity::IoError,
+            _ => Activity::Paused,
+        })
+    }
+
+    /// A new connection to its VNC server. The caller has authenticated the client.
+    pub(crate) async fn screen(&self) -> Result<UnixStream, Trouble> {
+        self.order().hardware.as_ref().ok_or(Trouble::Headless)?;
+        let name = format!("vnc-{}", Uuid::new_v4());
+        let socket = self.0.monitor.socket(&name).await?;
+        self.0
+            .monitor
+            .call("add_client", json!({ "protocol": "vnc", "fdname": name, "skipauth": true }))
+            .await?;
+        Ok(socket)
+    }
+
+    /// Whether the BIOS has found nothing to boot; `None`: it has said nothing since the last look.
+    pub(crate) async fn is_unbootable(&self) -> Option<bool> {
+        self.order().hardware.as_ref()?;
+        let said =
+            self.0.monitor.call("ringbuf-read", json!({ "device": BIOS_LOG, "size": 128 })).await.ok()?;
+        said.as_str().filter(|said| !said.is_empty()).map(|said| said.contains("No bootable device"))
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -168,6 +201,9 @@ impl Guest {
 
     /// Lets them go on.
     pub(crate) async fn resume(&self) -> Result<(), Trouble> {
+        if self.is_departing() || self.folder().has_mark(INCOMING)? {
+            return Err(Trouble::Elsewhere);
+        }
         self.0.monitor.ask(cont {}).await.map(drop)
     }
 
@@ -199,6 +235,8 @@ async fn watch_over(folder: Arc<Folder>, limits: Limits, id: Uuid, end: watch::S
         tracing::warn!(instance = %id, %error, "nobody can say whether a guest runs; the kernel is asked again");
         sleep(ASK_AGAIN).await;
     }
+    // The next start tries again.
+    drop(tpm::stop(&folder).await);
     limits.lift(id);
     let known = folder.ending().inspect_err(|error| {
         tracing::warn!(instance = %id, error = %chain(error), "nobody can say how a guest has ended");

@@ -13,6 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Hypervisor,
+    charge::INCOMING,
     folder::{Folder, private, write},
     guest::Guest,
     lease::{Lease, boot},
@@ -62,7 +63,7 @@ impl Hypervisor {
             let Some(folder) = Folder::find(self.place(id))? else { continue };
             // Nobody could say whether one without a record is leased.
             let was_leased = folder.record()?.is_none_or(|record| record.order.is_leased);
-            if was_leased && !folder.is_released()? && folder.is_inhabited()? {
+            if was_leased && !folder.has_mark(INCOMING)? && !folder.is_released()? && folder.is_inhabited()? {
                 tracing::warn!(instance = %id, "a guest is ended, as it may have been started elsewhere");
                 folder.clear().await?;
             }

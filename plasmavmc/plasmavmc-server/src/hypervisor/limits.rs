@@ -13,6 +13,8 @@ use std::{
 
 use uuid::Uuid;
 
+use super::{Order, accelerator::Accelerator};
+
 /// Threads, most of which QEMU makes for disks that are slow. Each processor has one more.
 const THREADS: u32 = 256;
 /// A folder for all guests.
@@ -29,6 +31,12 @@ pub(super) struct Limits(Arc<[PathBuf]>);
 pub(super) struct Share {
     pub(super) memory_mib: u32,
     pub(super) cpus: u32,
+}
+
+impl Share {
+    pub(super) fn of(order: &Order) -> Self {
+        Self { memory_mib: order.memory_mib + Accelerator::overhead_mib(order.memory_mib), cpus: order.cpus }
+    }
 }
 
 impl Limits {

@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use qapi_qmp::{DEVICE_DELETED, QUORUM_REPORT_BAD, qmp_capabilities};
+use qapi_qmp::{DEVICE_DELETED, QUORUM_REPORT_BAD, getfd, qmp_capabilities};
 use qapi_spec::{Command, Event as _};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::{
     net::UnixStream,
     sync::{broadcast, mpsc, oneshot, watch},
@@ -97,16 +97,35 @@ impl Monitor {
         self.exchange(command, Some(file)).await
     }
 
+    /// The same for a command whose typed form would be long, or differs between versions of QEMU.
+    pub(super) async fn call(&self, name: &'static str, arguments: Value) -> Result<Value, Trouble> {
+        let line = format!("{}\n", json!({ "execute": name, "arguments": arguments }));
+        let answer: qapi_spec::Response<Value> =
+            serde_json::from_slice(&self.send(line.into_bytes(), None).await?)?;
+        answer.result().map_err(|error| Trouble::Refused(name, error))
+    }
+
+    /// Gives QEMU one end of a new connection under a name, and returns the other.
+    pub(super) async fn socket(&self, name: &str) -> Result<UnixStream, Trouble> {
+        let (own, other) = UnixStream::pair()?;
+        self.hand(getfd { fdname: name.to_owned() }, other.into_std()?.into()).await?;
+        Ok(own)
+    }
+
     async fn exchange<C: Command>(&self, command: C, file: Option<OwnedFd>) -> Result<C::Ok, Trouble> {
+        let line = self.send(wire::line(command)?, file).await?;
+        wire::answer::<C>(&line)?.map_err(|error| Trouble::Refused(C::NAME, error))
+    }
+
+    async fn send(&self, line: Vec<u8>, file: Option<OwnedFd>) -> Result<Vec<u8>, Trouble> {
         let (answer, answered) = oneshot::channel();
-        let request = Request { line: wire::line(command)?, file, answer };
+        let request = Request { line, file, answer };
         let answered = async {
             self.commands.send(request).await.ok()?;
             answered.await.ok()
         };
         let answered = timeout(ANSWER_WITHIN, answered).await;
-        let line = answered.map_err(|_elapsed| Trouble::Silent(ANSWER_WITHIN))?.ok_or(Trouble::Ended)?;
-        wire::answer::<C>(&line)?.map_err(|error| Trouble::Refused(C::NAME, error))
+        answered.map_err(|_elapsed| Trouble::Silent(ANSWER_WITHIN))?.ok_or(Trouble::Ended)
     }
 
     /// Waits until nobody says anything any more.

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::hardware::Hardware;
+
 /// What a guest is to be.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
@@ -31,6 +33,17 @@ pub(crate) struct Order {
     /// A small disk that tells it who it is. That holds secrets, and is written down nowhere.
     #[serde(skip)]
     pub(crate) seed: Option<Vec<u8>>,
+    #[serde(default)]
+    pub(crate) hardware: Option<Hardware>,
+    /// The image in its CD drive, and the file of that.
+    #[serde(default)]
+    pub(crate) cdrom: Option<(Uuid, PathBuf)>,
+    /// It does not boot, but gets its memory by this migration.
+    #[serde(default)]
+    pub(crate) migration: Option<Uuid>,
+    /// Its network interfaces use vhost-net. The hypervisor decides that.
+    #[serde(default)]
+    pub(crate) has_vhost: bool,
 }
 
 /// What a guest begins with.
@@ -90,5 +103,10 @@ impl Order {
     pub(super) fn retain(&mut self, stays: impl Fn(Uuid) -> bool) {
         self.disks.retain(|disk| stays(disk.id));
         self.nics.retain(|nic| stays(nic.port));
+    }
+
+    /// Whether a disk holds the UEFI variables.
+    pub(super) fn is_firmware(&self, disk: Uuid) -> bool {
+        self.hardware.as_ref().is_some_and(|hardware| hardware.firmware_volume == Some(disk))
     }
 }

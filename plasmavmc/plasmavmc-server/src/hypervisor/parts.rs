@@ -18,6 +18,9 @@ pub(super) fn nic_name(port: Uuid) -> String {
     format!("nic-{port}")
 }
 
+/// The thread that serves all virtio disks.
+pub(super) const IO_THREAD: &str = "io";
+
 /// The limits of all disks: none.
 pub(super) const UNLIMITED: &str = "unlimited";
 
@@ -78,13 +81,16 @@ pub(super) fn seat_name(seat: u16) -> String {
 }
 
 /// The data of a disk, in open files: its own, and its base's. Each is made of those before it.
-pub(super) fn nodes(disk: &Disk, file: &str, base: Option<&str>) -> Vec<Value> {
+pub(super) fn nodes(disk: &Disk, file: &str, base: Option<&str>, is_direct: bool) -> Vec<Value> {
     let base =
         disk.base.as_ref().zip(base).map(|((_, format), file)| layer(*format, file, true, &Value::Null));
     let mut node = layer(disk.format, file, disk.is_read_only, &base.unwrap_or_default());
     if !disk.is_written() {
         node["node-name"] = node_name(disk.id).into();
         return vec![node];
+    }
+    if is_direct {
+        node["file"]["cache"] = json!({ "direct": true });
     }
     node["node-name"] = Part::Own.name(disk.id).into();
     vec![node, top(disk.id, Part::Own)]
@@ -154,7 +160,7 @@ pub(super) fn key(disk: Uuid, folder: i64) -> Value {
 }
 
 /// What a file has, and no other file that its header may name.
-fn layer(format: Format, file: &str, is_read_only: bool, base: &Value) -> Value {
+pub(super) fn layer(format: Format, file: &str, is_read_only: bool, base: &Value) -> Value {
     let file = json!({ "driver": "file", "filename": file, "discard": "unmap" });
     match format {
         Format::Qcow2 => json!({
@@ -167,7 +173,7 @@ fn layer(format: Format, file: &str, is_read_only: bool, base: &Value) -> Value 
 }
 
 /// A disk as the guest sees it. `boot` is how soon it is tried when the guest boots.
-pub(super) fn disk_devices(disk: &Disk, seat: u16, boot: Option<usize>) -> Vec<Value> {
+pub(super) fn disk_devices(disk: &Disk, seat: u16, boot: Option<usize>, has_thread: bool) -> Vec<Value> {
     let (name, node) = (disk_name(disk.id), node_name(disk.id));
     let (mut devices, mut last) = match disk.format {
         Format::Iso => (
@@ -180,6 +186,9 @@ pub(super) fn disk_devices(disk: &Disk, seat: u16, boot: Option<usize>) -> Vec<V
             if disk.is_written() {
                 // What could not be written is written again when the guest goes on.
                 device["werror"] = "stop".into();
+            }
+            if has_thread {
+                device["iothread"] = IO_THREAD.into();
             }
             (Vec::new(), seated(device, seat))
         }
@@ -199,8 +208,12 @@ pub(super) fn seed_parts(file: &str, seat: u16) -> (Value, Value) {
 }
 
 /// What is behind a network interface: an open device, by its number or the name that QEMU knows it by.
-pub(super) fn link(port: Uuid, file: &str) -> Value {
-    json!({ "type": "tap", "id": link_name(port), "fd": file })
+pub(super) fn link(port: Uuid, file: &str, vhost: Option<String>) -> Value {
+    let mut link = json!({ "type": "tap", "id": link_name(port), "fd": file });
+    if let Some(vhost) = vhost {
+        (link["vhost"], link["vhostfd"]) = (true.into(), vhost.into());
+    }
+    link
 }
 
 pub(super) fn nic_device(nic: &Nic, seat: u16) -> Value {
@@ -217,7 +230,7 @@ pub(super) fn nic_device(nic: &Nic, seat: u16) -> Value {
 }
 
 /// By this the guest finds a disk in `/dev/disk/by-id`: the end of its id without hyphens, of which 20 characters have room.
-fn serial(disk: Uuid) -> String {
+pub(super) fn serial(disk: Uuid) -> String {
     format!("{:020x}", disk.as_u128() & (u128::MAX >> 48))
 }
 
@@ -243,10 +256,10 @@ mod tests {
     #[test]
     fn disk_has_no_base_but_the_one_that_is_said() {
         let disk = examples::disk(Uuid::now_v7());
-        let [own, top] = &nodes(&disk, "/dev/fdset/1", None)[..] else { panic!() };
+        let [own, top] = &nodes(&disk, "/dev/fdset/1", None, false)[..] else { panic!() };
         assert_eq!((&own["backing"], &top["file"]), (&Value::Null, &own["node-name"]));
         let disk = Disk { base: Some(("image".into(), Format::Qcow2)), ..disk };
-        let base = &nodes(&disk, "/dev/fdset/1", Some("/dev/fdset/2"))[0]["backing"];
+        let base = &nodes(&disk, "/dev/fdset/1", Some("/dev/fdset/2"), false)[0]["backing"];
         assert_eq!((&base["read-only"], &base["backing"]), (&Value::Bool(true), &Value::Null));
         assert_eq!(base["file"]["filename"], "/dev/fdset/2");
     }

@@ -9,6 +9,8 @@ use super::order::Order;
 
 /// Ports that are free when a guest starts. Each costs it some milliseconds when it boots.
 const FREE: u16 = 4;
+/// For 16 disks, 7 network interfaces and the seed.
+const PORTS_FOR_ALL_DISKS: u16 = 24;
 /// So many ports are one device of the guest's.
 pub(super) const PORTS_OF_A_DEVICE: u16 = 8;
 
@@ -20,6 +22,9 @@ pub(super) struct Record {
     /// The computer that QEMU emulates, with its version, such as `pc-q35-7.2`.
     pub(super) board: String,
     pub(super) seats: Seats,
+    /// It began as a clone on another node, and needs the same devices.
+    #[serde(default)]
+    pub(super) is_migrated_clone: bool,
 }
 
 /// At which PCIe ports a guest's disks and network interfaces are. Systems name them by that, so they stay there when the guest is started again.
@@ -54,7 +59,8 @@ impl Seats {
         }
         let last = seats.taken.values().max().copied().unwrap_or_default();
         // One more for the seed.
-        seats.ports = last.saturating_add(2 + FREE).next_multiple_of(PORTS_OF_A_DEVICE);
+        let least = if order.hardware.is_some() { PORTS_FOR_ALL_DISKS } else { 0 };
+        seats.ports = last.saturating_add(2 + FREE).max(least).next_multiple_of(PORTS_OF_A_DEVICE);
         seats
     }
 
@@ -135,7 +141,7 @@ mod tests {
     fn last_record_is_lent_out_while_a_new_one_comes() {
         let record = |name: &str| {
             let order = Order { name: name.to_owned(), ..examples::order() };
-            Record { order, board: String::new(), seats: Seats::default() }
+            Record { is_migrated_clone: false, order, board: String::new(), seats: Seats::default() }
         };
         let history = History::new(record("a"));
         let first = history.last();

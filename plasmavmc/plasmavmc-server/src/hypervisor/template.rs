@@ -81,7 +81,7 @@ impl Template {
     /// An order without what is plugged in later: the template's guest had none of it.
     pub(super) fn bare(&self, order: &Order) -> Order {
         let disks = order.disks.iter().take(usize::from(self.has_disk())).cloned().collect();
-        Order { disks, nics: Vec::new(), seed: None, ..order.clone() }
+        Order { disks, nics: Vec::new(), seed: None, cdrom: None, ..order.clone() }
     }
 }
 
@@ -164,7 +164,8 @@ impl Hypervisor {
         let order = Order { id: nobody, epoch: 0, name: String::new(), disks, ..order.clone() };
         let (board, seats) = (self.0.boards.choose(None), Seats::arrange(&Seats::default(), &order));
         let files = Files { disks: order.disks.iter().map(|_| (0, None)).collect(), ..Files::default() };
-        let mut marks = arguments(&Record { order, board, seats }, &self.0.accelerator, &files);
+        let mut marks =
+            arguments(&Record { order, board, seats, is_migrated_clone: false }, &self.0.accelerator, &files);
         let program = fs::metadata(find(&self.0.qemu))?;
         marks.extend([format!("{} {}", program.len(), program.mtime()), WAIT.to_owned()]);
         Ok(marks)
@@ -172,7 +173,7 @@ impl Hypervisor {
 }
 
 /// Where a program is, as it is found when it is started.
-fn find(program: &Path) -> PathBuf {
+pub(super) fn find(program: &Path) -> PathBuf {
     let folders = env::var_os("PATH").unwrap_or_default();
     let mut places = env::split_paths(&folders).map(|folder| folder.join(program));
     let is_named = program.components().nth(1).is_none();

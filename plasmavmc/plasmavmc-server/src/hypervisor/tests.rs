@@ -1,6 +1,7 @@
 //! With QEMU itself, where that is installed and the user is root. No system runs in these guests.
 
 mod found;
+mod migration;
 mod pairs;
 mod templates;
 
@@ -42,6 +43,8 @@ impl Site {
         let arguments =
             [format!("{IS_GUARD}=1").into(), this.into_os_string()].into_iter().chain(test).collect();
         let hypervisor = Hypervisor(Arc::new(Parts {
+            capabilities: Capabilities::default(),
+            ovmf_dir: PathBuf::new(),
             qemu,
             boards,
             accelerator: Accelerator::emulated("tests run anywhere"),

@@ -58,6 +58,14 @@ pub(crate) enum Trouble {
     Unable(&'static str, #[source] qapi_spec::Error),
     #[error("the program has not ended after {} s, and goes on", .0.as_secs())]
     Late(Duration),
+    #[error(
+        "the guest was started without a screen and a CD drive; `photon vm update NAME --cpu-model auto` adds them at its next start"
+    )]
+    Headless,
+    #[error("the guest's memory could not be copied: {0}")]
+    Migration(String),
+    #[error("the guest may be running on another node")]
+    Elsewhere,
 }
 
 impl Trouble {
@@ -67,12 +75,15 @@ impl Trouble {
             Self::Start(why) => is_lasting(why),
             Self::Refused(_, error) => is_lasting(&error.desc),
             Self::Full
+            | Self::Headless
+            | Self::Migration(_)
             | Self::NoAgent
             | Self::Mute(..)
             | Self::Unfit(_)
             | Self::Unable(..)
             | Self::Late(_) => true,
             Self::Runs
+            | Self::Elsewhere
             | Self::Ended
             | Self::Silent(_)
             | Self::Unclear(_)

@@ -33,7 +33,7 @@ pub(super) fn nameless(folder: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// Also when that is nothing.
-pub(super) fn room(file: &File) -> io::Result<u64> {
+pub(crate) fn room(file: &File) -> io::Result<u64> {
     let disk = fstatvfs(file)?;
     let free = disk.blocks_available() * disk.fragment_size();
     free.checked_sub(FREE_BYTES_MIN).filter(|room| *room > 0).ok_or_else(|| {

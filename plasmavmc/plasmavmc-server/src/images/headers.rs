@@ -23,6 +23,9 @@ const DISK_BYTES_MAX: u64 = 64 << 40;
 const VHD_DIFFERENCING: u32 = 4;
 const VDI_DIFFERENCING: u32 = 4;
 
+/// The archive that is unpacked here. An OVA is one.
+pub(super) const TAR: &str = "tar";
+
 /// What an image is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -62,8 +65,8 @@ const MARKS: [(usize, &[u8], Found); 17] = [
     (0, b"\x28\xb5\x2f\xfd", Found::Packed("zstd")),
     (0, b"PK\x03\x04", Found::Archive("zip")),
     (0, b"7z\xbc\xaf\x27\x1c", Found::Archive("7z")),
-    (0, b"BZh", Found::Archive("bzip2")),
-    (257, b"ustar", Found::Archive("tar, as OVA is")),
+    (4, b"1AY&SY", Found::Packed("bzip2")),
+    (257, b"ustar", Found::Archive(TAR)),
     (32_769, b"CD001", Found::Image(Kind::Iso)),
     (0x202, b"HdrS", Found::Image(Kind::Kernel)),
     (0, b"\x7fELF", Found::Image(Kind::Kernel)),
@@ -84,7 +87,7 @@ pub(super) fn find(head: &[u8], tail: &[u8]) -> Found {
 /// Looks at the beginning of what is still being sent, so that nobody sends gigabytes for nothing.
 pub(super) fn look_early(head: &[u8], named: Option<Kind>) -> Result<(), Refusal> {
     match find(head, &[]) {
-        Found::Packed(_) => Ok(()),
+        Found::Packed(_) | Found::Archive(TAR) => Ok(()),
         // What it is may stand at its end.
         Found::Image(Kind::Raw) if matches!(named, None | Some(Kind::Raw | Kind::Vhd)) => Ok(()),
         found => check(settle(found, named)?, head, &[], u64::MAX),
@@ -155,7 +158,7 @@ fn big(bytes: &[u8], at: usize) -> u32 {
     u32::from_be_bytes(array(bytes, at))
 }
 
-fn little(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn little(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(array(bytes, at))
 }
 

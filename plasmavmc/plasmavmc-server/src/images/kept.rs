@@ -3,12 +3,13 @@
 use std::{path::Path, time::Duration};
 
 use super::{
-    ImageError,
-    arrival::{Named, Sent},
+    ImageError, archive,
+    arrival::Sent,
     files::{apart, nameless, part, room},
-    headers::{Found, HEAD_BYTES, Kind, Qcow2, TAIL_BYTES, check, check_vhdx, find, settle},
+    headers::{Found, HEAD_BYTES, Kind, Qcow2, TAIL_BYTES, TAR, check, check_vhdx, find, settle},
     refusal::Refusal,
     tools::{QEMU_IMG, STDOUT, Tool, ToolError, stdin_as},
+    truncation,
     writer::Written,
 };
 use crate::metadata::records::Format;
@@ -35,10 +36,22 @@ pub(super) struct Kept {
 ///
 /// # Errors
 /// When the image is refused, and when there is no room for it.
-pub(super) async fn keep(sent: Sent, named: &Named, folder: &Path) -> Result<Kept, ImageError> {
+pub(super) async fn keep(
+    sent: Sent,
+    named: Option<Kind>,
+    member: &str,
+    folder: &Path,
+) -> Result<Kept, ImageError> {
     let Sent { image, initrd } = sent;
-    let image = unpacked(image, folder).await?;
-    let (image, kind) = recognised(image, named.kind).await?;
+    let mut image = unpacked(image, folder).await?;
+    if find(&part(&image.file, 0, HEAD_BYTES)?, &[]) == Found::Archive(TAR) && named != Some(Kind::Raw) {
+        image = unpacked(archive::extract_disk(image, member.to_owned(), nameless(folder)?).await?, folder)
+            .await?;
+    }
+    let (image, kind) = recognised(image, named).await?;
+    if named != Some(Kind::Raw) {
+        truncation::check(&image, kind, nameless(folder)?).await?;
+    }
     if kind == Kind::Kernel {
         let initrd = initrd.map(|initrd| ("initrd", initrd));
         let parts = [("kernel", image)].into_iter().chain(initrd).collect();
@@ -135,6 +148,6 @@ fn size(disk: &Written) -> Result<u64, ImageError> {
     Ok(header.disk_bytes.next_multiple_of(SECTOR_BYTES))
 }
 
-fn patience(bytes: u64) -> Duration {
+pub(super) fn patience(bytes: u64) -> Duration {
     PATIENCE + Duration::from_secs(bytes / BYTES_PER_S_MIN)
 }

@@ -50,6 +50,15 @@ pub(crate) enum Refusal {
     /// What was named is none.
     #[error("{0:?} is no SHA-256, which has 64 hexadecimal digits")]
     NoDigest(String),
+    #[error("the image is cut short: it has {found} bytes, and its tables name {needed}; fetch it again")]
+    Truncated { found: u64, needed: u64 },
+    #[error(
+        "this is text and no disk, perhaps the error page of a download; if it is a raw disk, name that format"
+    )]
+    Text,
+    /// The files that may be disks.
+    #[error("the archive has these disks: {0:?}; name the member to import")]
+    Members(Vec<String>),
 }
 
 /// How a file is called, if that is known.

@@ -25,7 +25,7 @@ use nix::{
 use tokio::{io::AsyncReadExt as _, process::Command, time::timeout};
 
 /// What QEMU's tools call their stdin and stdout.
-const STDIN: &str = "/proc/self/fd/0";
+pub(crate) const STDIN: &str = "/proc/self/fd/0";
 pub(crate) const STDOUT: &str = "/proc/self/fd/1";
 pub(crate) const QEMU_IMG: &str = "qemu-img";
 /// Users below those of guests that nobody has: each run is one of them, so that none can look into another. All of them are in one group.
@@ -108,7 +108,8 @@ impl Tool<'_> {
         self.judge(ended.map_err(unable)?, &String::from_utf8_lossy(&words))
     }
 
-    fn command(&self) -> io::Result<Command> {
+    /// The command, for a caller that talks to the program while it runs.
+    pub(crate) fn command(&self) -> io::Result<Command> {
         let stdio = |file: Option<&File>| match file {
             Some(file) => file.try_clone().map(Stdio::from),
             None => Ok(Stdio::null()),
@@ -162,7 +163,7 @@ impl Tool<'_> {
 }
 
 /// The first thing that a program complains about, without the long name that it has for its stdin.
-fn told(words: &str) -> Option<&str> {
+pub(crate) fn told(words: &str) -> Option<&str> {
     let line = words.lines().map(str::trim).find(|line| !line.is_empty())?;
     Some(line.rsplit_once("}': ").map_or(line, |(_, why)| why))
 }

@@ -64,6 +64,15 @@ impl Copies {
         self.is_unsure = true;
     }
 
+    /// How far the slowest copy is that is being filled.
+    pub(super) fn percent(&self) -> u8 {
+        self.pairs
+            .values()
+            .filter_map(|pair| if let Pair::Filling(done) = pair { Some(*done) } else { None })
+            .min()
+            .unwrap_or(0)
+    }
+
     pub(super) fn is_filling(&self) -> bool {
         self.pairs.values().any(|pair| matches!(pair, Pair::Filling(_)))
     }
@@ -164,6 +173,10 @@ mod tests {
 
     fn run(is_fresh: bool, now: Instant) -> Run {
         let order = Order {
+            hardware: None,
+            cdrom: None,
+            migration: None,
+            has_vhost: false,
             id: DISK,
             epoch: 1,
             generation: 1,

@@ -110,7 +110,7 @@ impl Crew {
     fn attend(&mut self, id: Uuid, wish: Wish, finding: Option<&TaskTracker>) {
         let (wishes, receiver) = watch::channel(wish);
         self.wishes.insert(id, wishes);
-        let may_run = !self.known.insert(id);
+        let may_run = !self.known.insert(id) || self.tools.hypervisor.is_incoming(id);
         let worker = Worker::new(id, Arc::clone(&self.tools), receiver, may_run);
         let (begun, guests) = (finding.map(TaskTracker::token), self.tools.guests.clone());
         self.tasks.spawn(async move {

@@ -4,16 +4,22 @@ mod begin;
 mod copies;
 mod lease;
 mod leave;
+mod migration;
 mod prepare;
 mod snapshots;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use photon_runtime::errors::chain;
+use tokio::{
+    sync::{Semaphore, watch},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
+    claims::Claims,
     figures::Tally,
     guests::Guests,
     host_shutdown::HostShutdown,
@@ -25,8 +31,9 @@ use super::{
     there::{Made, There},
 };
 use crate::{
+    backups::Targets,
     copies::{Copies, Ways},
-    editor::{Author, Editor},
+    editor::{Author, Editor, Failed, ReleaseVolume, RollBack},
     hypervisor::{Guest, Hypervisor, Trouble},
     images::Images,
     metadata::records::{InstanceRecord, NicRecord, Power},
@@ -59,6 +66,9 @@ pub(super) struct Tools {
     pub(super) host_shutdown: HostShutdown,
     /// The process gives its guests up, and they go on.
     pub(super) leaving: CancellationToken,
+    pub(super) backups: Targets,
+    pub(super) claims: Claims,
+    pub(super) transfers: Semaphore,
 }
 
 /// All that a step is done with.
@@ -69,6 +79,8 @@ pub(super) struct Job<'a> {
     pub(super) instance: Option<&'a Arc<Instance>>,
     pub(super) there: &'a There,
     pub(super) guest: Option<&'a Guest>,
+    /// What is wanted by now.
+    pub(super) wishes: &'a watch::Receiver<Option<Arc<Instance>>>,
 }
 
 impl<'a> Job<'a> {
@@ -90,7 +102,13 @@ impl<'a> Job<'a> {
                 let disk = self.there.disks.get(&id).ok_or_else(changed)?;
                 // The guest writes to it at once.
                 self.count(id, None).await?;
-                done(self.guest()?.add_disk(disk).await)
+                match done(self.guest()?.add_disk(disk).await) {
+                    Err(failure) if failure.is_lasting => {
+                        self.guest()?.remove_disk(id).await?;
+                        self.roll_back(Failed::Attach(id), &failure.why).await
+                    }
+                    added => added,
+                }
             }
             Step::RemoveDisk(id) => done(self.guest()?.remove_disk(id).await),
             Step::GrowDisk(id) => self.grow_disk(id).await,
@@ -110,6 +128,15 @@ impl<'a> Job<'a> {
             Step::ForgetSnapshot(id) => self.forget_snapshot(id).await,
             Step::CheckRestore(snapshot) => self.check_restore(snapshot).await,
             Step::Restore(snapshot) => self.restore(snapshot).await,
+            Step::Iso(image) => Ok(Made::Iso(image, self.image(image).await?.disk.unwrap_or_default())),
+            Step::ChangeCdrom(_) => {
+                done(self.guest()?.change_cdrom(self.there.cdrom(self.instance()?.record())).await)
+            }
+            Step::ReleaseVolume(volume) => self.release_volume(volume).await,
+            Step::SendSnapshots(id, _) => Box::pin(self.send_snapshots(id)).await,
+            Step::Migrate => Box::pin(self.migrate()).await,
+            Step::SettleMigration => self.roll_back(Failed::Move, "the move was interrupted").await,
+            Step::Activate => self.activate().await,
             Step::Arrive => self.arrive().await,
             Step::DeletePorts => self.delete_ports().await,
             Step::LeaveDisk(id) => self.leave_disk(id).await,
@@ -144,14 +171,63 @@ impl<'a> Job<'a> {
             self.tools.hypervisor.end(self.id).await?;
             return Ok(Made::Done);
         }
+        if let Ok(Some(guest)) = &found
+            && !guest.has_ended()
+            && !guest.is_departing()
+            && guest.awaited_migration().is_none()
+        {
+            guest.cancel_migration().await?;
+            guest.thaw().await;
+        }
         Ok(found?.map_or(Made::Done, Made::Guest))
+    }
+
+    /// Takes an order back in the records. A guest that turns out to stay here is no longer departing.
+    async fn roll_back(self, failed: Failed, why: &str) -> Result<Made, Failure> {
+        let instance = self.instance()?;
+        let InstanceRecord { epoch, generation, .. } = *instance.record();
+        let change = RollBack { id: self.id, epoch, generation, failed, why };
+        let (is_here, _) = self.tools.editor.edit(instance.project(), &self.tools.author, &change).await?;
+        if let Some(guest) = self.guest.filter(|guest| is_here && !guest.has_ended() && guest.is_departing())
+        {
+            guest.cancel_migration().await?;
+        }
+        self.until_record_changes().await;
+        Ok(Made::RolledBack)
+    }
+
+    async fn release_volume(self, volume: Uuid) -> Result<Made, Failure> {
+        if self.there.run.is_some() {
+            self.guest()?.remove_disk(volume).await?;
+        }
+        self.tools
+            .editor
+            .edit(self.instance()?.project(), &self.tools.author, &ReleaseVolume { id: self.id, volume })
+            .await?;
+        self.until_record_changes().await;
+        Ok(Made::Done)
+    }
+
+    /// Gives the copy of the records time to learn of a commit, so that the step is not repeated.
+    async fn until_record_changes(self) {
+        let before = self.instance.map(|instance| instance.record());
+        let mut wishes = self.wishes.clone();
+        drop(
+            timeout(
+                Duration::from_secs(1),
+                wishes.wait_for(|now| now.as_ref().map(|instance| instance.record()) != before),
+            )
+            .await,
+        );
     }
 
     /// Lets a guest go on that stands.
     async fn resume(self) -> Result<Made, Failure> {
         // It writes at once, and a copy may count that the records here do not know of yet.
         self.ensure_counts_are_known().await?;
-        done(self.guest()?.resume().await)
+        self.guest()?.resume().await?;
+        self.guest()?.set_clock().await;
+        Ok(Made::Done)
     }
 
     /// Asks the guest to switch itself off. If that does not work, its time is over all the same some day.

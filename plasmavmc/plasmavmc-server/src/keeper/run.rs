@@ -30,6 +30,15 @@ pub(super) struct Run {
     pub(super) since: Instant,
     /// It was asked to switch itself off.
     pub(super) stop: Option<Stop>,
+    /// The image in its CD drive, if it has a drive.
+    pub(super) cdrom: Option<Option<Uuid>>,
+    /// The migration whose commit it waits for.
+    pub(super) awaited_migration: Option<Uuid>,
+    /// Another node may have taken it over.
+    pub(super) is_departing: bool,
+    /// As of the last look.
+    pub(super) has_io_error: bool,
+    pub(super) is_unbootable: bool,
 }
 
 /// When a guest was asked to switch itself off.
@@ -66,6 +75,11 @@ impl Run {
             nics: order.nics.iter().map(|nic| nic.port).collect(),
             since: now,
             stop: None,
+            cdrom: order.hardware.as_ref().map(|_| order.cdrom.as_ref().map(|(image, _)| *image)),
+            awaited_migration: None,
+            is_departing: false,
+            has_io_error: false,
+            is_unbootable: false,
         }
     }
 
@@ -77,6 +91,7 @@ impl Run {
     pub(super) fn after(&mut self, step: Step, instance: Option<&Instance>, now: Instant) {
         match step {
             Step::Pause => self.is_paused = true,
+            Step::ChangeCdrom(image) => self.cdrom = Some(image),
             Step::Resume => self.go_on(),
             Step::PressPowerButton => {
                 // It has to run to hear that.

@@ -73,6 +73,19 @@ pub(super) enum Step {
     CheckRestore(Uuid),
     /// Take the disks back to a snapshot.
     Restore(Uuid),
+    /// Fetch the image for its CD drive.
+    Iso(Uuid),
+    ChangeCdrom(Option<Uuid>),
+    /// Say that no guest has a volume any more that is being detached.
+    ReleaseVolume(Uuid),
+    /// Copy the snapshots of a disk to the destination, for the order of this generation.
+    SendSnapshots(Uuid, u64),
+    /// Copy the guest's memory to the destination, and try to commit that it is there.
+    Migrate,
+    /// Find out for good whether that was committed.
+    SettleMigration,
+    /// Let a guest run whose memory has arrived.
+    Activate,
     /// Say that it is at its destination.
     Arrive,
     DeletePorts,
@@ -100,7 +113,16 @@ pub(super) enum Next {
 impl Step {
     /// Whether it can be broken off at any time, and begun again later. It may take minutes.
     pub(super) fn is_preparation(self) -> bool {
-        matches!(self, Self::Disk(_) | Self::Kernel(_) | Self::Port(_) | Self::Unplug(_) | Self::Seed)
+        matches!(
+            self,
+            Self::Disk(_)
+                | Self::Kernel(_)
+                | Self::Port(_)
+                | Self::Unplug(_)
+                | Self::Seed
+                | Self::Iso(_)
+                | Self::SendSnapshots(..)
+        )
     }
 }
 
@@ -116,9 +138,15 @@ pub(super) fn next(instance: Option<&Instance>, there: &There, now: Instant) -> 
     if let Some(snapshot) = restore(instance, there).filter(|_| !is_checked && !is_ending) {
         return one(Step::CheckRestore(snapshot));
     }
+    let is_released = |id: &&Uuid| !is_ending && there.run.as_ref().is_none_or(|run| !run.disks.contains(id));
+    if let Some(volume) = record.detaching.iter().find(is_released) {
+        return one(Step::ReleaseVolume(*volume));
+    }
     match &there.run {
         Some(run) if record.is_going || run.epoch != record.epoch => one(Step::SwitchOff),
         None if record.is_going => delete(instance, there),
+        Some(run) if run.is_departing => one(Step::SettleMigration),
+        Some(run) if run.awaited_migration.is_some() => moves::activate(record, there, run),
         Some(run) if record.destination.is_some() => moves::depart(instance, there, run, now),
         None if record.destination.is_some() => moves::arrive(instance, there),
         Some(run) => change(instance, there, run, now),
@@ -204,7 +232,7 @@ fn change(instance: &Instance, there: &There, run: &Run, now: Instant) -> Next {
 fn stop(instance: &Instance, there: &There, run: &Run, now: Instant) -> Next {
     let record = instance.record();
     // Nothing stays of what it would still write to disks that are taken back.
-    if record.patience_s == 0 || restore(instance, there).is_some() {
+    if record.patience_s == 0 || run.stands || restore(instance, there).is_some() {
         return one(Step::SwitchOff);
     }
     let Some(stop) = run.stop.filter(|stop| stop.generation == record.generation) else {
@@ -245,6 +273,9 @@ fn changes(instance: &Instance, there: &There, run: &Run) -> Vec<Step> {
     let is_wanted = |id: &&Uuid| record.nics.iter().any(|nic| nic.port == **id);
     steps.extend(run.nics.iter().filter(|id| !is_wanted(id)).map(|id| Step::RemoveNic(*id)));
     steps.extend(unplugs(record, there));
+    if run.cdrom.is_some_and(|inserted| inserted != record.cdrom) {
+        steps.push(ready::iso(record, there).unwrap_or(Step::ChangeCdrom(record.cdrom)));
+    }
     // Whatever takes long does not keep the guest from anything else.
     let (preparing, quick): (Vec<Step>, Vec<Step>) =
         steps.into_iter().partition(|step| step.is_preparation());
@@ -264,7 +295,12 @@ fn begin(instance: &Instance, there: &There, now: Instant) -> Next {
         return all(disks(instance, there)).unwrap_or(Next::Do(steps));
     }
     if record.power == Power::Off || is_at_rest(record, there) || is_hopeless(record, there) {
-        return all(unplugs(record, there).collect()).unwrap_or(Next::Settled);
+        // A backup may be deleted before the instance is started.
+        let is_restored = instance.volumes.values().any(|volume| volume.backup.is_some());
+        return all(unplugs(record, there)
+            .chain(disks(instance, there).into_iter().filter(|_| is_restored))
+            .collect())
+        .unwrap_or(Next::Settled);
     }
     if let Some(steps) = all(preparations(instance, there)) {
         return steps;

@@ -99,6 +99,8 @@ impl Sweeper {
     async fn review(&mut self, released: &mut Released) {
         self.note("trash", self.tools.copies.review_trash(released).await.map_err(Failure::from));
         let plan = Arc::clone(&self.plans.borrow());
+        self.note("incoming guests", self.tools.clear_incoming(&plan).await);
+        self.note("temporary snapshots", self.tools.clear_temporary_snapshots(&plan).await);
         let unknown = self.unknown(&plan).await;
         self.note("unknown volumes", unknown);
     }
@@ -131,6 +133,7 @@ impl Sweeper {
         found.extend(self.tools.diary.all()?);
         found.extend(ids(self.tools.editor.store(), &keys::guests(&self.tools.machine)).await?);
         found.retain(|id| !plan.instances.contains_key(id) && !self.tools.templates.is_booting(*id));
+        found.retain(|id| !self.tools.hypervisor.is_incoming(*id));
         if !found.is_empty() {
             // Nobody is there any more when the process ends.
             drop(self.strays.send(found).await);

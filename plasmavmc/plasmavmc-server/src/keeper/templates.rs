@@ -165,5 +165,9 @@ fn order(Mold { template, image }: &Mold, files: Option<(Boot, Option<Disk>)>) -
         disks: disk.into_iter().collect(),
         nics: Vec::new(),
         seed: None,
+        hardware: template.hardware.clone(),
+        cdrom: None,
+        migration: None,
+        has_vhost: false,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -53,6 +54,8 @@ pub(super) struct There {
     /// The generation whose order was dropped, and why.
     pub(super) refusal: Option<(u64, String)>,
     pub(super) past: Past,
+    /// The ISO image that was fetched last, and its file.
+    pub(super) iso: Option<(Uuid, PathBuf)>,
 }
 
 /// How far a snapshot is that the records have as wanted or going.
@@ -73,6 +76,9 @@ pub(super) enum Made {
     Done,
     Disk(Disk),
     Kernel(Boot),
+    Iso(Uuid, PathBuf),
+    /// Nothing, as the order was taken back.
+    RolledBack,
     Nic(Nic),
     Seed(Vec<u8>),
     /// It is leased from now on, or not.
@@ -92,6 +98,11 @@ impl There {
     /// Whether the instance is leased: its record says so, or will in a moment.
     pub(super) fn is_leased(&self, record: &InstanceRecord) -> bool {
         self.leased.unwrap_or(record.is_leased)
+    }
+
+    /// What belongs into the CD drive, once that is here.
+    pub(super) fn cdrom(&self, record: &InstanceRecord) -> Option<(Uuid, PathBuf)> {
+        self.iso.clone().filter(|(image, _)| record.cdrom == Some(*image))
     }
 
     /// By what a guest is started. What is not ready is not in it.
@@ -115,6 +126,10 @@ impl There {
             disks: disks.cloned().collect(),
             nics: nics.cloned().collect(),
             seed: self.seed.clone(),
+            hardware: record.hardware.clone(),
+            cdrom: self.cdrom(record),
+            migration: None,
+            has_vhost: false,
         }
     }
 
@@ -173,6 +188,7 @@ impl There {
         self.sizes.retain(|id, _| is_wanted(id));
         self.snapshots.retain(|id, _| instance.snapshots.contains_key(id));
         (self.seed, self.leased) = (None, None);
+        self.iso = self.cdrom(record);
         // It may have stayed after all.
         self.done.remove(&Step::Arrive);
         self.copies.renew();
@@ -183,7 +199,7 @@ impl There {
         self.is_unsure = true;
         self.disks.clear();
         self.nics.clear();
-        (self.kernel, self.seed) = (None, None);
+        (self.kernel, self.seed, self.iso) = (None, None, None);
     }
 
     /// A step was done.
@@ -191,6 +207,8 @@ impl There {
         match made {
             Made::Disk(disk) => drop(self.disks.insert(disk.id, disk)),
             Made::Kernel(boot) => self.kernel = Some(boot),
+            Made::Iso(image, path) => self.iso = Some((image, path)),
+            Made::RolledBack => return,
             Made::Nic(nic) => drop(self.nics.insert(nic.port, nic)),
             Made::Seed(seed) => self.seed = Some(seed),
             Made::Copy { id, is_at, pairs } => self.copies.take(id, is_at, pairs),
@@ -250,6 +268,7 @@ impl There {
                 self.sizes.clear();
             }
             Step::Arrive
+            | Step::SendSnapshots(..)
             | Step::DeletePorts
             | Step::LeaveDisk(_)
             | Step::ForgetGuest

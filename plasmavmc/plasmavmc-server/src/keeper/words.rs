@@ -17,6 +17,9 @@ pub(super) const FETCHING: &str = "its image is being fetched";
 /// What is told of an instance that did not begin with its template.
 pub(super) const BOOTED: &str =
     "it has booted, as its machine did not have its template yet; the next one there goes on from that";
+const IO_ERROR: &str =
+    "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
+const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
 /// How exactly it is told how long a guest may still take.
 const SECONDS_EACH: u64 = 5;
 
@@ -24,12 +27,16 @@ const SECONDS_EACH: u64 = 5;
 pub(super) fn busy(instance: &Instance, there: &There, doing: &[Step], now: Instant) -> GuestRecord {
     let record = instance.record();
     let reason = match doing.iter().find_map(|step| phrase(*step)) {
+        _ if doing == [Step::Resume] && there.run.as_ref().is_some_and(|run| run.has_io_error) => {
+            IO_ERROR.to_owned()
+        }
         Some(phrase) => phrase.to_owned(),
         None => waiting(record, there, now),
     };
     let is_going_off = doing.contains(&Step::SwitchOff);
     let state = if is_going_off { GuestState::Stopping } else { state(record, there) };
-    told(there.past.generation, state, reason)
+    let percent = record.destination.as_ref().map_or(0, |_| there.copies.percent());
+    GuestRecord { percent, ..told(there.past.generation, state, reason) }
 }
 
 /// Everything is as it is wanted, or as good as it gets.
@@ -37,6 +44,8 @@ pub(super) fn settled(instance: &Instance, there: &There) -> GuestRecord {
     let record = instance.record();
     let crash = there.crash.as_ref().filter(|crash| crash.generation == record.generation);
     let (state, reason) = match (&there.run, crash) {
+        (Some(run), _) if run.has_io_error => (GuestState::Paused, IO_ERROR.to_owned()),
+        (Some(run), _) if run.is_unbootable => (state(record, there), UNBOOTABLE.to_owned()),
         (Some(_), None) => (state(record, there), there.copies.reason(instance)),
         (Some(_), Some(crash)) => {
             (state(record, there), format!("it was started again, as the guest has ended: {}", crash.why))
@@ -50,8 +59,12 @@ pub(super) fn settled(instance: &Instance, there: &There) -> GuestRecord {
         }
         (None, _) => (GuestState::Off, String::new()),
     };
-    let refusal =
-        there.refusal.clone().filter(|(generation, _)| *generation == record.generation).map(|(_, why)| why);
+    let refusal = there
+        .refusal
+        .iter()
+        .chain(&record.rollback)
+        .find(|(generation, _)| *generation == record.generation)
+        .map(|(_, why)| why.clone());
     GuestRecord { refusal, ..told(record.generation, state, reason) }
 }
 
@@ -60,6 +73,11 @@ pub(super) fn failed(instance: &Instance, there: &There, setbacks: &Setbacks, no
     let record = instance.record();
     let why = setbacks.last().map_or("", |failure| failure.why.as_str());
     match setbacks.is_given_up(now) {
+        // The order has failed, and the guest has not.
+        true if there.run.is_some() => GuestRecord {
+            refusal: Some(why.to_owned()),
+            ..told(record.generation, state(record, there), why.to_owned())
+        },
         true => told(record.generation, GuestState::Failed, why.to_owned()),
         false => told(there.past.generation, state(record, there), format!("{why}; it is tried again")),
     }
@@ -115,11 +133,16 @@ fn phrase(step: Step) -> Option<&'static str> {
         Step::Pause => "it is being paused",
         Step::Resume => "it is being resumed",
         Step::AddDisk(_) => "a volume is being attached",
-        Step::RemoveDisk(_) => "a volume is being detached; the guest has to let go of it",
+        Step::RemoveDisk(_) | Step::ReleaseVolume(_) => {
+            "a volume is being detached; the guest has to let go of it"
+        }
         Step::JoinCopy(_) | Step::PartCopy(_) | Step::FillCopy(_) | Step::CountCopy(_) => {
             "the copies of its disks at another machine are being looked after"
         }
-        Step::Arrive => "it is being moved",
+        Step::Arrive | Step::SendSnapshots(..) | Step::Migrate | Step::SettleMigration | Step::Activate => {
+            "it is being moved"
+        }
+        Step::Iso(_) | Step::ChangeCdrom(_) => "its CD is being changed",
         Step::TakeSnapshot(_) => "a snapshot is being taken",
         Step::DropSnapshot(_) => "a snapshot is being deleted",
         Step::CheckRestore(_) | Step::Restore(_) => "its disks are being taken back to a snapshot",

@@ -24,14 +24,10 @@ use super::{
     truth::Truth,
     words,
 };
-use crate::{
-    hypervisor::{Activity, Guest},
-    metadata::records::Power,
-    plan::Instance,
-};
+use crate::{hypervisor::Guest, metadata::records::Power, plan::Instance};
 
 /// Between two looks at what a guest does while nothing happens. One whose disk is full stops by itself.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The same while a copy of a disk is being filled.
 const LOOK_OFTEN: Duration = Duration::from_secs(1);
 /// Before the store is asked again for what a copy does not say.
@@ -198,12 +194,8 @@ impl Worker {
             return;
         }
         let pause = if self.there.copies.is_filling() { LOOK_OFTEN } else { LOOK_EVERY };
-        let is_time = self.wait(Some(pause)).await;
-        if is_time && let (Some(run), Some(guest)) = (&mut self.there.run, &self.guest) {
-            // Whoever has ended says nothing, and is noticed in a moment.
-            if let Ok(activity) = guest.activity().await {
-                run.is_paused = matches!(activity, Activity::Paused);
-            }
+        if self.wait(Some(pause)).await {
+            self.look_at_guest().await;
         }
     }
 

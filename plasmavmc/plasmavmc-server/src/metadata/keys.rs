@@ -20,6 +20,7 @@
 //! /plasmavmc/leases/<machine>                who may run the instances there that recover
 //! /plasmavmc/guests/<machine>/<id>           what the machine makes of an instance
 //! /plasmavmc/deletions/<machine>/<id>        a volume whose files the machine is to delete
+//! /plasmavmc/backup-targets/<name>           where backups can go
 //! /plasmavmc/machines/<machine>              by which records a machine works
 //! ```
 
@@ -34,6 +35,7 @@ pub(crate) const RESERVED: &str = "/plasmavmc/reserved/";
 pub(crate) const LEASES: &str = "/plasmavmc/leases/";
 pub(crate) const GUESTS: &str = "/plasmavmc/guests/";
 pub(crate) const DELETIONS: &str = "/plasmavmc/deletions/";
+pub(crate) const BACKUP_TARGETS: &str = "/plasmavmc/backup-targets/";
 /// The prefix of all images that are for everybody.
 pub(crate) const PUBLIC: &str = "/plasmavmc/public/";
 

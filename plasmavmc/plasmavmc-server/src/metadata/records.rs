@@ -10,6 +10,9 @@ use plasmavmc_placement::{Domain, Group, Resources, Rule};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::backups::{BackupDisk, BackupSchedule};
+use crate::hardware::{Capabilities, Hardware};
+
 /// When something was created, and when and by whom it was changed last.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
@@ -72,6 +75,49 @@ pub(crate) struct InstanceRecord {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) token: String,
     pub(crate) stamp: Stamp,
+    /// `None`: that of the second release, with virtio devices only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hardware: Option<Hardware>,
+    /// The image in its CD drive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cdrom: Option<Uuid>,
+    /// How it moves to its destination; `None`: with a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) live_move: Option<LiveMove>,
+    /// The migration that has brought it here. Memory from any other attempt is outdated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) migration: Option<Uuid>,
+    /// Volumes that it still has until the guest releases them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) detaching: BTreeSet<Uuid>,
+    /// The device names that volumes were attached with.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) devices: BTreeMap<Uuid, String>,
+    /// The generation that its node has rolled back, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rollback: Option<(u64, String)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup_schedule: Option<BackupSchedule>,
+}
+
+impl InstanceRecord {
+    /// The one of its disks that the guest does not see as such.
+    pub(crate) fn firmware_volume(&self) -> Option<Uuid> {
+        self.hardware.as_ref()?.firmware_volume
+    }
+
+    /// The others.
+    pub(crate) fn visible_disks(&self) -> impl Iterator<Item = &DiskRecord> {
+        self.disks.iter().filter(|disk| Some(disk.volume) != self.firmware_volume())
+    }
+}
+
+/// What a guest does while its memory is copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LiveMove {
+    Running,
+    Paused,
 }
 
 /// A disk of an instance.
@@ -130,7 +176,7 @@ impl Entity for InstanceRecord {
 }
 
 /// A disk.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VolumeRecord {
     /// Empty: it is found by its id alone.
     pub(crate) name: String,
@@ -150,6 +196,14 @@ pub(crate) struct VolumeRecord {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) stamp: Stamp,
+    /// What it begins with, in place of an image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<BackupDisk>,
+    /// Labels of EC2's clients.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) zone: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) volume_type: String,
 }
 
 impl Entity for VolumeRecord {
@@ -169,6 +223,12 @@ pub(crate) struct SnapshotRecord {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) error: String,
     pub(crate) stamp: Stamp,
+    /// What it counts for in the project's quota of volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quota_gib: Option<u64>,
+    /// A backup or an export reads it, and the node deletes it afterwards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_temporary: bool,
 }
 
 /// How far a snapshot is.
@@ -251,6 +311,8 @@ pub(crate) struct TemplateRecord {
     /// What the machines have of it, by their names.
     pub(crate) copies: BTreeMap<String, TemplateCopy>,
     pub(crate) stamp: Stamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hardware: Option<Hardware>,
 }
 
 /// What a machine has of a template. It has booted its own.
@@ -293,6 +355,8 @@ pub(crate) struct KeyPairRecord {
     /// As in `authorized_keys`.
     pub(crate) public_key: String,
     pub(crate) stamp: Stamp,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tags: BTreeMap<String, String>,
 }
 
 impl Entity for KeyPairRecord {
@@ -363,6 +427,9 @@ pub(crate) struct HostRecord {
     pub(crate) node: String,
     /// Where its process is asked, as a URL.
     pub(crate) api: String,
+    /// `None`: it runs the second release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) capabilities: Option<Capabilities>,
 }
 
 impl Entity for HostRecord {

@@ -20,7 +20,7 @@ struct Request {
 }
 
 /// What the device of a port is called that a user opens. For another user, it is another device.
-pub(super) fn name(port: Uuid, user: u32) -> String {
+pub(crate) fn name(port: Uuid, user: u32) -> String {
     let (port, user) = (port.as_u128() & 0xffff_ffff, user & 0xffff);
     format!("pv{port:08x}{user:04x}")
 }

@@ -48,6 +48,14 @@ impl Cloud {
 pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
     let disk = |volume: &Uuid| DiskRecord { volume: *volume, ends_with_instance: true };
     InstanceRecord {
+        hardware: None,
+        cdrom: None,
+        live_move: None,
+        migration: None,
+        detaching: [].into(),
+        devices: [].into(),
+        rollback: None,
+        backup_schedule: None,
         name: "web".to_owned(),
         description: String::new(),
         cpus: 1,
@@ -91,6 +99,9 @@ pub(crate) fn nic(port: Uuid) -> NicRecord {
 /// A volume of 1 GiB whose data is at `host-1`.
 pub(crate) fn volume() -> VolumeRecord {
     VolumeRecord {
+        backup: None,
+        volume_type: String::new(),
+        zone: String::new(),
         name: String::new(),
         description: String::new(),
         size_bytes: 1 << 30,
@@ -106,6 +117,8 @@ pub(crate) fn volume() -> VolumeRecord {
 
 pub(crate) fn snapshot(instance: Uuid, volumes: &[Uuid], state: SnapshotState) -> SnapshotRecord {
     SnapshotRecord {
+        is_temporary: false,
+        quota_gib: None,
         name: "before".to_owned(),
         description: String::new(),
         instance,

@@ -59,6 +59,7 @@ fn machine_has_the_templates_that_it_boots_and_those_of_its_instances() {
     let mut cloud = Cloud::new();
     let [image, own, needed, other, web] = [(); 5].map(|()| Uuid::now_v7());
     let template = |machine: &str| TemplateRecord {
+        hardware: None,
         name: machine.to_owned(),
         description: String::new(),
         image,

@@ -1,6 +1,6 @@
 //! Instances, as people ask for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
@@ -89,6 +89,14 @@ fn blank() -> InstanceRecord {
         changed_unix_ms: 0,
         is_going: false,
         token: String::new(),
+        hardware: None,
+        cdrom: None,
+        live_move: None,
+        migration: None,
+        detaching: BTreeSet::new(),
+        devices: BTreeMap::new(),
+        rollback: None,
+        backup_schedule: None,
         stamp: Stamp::default(),
     }
 }

@@ -17,6 +17,8 @@ pub(crate) fn snapshot(request: &CreateSnapshotRequest) -> Result<SnapshotRecord
         volumes: BTreeSet::new(),
         state: SnapshotState::Wanted,
         error: String::new(),
+        quota_gib: None,
+        is_temporary: false,
         stamp: Stamp::default(),
     })
 }

@@ -28,6 +28,7 @@ pub(crate) fn template(
         memory_mib,
         ready_text: text("ready_text", &request.ready_text)?,
         copies: BTreeMap::new(),
+        hardware: None,
         stamp: Stamp::default(),
     })
 }
@@ -50,7 +51,14 @@ pub(crate) fn of_template(
         let accepted = "0: it has the disk of its template, which can be made larger afterwards";
         return Err(Invalid::new("disk_bytes", request.disk_bytes, accepted));
     }
-    Ok(InstanceRecord { template: Some(id), cpus, memory_mib, ..new })
+    if request.hardware.is_some() {
+        return Err(Invalid::new(
+            "hardware",
+            "a choice",
+            "none: it has that of its template, which can be changed afterwards",
+        ));
+    }
+    Ok(InstanceRecord { template: Some(id), hardware: template.hardware.clone(), cpus, memory_mib, ..new })
 }
 
 #[cfg(test)]

@@ -1,11 +1,9 @@
 //! Volumes, as people ask for them.
 
-use std::collections::BTreeSet;
-
 use plasmavmc_proto::v1::{CreateVolumeRequest, UpdateVolumeRequest};
 
 use super::{Invalid, name, quoted, tags, text};
-use crate::metadata::records::{ImageRecord, Stamp, VolumeRecord};
+use crate::metadata::records::{Format, ImageRecord, VolumeRecord};
 
 /// What guests take a disk's sectors for.
 const SECTOR_BYTES: u64 = 512;
@@ -23,13 +21,10 @@ pub(crate) fn new_volume(
         name: name(&request.name)?,
         description: text("description", &request.description)?,
         size_bytes: size("size_bytes", request.size_bytes, image.map_or(0, |image| image.disk_bytes))?,
-        image: None,
-        machine: None,
-        twin: None,
-        copies: BTreeSet::new(),
-        instance: None,
         tags: tags(&request.tags)?,
-        stamp: Stamp::default(),
+        zone: text("zone", &request.zone)?,
+        volume_type: text("volume_type", &request.volume_type)?,
+        ..VolumeRecord::default()
     })
 }
 
@@ -51,6 +46,10 @@ pub(crate) fn volume(request: &UpdateVolumeRequest, before: VolumeRecord) -> Res
             .map_or(Ok(before.description), |wanted| text("description", wanted))?,
         size_bytes,
         tags: request.tags.as_ref().map_or(Ok(before.tags), |wanted| tags(&wanted.tags))?,
+        volume_type: request
+            .volume_type
+            .as_deref()
+            .map_or(Ok(before.volume_type), |wanted| text("volume_type", wanted))?,
         ..before
     })
 }
@@ -63,6 +62,7 @@ pub(crate) fn disk(wanted: u64, image: Option<&ImageRecord>) -> Result<Option<u6
     };
     match (image.disk_bytes, wanted) {
         (0, 0) => Ok(None),
+        _ if image.format == Format::Iso => (wanted > 0).then(|| size("disk_bytes", wanted, 0)).transpose(),
         (0, _) => {
             let accepted = "0, as the image has no disk; a volume can be attached instead";
             Err(Invalid::new("disk_bytes", wanted, accepted))

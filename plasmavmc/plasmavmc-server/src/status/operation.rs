@@ -14,6 +14,9 @@ use crate::metadata::records::{InstanceRecord, Power};
 /// How long a machine may take for a change, beside the guest's own time to switch itself off. An image may be large, and storage far away.
 const MACHINE_AT_MOST_MS: u64 = 30 * 60 * 1_000;
 
+/// The same for a move or a restore, which may copy terabytes.
+const COPY_AT_MOST_MS: u64 = 48 * 3_600 * 1_000;
+
 /// The way of an instance to one of its generations. As text, it is the operation's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation {
@@ -38,6 +41,8 @@ pub(crate) enum Remedy {
     Delete,
     /// What was to be switched off runs on.
     RunOn,
+    /// What was to move stays.
+    Stay,
 }
 
 /// How far an operation is.
@@ -73,7 +78,9 @@ impl Order {
     /// The last one of an instance.
     pub(crate) fn last(record: &InstanceRecord) -> Self {
         let InstanceRecord { change, changed_unix_ms: began_unix_ms, patience_s, power, .. } = record;
-        let at_most_ms = MACHINE_AT_MOST_MS + 1_000 * u64::from(*patience_s);
+        let copies_disks = change == "move" || (change == "create" && record.image.is_none());
+        let at_most_ms =
+            if copies_disks { COPY_AT_MOST_MS } else { MACHINE_AT_MOST_MS } + 1_000 * u64::from(*patience_s);
         let deadline_unix_ms = began_unix_ms.saturating_add(at_most_ms);
         Self { change: change.clone(), began_unix_ms: *began_unix_ms, deadline_unix_ms, power: *power }
     }
@@ -87,7 +94,7 @@ impl Order {
             ("restart", _) => {
                 Err("the guest was asked to switch itself off already, and is started again then")
             }
-            ("move", _) => Err("move the instance to the machine that it is at instead, and it stays there"),
+            ("move", _) => Ok(Remedy::Stay),
             ("delete", _) => Err("what is being deleted does not come back"),
             ("restore", _) => {
                 Err("disks that are taken back by half are of no use; restore another snapshot instead")

@@ -12,6 +12,14 @@ const BEGAN: u64 = 1_000;
 /// An instance that is to be so, and was changed last for this.
 fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
     InstanceRecord {
+        hardware: None,
+        cdrom: None,
+        live_move: None,
+        migration: None,
+        detaching: [].into(),
+        devices: [].into(),
+        rollback: None,
+        backup_schedule: None,
         name: "web".to_owned(),
         description: String::new(),
         cpus: 1,

@@ -54,7 +54,8 @@ impl Volumes {
     /// Deletes a file of the trash for good.
     pub(crate) fn purge(&self, file: Trashed) -> io::Result<()> {
         remove(&self.in_trash(file))?;
-        remove(&self.in_trash(file).with_extension("base"))
+        remove(&self.in_trash(file).with_extension("base"))?;
+        self.remove_unused_tpm(file.id)
     }
 
     /// The files with the space that they take: first the outdated ones, then by age.

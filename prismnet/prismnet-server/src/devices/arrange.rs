@@ -44,7 +44,7 @@ impl Devices {
             troubles.extend(done.err().map(|trouble| (wanted[name].purpose, trouble)));
         };
         for name in refused {
-            note(name, Err(Trouble::NotOurs(name.to_owned())));
+            note(name, self.adopt_prepared(name, wanted[name]));
         }
         for name in resize {
             note(name, self.resize(name, wanted[name].mtu));
@@ -133,6 +133,19 @@ impl Devices {
             Ok(name) => self.links.rename(index, name),
             Err(error) => tracing::warn!(index, %error, "an interface that nobody needs any more stays"),
         }
+    }
+
+    /// Takes over a tap device that PlasmaVMC has made for a migrating guest, before its port could be bound here. Such a device is down, and
+    /// is named after the port.
+    fn adopt_prepared(&mut self, name: &str, form: Form) -> Result<(), Trouble> {
+        let is_named = matches!(form.purpose, Purpose::Port(id) if name.starts_with(&format!("pv{:08x}", id.as_u128() & 0xffff_ffff)));
+        let is_unused = |link: &Link| link.kind == TAP && link.group == 0 && !self.links.is_up(link.index);
+        if form.kind != TAP || !is_named || !self.links.named(name).is_some_and(is_unused) {
+            return Err(Trouble::NotOurs(name.to_owned()));
+        }
+        let link = make::adopt(&mut self.kernel, name, form.mtu, self.mark);
+        self.links.put(link.map_err(|error| Trouble::Change(name.to_owned(), error))?);
+        Ok(())
     }
 
     fn resize(&mut self, name: &str, mtu: u32) -> Result<(), Trouble> {

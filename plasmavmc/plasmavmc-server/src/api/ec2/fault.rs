@@ -71,6 +71,7 @@ codes! {
     NoSnapshot = BAD_REQUEST "InvalidSnapshot.NotFound",
     NoSubnet = BAD_REQUEST "InvalidSubnetID.NotFound",
     NoVolume = BAD_REQUEST "InvalidVolume.NotFound",
+    NoVpc = BAD_REQUEST "InvalidVpcID.NotFound",
     NoZone = BAD_REQUEST "InvalidZone.NotFound",
     NotPermitted = BAD_REQUEST "OperationNotPermitted",
     NotThere = NOT_FOUND "InvalidAction",
@@ -125,7 +126,10 @@ fn known(error: &EditError) -> Option<Code> {
             Code::IncorrectInstanceState
         }
         EditError::BootsFrom { .. } | EditError::NotInSnapshot { .. } => Code::NotPermitted,
-        EditError::NotAttached { .. } | EditError::NotReady { .. } => Code::IncorrectState,
+        EditError::Unsupported { .. }
+        | EditError::Precondition(_)
+        | EditError::NotAttached { .. }
+        | EditError::NotReady { .. } => Code::IncorrectState,
         EditError::Apart { .. } => Code::VolumeApart,
         EditError::Withheld(Withheld::TooMany { kind, .. }) => exceeded(*kind),
         EditError::Withheld(_) => Code::NotPermitted,

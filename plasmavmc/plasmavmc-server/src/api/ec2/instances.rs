@@ -1,7 +1,7 @@
 //! Instances as EC2's clients see them.
 
 use photon_runtime::Action;
-use plasmavmc_proto::v1::{NetworkInterface, State};
+use plasmavmc_proto::v1::{AttachedVolume, NetworkInterface, State};
 
 use super::{
     Call,
@@ -9,7 +9,7 @@ use super::{
     ids,
     known::{Condition, Known, addresses},
     lists::Wanted,
-    tags,
+    networks, tags,
     xml::Xml,
 };
 
@@ -38,6 +38,18 @@ impl Known {
             .said("subnetId", &network.unwrap_or_default())
             .said("privateIpAddress", self.addresses(false).next().unwrap_or_default())
             .said("ipv6Address", self.addresses(true).next().unwrap_or_default())
+            .text("vpcId", networks::vpc(&instance.project_id))
+            .text("sourceDestCheck", true)
+            .text("ebsOptimized", false)
+            .list("groupSet", self.groups.clone())
+            .part(
+                "metadataOptions",
+                Xml::default()
+                    .text("state", "applied")
+                    .text("httpEndpoint", "enabled")
+                    .text("httpTokens", "optional")
+                    .text("httpProtocolIpv6", "disabled"),
+            )
             .text("architecture", "x86_64")
             .text("rootDeviceType", "ebs")
             .text("rootDeviceName", ROOT_DEVICE)
@@ -61,7 +73,7 @@ impl Known {
                 .text("volumeId", ids::shown(ids::VOLUME, &disk.volume_id))
                 .text("status", self.attachment())
                 .text("deleteOnTermination", disk.ends_with_instance);
-            Xml::default().text("deviceName", device(index)).part("ebs", ebs)
+            Xml::default().text("deviceName", device(index, disk)).part("ebs", ebs)
         })
     }
 
@@ -71,8 +83,11 @@ impl Known {
     }
 }
 
-/// What guests call a disk by its place. Those that are added while they run, they may call otherwise.
-pub(super) fn device(index: usize) -> String {
+/// The name that a disk was attached with, or else what guests call one at its place after a boot.
+pub(super) fn device(index: usize, disk: &AttachedVolume) -> String {
+    if !disk.device.is_empty() {
+        return disk.device.clone();
+    }
     let letter = ('a'..='z').nth(index).unwrap_or('z');
     format!("/dev/vd{letter}")
 }
@@ -88,6 +103,7 @@ fn interface((index, nic): (usize, &NetworkInterface)) -> Xml {
         .text("subnetId", ids::shown(ids::NETWORK, &nic.network_id))
         .text("macAddress", &nic.mac_address)
         .text("status", "in-use")
+        .text("sourceDestCheck", true)
         .said("privateIpAddress", addresses(nic, false).next().unwrap_or_default())
         .list("privateIpAddressesSet", addresses(nic, false).map(address))
         .list(
@@ -110,7 +126,10 @@ pub(super) fn reservation(instances: &[Known], account: &str) -> Xml {
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
     let wanted = Wanted::read(&mut call.form, "InstanceId")?;
     call.begin(Action::Read)?;
-    let (found, next) = wanted.of(wanted.candidates::<Known>(&call).await?)?;
+    let (mut found, next) = wanted.of(wanted.candidates::<Known>(&call).await?)?;
+    if let Err(status) = networks::add_groups(&call, &mut found).await {
+        tracing::warn!(why = status.message(), "instances are described without their security groups");
+    }
     let account = call.account(call.project());
     let reservations = found.iter().map(|known| known.reservation(&account));
     Ok(Xml::default().list("reservationSet", reservations).said("nextToken", &next))

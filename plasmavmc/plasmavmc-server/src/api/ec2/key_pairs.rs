@@ -13,6 +13,7 @@ use super::{
     fault::{Code, Fault},
     ids,
     lists::{Resource, Wanted},
+    tags,
     xml::Xml,
 };
 use crate::open_ssh;
@@ -34,7 +35,7 @@ impl Resource for KeyPair {
     }
 
     fn tags(&self) -> Option<&HashMap<String, String>> {
-        None
+        Some(&self.tags)
     }
 
     fn values(&self, filter: &str) -> Option<Vec<String>> {
@@ -66,6 +67,7 @@ fn shown(pair: &KeyPair) -> Xml {
         .text("keyPairId", ids::shown(ids::KEY_PAIR, &pair.id))
         .text("keyName", &pair.name)
         .text("keyFingerprint", &pair.fingerprint)
+        .list("tagSet", tags::shown(&pair.tags))
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
@@ -89,13 +91,19 @@ pub(super) async fn import(mut call: Call) -> Result<Xml, Fault> {
     let key = key.ok().and_then(|key| String::from_utf8(key).ok());
     let public_key =
         key.ok_or_else(|| Fault::new(Code::InvalidKeyFormat, "PublicKeyMaterial is no Base64 of a text"))?;
+    let tags = tags::specified(&mut call.form, "key-pair")?;
     call.begin(Action::Write)?;
-    Ok(shown(&take(&call, name, public_key).await?))
+    Ok(shown(&take(&call, name, public_key, tags).await?))
 }
 
 /// Takes a public key.
-async fn take(call: &Call, name: String, public_key: String) -> Result<KeyPair, Fault> {
-    let request = ImportKeyPairRequest { name, public_key, ..ImportKeyPairRequest::default() };
+async fn take(
+    call: &Call,
+    name: String,
+    public_key: String,
+    tags: HashMap<String, String>,
+) -> Result<KeyPair, Fault> {
+    let request = ImportKeyPairRequest { name, public_key, tags, ..ImportKeyPairRequest::default() };
     let taken = call.api().import_key_pair(call.request(request)).await;
     taken.map(tonic::Response::into_inner).map_err(|status| match Fault::from(status) {
         Fault { words, .. } if words.starts_with("public_key: ") => Fault::new(Code::InvalidKeyFormat, words),
@@ -108,10 +116,11 @@ pub(super) async fn create(mut call: Call) -> Result<Xml, Fault> {
     let name = call.form.needed("KeyName")?;
     call.form.only("KeyType", &["ed25519"])?;
     call.form.only("KeyFormat", &["pem"])?;
+    let tags = tags::specified(&mut call.form, "key-pair")?;
     call.begin(Action::Write)?;
     let made = open_ssh::KeyPair::new(&rand::random(), &name);
     let made = made.ok_or_else(|| Fault::new(Code::InternalError, "No key could be made"))?;
-    let taken = take(&call, name, made.public).await?;
+    let taken = take(&call, name, made.public, tags).await?;
     Ok(shown(&taken).text("keyMaterial", made.private))
 }
 

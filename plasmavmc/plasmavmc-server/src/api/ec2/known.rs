@@ -27,6 +27,8 @@ pub(super) struct Known {
     /// Of its machine.
     pub(super) zone: String,
     pub(super) is_terminated: bool,
+    /// Its security groups, once they are looked up.
+    pub(super) groups: Vec<Xml>,
 }
 
 /// What an instance does, in EC2's words, with their numbers.
@@ -48,7 +50,12 @@ impl Condition {
 
 impl Known {
     pub(super) fn new(instance: Instance, zones: &Zones) -> Self {
-        Self { zone: zones.of(&instance.machine).to_owned(), instance, is_terminated: false }
+        Self {
+            zone: zones.of(&instance.machine).to_owned(),
+            instance,
+            is_terminated: false,
+            groups: Vec::new(),
+        }
     }
 
     /// One that is not there any more, as it was in the end.

@@ -122,6 +122,12 @@ impl Wanted {
         Self { named, filters: Filters(Vec::new()), most: usize::MAX, behind: String::new() }
     }
 
+    /// Takes out the values of a filter that the caller applies itself.
+    pub(super) fn take_filter(&mut self, name: &str) -> Option<Vec<String>> {
+        let index = self.filters.0.iter().position(|(own, _)| own == name)?;
+        Some(self.filters.0.remove(index).1)
+    }
+
     /// Adds ids or names that are in another list.
     pub(super) fn and(mut self, named: Vec<String>) -> Self {
         self.named.extend(named);

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use photon_runtime::{Action, Principal};
 use plasmavmc_proto::v1::{
-    CreateInstanceRequest, DeleteInstanceRequest, Instance, State, instances_server::Instances as _,
+    CreateInstanceRequest, DeleteInstanceRequest, Instance, State, UpdateVolumeRequest,
+    instances_server::Instances as _, volumes_server::Volumes as _,
 };
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
@@ -49,6 +50,16 @@ impl Order {
                 Err(fault) => {
                     undo(api, principal, &made).await;
                     return Err(fault);
+                }
+            }
+        }
+        if self.volume != UpdateVolumeRequest::default() {
+            for instance in &made {
+                let Some(disk) = instance.volumes.first() else { continue };
+                let request = UpdateVolumeRequest { volume: disk.volume_id.clone(), ..self.volume.clone() };
+                if let Err(status) = api.update_volume(by(principal, request)).await {
+                    undo(api, principal, &made).await;
+                    return Err(status.into());
                 }
             }
         }

@@ -36,18 +36,23 @@ pub(super) fn shown(tags: &Map) -> Vec<Xml> {
 
 /// The tags that something of this kind is created with.
 pub(super) fn specified(form: &mut Form, kind: &str) -> Result<Map, Fault> {
-    let mut tags = Map::new();
+    specified_for(form, [kind]).map(|[tags]| tags)
+}
+
+/// The same for a request that creates several kinds.
+pub(super) fn specified_for<const N: usize>(form: &mut Form, kinds: [&str; N]) -> Result<[Map; N], Fault> {
+    let mut all = kinds.map(|_kind| Map::new());
     for mut specification in form.list("TagSpecification")? {
         let found = specification.text("ResourceType");
-        if found != kind {
-            return Err(specification.refused("ResourceType", &found, kind));
-        }
+        let Some((tags, _)) = all.iter_mut().zip(kinds).find(|(_, kind)| *kind == found) else {
+            return Err(specification.refused("ResourceType", &found, &kinds.join(", ")));
+        };
         for (key, value) in read(&mut specification)? {
             tags.insert(key, value.unwrap_or_default());
         }
         specification.end()?;
     }
-    Ok(tags)
+    Ok(all)
 }
 
 /// Names, with their values if the client says any.

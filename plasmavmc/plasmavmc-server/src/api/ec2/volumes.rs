@@ -6,8 +6,8 @@ use futures::{StreamExt as _, future::ready};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest, DetachVolumeRequest, GetVolumeRequest,
-    ListVolumesRequest, OperationState, Volume, WatchOperationRequest, instances_server::Instances as _,
-    operations_server::Operations as _, volumes_server::Volumes as _,
+    ListVolumesRequest, OperationState, UpdateVolumeRequest, Volume, WatchOperationRequest,
+    instances_server::Instances as _, operations_server::Operations as _, volumes_server::Volumes as _,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
@@ -23,6 +23,7 @@ use super::{
     tags,
     xml::Xml,
 };
+use crate::hardware::UEFI_VARIABLES_BYTES;
 
 /// A guest that does not let go of a disk keeps its client waiting for so long.
 const WAITED_AT_MOST: Duration = Duration::from_secs(5);
@@ -93,15 +94,25 @@ fn status(volume: &Volume) -> &'static str {
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "VolumeId")?;
+    let mut wanted = Wanted::read(&mut call.form, "VolumeId")?;
+    let devices = wanted.take_filter("attachment.device");
     call.begin(Action::Read)?;
     let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
     let owners = found.iter().map(|volume| volume.instance_id.clone()).filter(|id| !id.is_empty());
     let instances: Vec<Known> = those(&call, owners.collect()).await?;
     let zones = Zones::read(&call).await?;
-    let volumes = found.iter().map(|volume| {
+    let has_device = |volume: &&Volume| {
+        let mut disks = instances.iter().flat_map(|known| known.instance.volumes.iter().enumerate());
+        let name =
+            disks.find(|(_, disk)| disk.volume_id == volume.id).map(|(index, disk)| device(index, disk));
+        // One that is being detached has none any more, and its client still waits for it.
+        devices.as_ref().is_none_or(|wanted| {
+            !volume.instance_id.is_empty() && name.is_none_or(|name| wanted.contains(&name))
+        })
+    };
+    let volumes = found.iter().filter(has_device).map(|volume| {
         let owner = instances.iter().find(|known| known.instance.id == volume.instance_id);
-        shown(volume, &zones).list("attachmentSet", owner.and_then(|owner| attachment(volume, owner)))
+        shown(volume, &zones).list("attachmentSet", owner.map(|owner| attachment(volume, owner)))
     });
     Ok(Xml::default().list("volumeSet", volumes).said("nextToken", &next))
 }
@@ -111,22 +122,31 @@ fn shown(volume: &Volume, zones: &Zones) -> Xml {
         .text("volumeId", ids::shown(ids::VOLUME, &volume.id))
         .text("size", gib(volume.size_bytes))
         .text("snapshotId", "")
-        .said("availabilityZone", zones.of(&volume.machine))
+        .said(
+            "availabilityZone",
+            if volume.zone.is_empty() { zones.of(&volume.machine) } else { &volume.zone },
+        )
         .text("status", status(volume))
         .text("createTime", ids::time(volume.created_unix_ms))
-        .text("volumeType", "standard")
+        .text("volumeType", if volume.volume_type.is_empty() { "standard" } else { &volume.volume_type })
         .text("encrypted", false)
         .text("multiAttachEnabled", false)
         .list("tagSet", tags::shown(&volume.tags))
 }
 
 /// What a volume is to its instance.
-fn attachment(volume: &Volume, owner: &Known) -> Option<Xml> {
+fn attachment(volume: &Volume, owner: &Known) -> Xml {
     let mut disks = owner.instance.volumes.iter().enumerate();
-    let (index, disk) = disks.find(|(_, disk)| disk.volume_id == volume.id)?;
-    let device = device(index);
+    let Some((index, disk)) = disks.find(|(_, disk)| disk.volume_id == volume.id) else {
+        return attached(
+            volume,
+            &owner.instance.id,
+            ("", if volume.size_bytes == UEFI_VARIABLES_BYTES { "attached" } else { "detaching" }),
+        );
+    };
+    let device = device(index, disk);
     let attached = attached(volume, &owner.instance.id, (device.as_str(), owner.attachment()));
-    Some(attached.text("deleteOnTermination", disk.ends_with_instance))
+    attached.text("deleteOnTermination", disk.ends_with_instance)
 }
 
 fn attached(volume: &Volume, instance: &str, (device, status): (&str, &str)) -> Xml {
@@ -141,14 +161,19 @@ pub(super) async fn create(mut call: Call) -> Result<Xml, Fault> {
     let form = &mut call.form;
     let (zone, token) = (form.text("AvailabilityZone"), form.text("ClientToken"));
     let size = form.number("Size")?.ok_or_else(|| form.missing("Size"))?;
-    // There is one kind.
-    form.text("VolumeType");
+    let volume_type = form.text("VolumeType");
     let tags = tags::specified(form, "volume")?;
     call.begin(Action::Write)?;
     let zones = Zones::read(&call).await?;
     zones.named(&zone)?;
-    let request =
-        CreateVolumeRequest { name: name(&token), size_bytes: bytes(size), tags, ..Default::default() };
+    let request = CreateVolumeRequest {
+        name: name(&token),
+        size_bytes: bytes(size),
+        tags,
+        zone,
+        volume_type,
+        ..Default::default()
+    };
     let made = call.api().create_volume(call.request(request.clone())).await;
     let volume = match made {
         Err(status) if status.code() == tonic::Code::AlreadyExists => again(&call, &request).await?,
@@ -187,6 +212,30 @@ async fn find(call: &Call, named: &str) -> Result<Volume, Fault> {
     Ok(call.api().get_volume(call.request(request)).await?.into_inner())
 }
 
+pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
+    let volume = ids::named(ids::VOLUME, &call.form.needed("VolumeId")?);
+    let (size_bytes, volume_type) = (call.form.number("Size")?.map(bytes), call.form.take("VolumeType"));
+    call.begin(Action::Write)?;
+    let request = UpdateVolumeRequest { volume, size_bytes, volume_type, ..Default::default() };
+    let volume = call.api().update_volume(call.request(request)).await?.into_inner();
+    Ok(Xml::default().part("volumeModification", modification(&volume)))
+}
+
+/// A modification is one commit, so the last one is always complete.
+pub(super) async fn modifications(mut call: Call) -> Result<Xml, Fault> {
+    let wanted = Wanted::read(&mut call.form, "VolumeId")?;
+    call.begin(Action::Read)?;
+    let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
+    Ok(Xml::default().list("volumeModificationSet", found.iter().map(modification)).said("nextToken", &next))
+}
+
+fn modification(volume: &Volume) -> Xml {
+    Xml::default()
+        .text("volumeId", ids::shown(ids::VOLUME, &volume.id))
+        .text("modificationState", "completed")
+        .text("targetSize", gib(volume.size_bytes))
+}
+
 pub(super) async fn delete(mut call: Call) -> Result<Xml, Fault> {
     let volume = ids::named(ids::VOLUME, &call.form.needed("VolumeId")?);
     call.begin(Action::Write)?;
@@ -202,12 +251,17 @@ pub(super) async fn attach(mut call: Call) -> Result<Xml, Fault> {
     let device = call.form.text("Device");
     call.begin(Action::Write)?;
     let volume = find(&call, &volume).await?;
-    let request = AttachVolumeRequest { instance, volume: volume.id.clone(), ..Default::default() };
+    let request = AttachVolumeRequest {
+        instance,
+        device: device.clone(),
+        volume: volume.id.clone(),
+        ..Default::default()
+    };
     let begun = call.api().attach_volume(call.request(request)).await?.into_inner();
     Ok(attached(&volume, &begun.instance_id, (device.as_str(), "attaching")))
 }
 
-/// Waits a moment for the guest to let go, since the volume is described as available from now on.
+/// Waits a moment for the guest to let go.
 pub(super) async fn detach(mut call: Call) -> Result<Xml, Fault> {
     let volume = call.form.needed("VolumeId")?;
     let (named, device) = (call.form.text("InstanceId"), call.form.text("Device"));

@@ -11,7 +11,7 @@ fn at(machine: &str) -> CreateInstanceRequest {
 }
 
 fn go(id: Uuid, machine: &str) -> MoveInstance<'_> {
-    MoveInstance { id, machine: Some(machine), patience_s: 0 }
+    MoveInstance { mode: MoveMode::Unspecified, id, machine: Some(machine), patience_s: 0 }
 }
 
 /// Its machine has not made its disk yet.
@@ -37,7 +37,7 @@ async fn room_of_a_disk_without_data_is_given_back_wherever_it_was_taken() {
     for machine in ["host-1", "host-2"] {
         assert_eq!(cloud.reserved(machine).await.volumes, [(root, 3)].into(), "{machine}");
     }
-    let attached = refusal(&editor, "shop", &AttachVolume { id, volume: data }).await;
+    let attached = refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await;
     assert!(attached.starts_with("the instance is on its way to another machine"), "{attached}");
     assert_eq!(refusal(&editor, "shop", &DetachVolume { id, volume: root }).await, attached);
     destroy(&editor, "shop", id).await;

@@ -157,11 +157,12 @@ async fn copy_of_a_volume_does_not_count_for_its_next_instance() {
     };
     let (first, _) = launched(&editor, "shop", &lasting()).await;
     let (second, _) = launched(&editor, "shop", &lasting()).await;
-    let record = edit(&editor, "shop", &AttachVolume { id: first, volume }).await.unwrap();
+    let record =
+        edit(&editor, "shop", &AttachVolume { device: String::new(), id: first, volume }).await.unwrap();
     cloud.copy(&editor, &record, &["host-2"]).await;
     edit(&editor, "shop", &DetachVolume { id: first, volume }).await.unwrap();
     assert_eq!(copies().await, 1);
-    edit(&editor, "shop", &AttachVolume { id: second, volume }).await.unwrap();
+    edit(&editor, "shop", &AttachVolume { device: String::new(), id: second, volume }).await.unwrap();
     assert_eq!(copies().await, 0);
 }
 
@@ -172,7 +173,7 @@ async fn instance_moves_with_its_room_when_its_data_is_there() {
     debian(&editor, "shop").await;
     let (id, record) = launched(&editor, "shop", &lasting()).await;
     cloud.copy(&editor, &record, &[]).await;
-    let go = |machine| MoveInstance { id, machine, patience_s: 7 };
+    let go = |machine| MoveInstance { mode: MoveMode::Unspecified, id, machine, patience_s: 7 };
     let is_there = async |machine| {
         let reserved = cloud.reserved(machine).await;
         (reserved.instances.len(), reserved.volumes.len())
@@ -184,7 +185,13 @@ async fn instance_moves_with_its_room_when_its_data_is_there() {
     // Somebody wants it elsewhere, or to stay.
     let moving = edit(&editor, "shop", &go(Some("host-3"))).await.unwrap();
     assert_eq!([is_there("host-2").await, is_there("host-3").await], [(0, 0), (1, 1)]);
-    let arrive = ArriveInstance { id, machine: "host-1", is_clean: true };
+    let arrive = ArriveInstance {
+        generation: moving.generation,
+        migration: None,
+        id,
+        machine: "host-1",
+        is_clean: true,
+    };
     assert!(refusal(&editor, "shop", &arrive).await.starts_with("the data of volume "));
     let volume = record.disks[0].volume;
     edit(&editor, "shop", &CountCopy { id: volume, machine: "host-1", copy: Some("host-3") }).await.unwrap();
@@ -200,4 +207,39 @@ async fn instance_moves_with_its_room_when_its_data_is_there() {
     assert_eq!([is_there("host-1").await, is_there("host-3").await], [(0, 1), (1, 1)]);
     destroy(&editor, "shop", id).await;
     assert_eq!([is_there("host-1").await, is_there("host-3").await], [(0, 0); 2]);
+}
+
+#[tokio::test]
+async fn of_arrival_and_rollback_only_the_first_takes_effect() {
+    let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
+    let editor = cloud.editor();
+    debian(&editor, "shop").await;
+    let (id, record) = launched(&editor, "shop", &lasting()).await;
+    cloud.copy(&editor, &record, &[]).await;
+    let volume = record.disks[0].volume;
+    for arrives_first in [false, true] {
+        let go = MoveInstance { id, machine: Some("host-2"), patience_s: 0, mode: MoveMode::Unspecified };
+        let InstanceRecord { generation, epoch, .. } = edit(&editor, "shop", &go).await.unwrap();
+        edit(&editor, "shop", &CountCopy { id: volume, machine: "host-1", copy: Some("host-2") })
+            .await
+            .unwrap();
+        let arrive = ArriveInstance {
+            id,
+            machine: "host-1",
+            is_clean: false,
+            generation,
+            migration: Some(Uuid::now_v7()),
+        };
+        if arrives_first {
+            edit(&editor, "shop", &arrive).await.unwrap();
+        }
+        let stays =
+            edit(&editor, "shop", &RollBack { id, epoch, generation, failed: Failed::Move, why: "lost" })
+                .await
+                .unwrap();
+        edit(&editor, "shop", &arrive).await.unwrap();
+        let now: InstanceRecord = editor.get(Kind::Instance, "shop", id).await.unwrap().record;
+        assert_eq!((stays, now.machine == "host-1"), (!arrives_first, !arrives_first));
+        assert_eq!((now.destination, now.migration), (None, arrive.migration.filter(|_| arrives_first)));
+    }
 }

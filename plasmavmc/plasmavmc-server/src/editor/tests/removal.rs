@@ -75,7 +75,7 @@ async fn instance_that_goes_does_nothing_else() {
     for refused in [
         refusal(&editor, "shop", &SetPower { id, order: PowerOrder::Start }).await,
         refusal(&editor, "shop", &UpdateInstance { id, request: &rename }).await,
-        refusal(&editor, "shop", &AttachVolume { id, volume }).await,
+        refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume }).await,
         refusal(&editor, "shop", &DetachVolume { id, volume: root }).await,
         refusal(&editor, "shop", &UpdateVolume { id: root, request: &grow }).await,
         refusal(&editor, "shop", &CreateSnapshot { instance: id, request: &snapshot }).await,

@@ -34,7 +34,7 @@ async fn snapshot_is_used_when_it_was_taken() {
     }
     let request = CreateVolumeRequest { size_bytes: GIB, ..CreateVolumeRequest::default() };
     let (volume, _) = edit(&editor, "shop", &CreateVolume { request: &request }).await.unwrap();
-    edit(&editor, "shop", &AttachVolume { id: instance, volume }).await.unwrap();
+    edit(&editor, "shop", &AttachVolume { device: String::new(), id: instance, volume }).await.unwrap();
     let refused = refusal(&editor, "shop", &restore).await;
     assert!(refused.starts_with(&format!("the snapshot has nothing of volume {volume}")), "{refused}");
 

@@ -52,7 +52,7 @@ async fn instance_goes_where_the_data_of_its_volumes_is() {
     let request = CreateInstanceRequest { volumes: vec!["host-2".to_owned()], ..at("host-1") };
     assert!(unlaunched(&editor, "shop", &request).await.starts_with(&apart));
     let (instance, _) = launched(&editor, "shop", &at("host-1")).await;
-    let attach = AttachVolume { id: instance, volume: volumes[1] };
+    let attach = AttachVolume { device: String::new(), id: instance, volume: volumes[1] };
     assert!(refusal(&editor, "shop", &attach).await.starts_with(&apart));
 }
 
@@ -64,10 +64,14 @@ async fn volume_comes_and_goes_with_its_room() {
     let (id, record) = launched(&editor, "shop", &of("debian")).await;
     let root = record.disks[0].volume;
     let (data, large) = (volume(&editor, "data", GIB).await, volume(&editor, "large", 7 * GIB).await);
-    let attached = edit(&editor, "shop", &AttachVolume { id, volume: data }).await.unwrap();
+    let attached =
+        edit(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await.unwrap();
     assert_eq!((attached.generation, attached.change.as_str(), attached.disks.len()), (2, "attach", 2));
-    assert_eq!(edit(&editor, "shop", &AttachVolume { id, volume: data }).await.unwrap(), attached);
-    let refused = refusal(&editor, "shop", &AttachVolume { id, volume: large }).await;
+    assert_eq!(
+        edit(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await.unwrap(),
+        attached
+    );
+    let refused = refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume: large }).await;
     assert_eq!(refused, "host-1 has too little room on disk: 7 GiB are wanted, 5 are free");
     let delete = DeleteVolume { id: data, expected: Version::ABSENT };
     assert!(refusal(&editor, "shop", &delete).await.contains("is in use by instance"));
@@ -75,7 +79,7 @@ async fn volume_comes_and_goes_with_its_room() {
     assert!(refused.starts_with("the instance boots from volume "), "{refused}");
     for has_data in [false, true] {
         if has_data {
-            edit(&editor, "shop", &AttachVolume { id, volume: data }).await.unwrap();
+            edit(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await.unwrap();
             edit(&editor, "shop", &PutVolume { id: data, machine: "host-1".to_owned() }).await.unwrap();
         }
         let detached = edit(&editor, "shop", &DetachVolume { id, volume: data }).await.unwrap();
@@ -97,7 +101,7 @@ async fn volume_has_its_room_when_a_machine_comes_back_that_was_removed() {
     debian(&editor, "shop").await;
     let (id, _) = launched(&editor, "shop", &of("debian")).await;
     let data = volume(&editor, "data", GIB).await;
-    edit(&editor, "shop", &AttachVolume { id, volume: data }).await.unwrap();
+    edit(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await.unwrap();
     edit(&editor, "shop", &PutVolume { id: data, machine: "host-1".to_owned() }).await.unwrap();
     destroy(&editor, "shop", id).await;
     assert!(edit(&editor, "", &RemoveMachine { machine: "host-1".to_owned() }).await.unwrap());

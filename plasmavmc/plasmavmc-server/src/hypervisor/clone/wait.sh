@@ -68,7 +68,17 @@ configure() {
     rm -rf /run/cloud-init
     cloud-init clean
     /usr/lib/cloud-init/ds-identify --force
-    for stage in "init --local" init "modules --mode=config" "modules --mode=final"; do
+    # The journal is kept under the machine ID, and so is the client ID of DHCP.
+    systemctl try-restart systemd-journald
+    cloud-init init --local
+    # That stage only writes the network's configuration: at a boot, the network starts after it.
+    netplan generate
+    udevadm trigger --action=add --subsystem-match=net
+    udevadm settle
+    for unit in systemd-networkd NetworkManager networking; do
+        systemctl try-restart "$unit"
+    done
+    for stage in init "modules --mode=config" "modules --mode=final"; do
         cloud-init $stage
     done
     rm "$keep"

@@ -7,7 +7,7 @@ use super::{Job, changed};
 use crate::{
     editor::{CountCopy, PlaceCopy, Stored},
     hypervisor::{Pair, Way},
-    keeper::{setbacks::Failure, there::Made},
+    keeper::{setbacks::Failure, steps::Step, there::Made},
     metadata::{keys::Kind, records::VolumeRecord},
 };
 
@@ -119,6 +119,10 @@ impl Job<'_> {
             machine: self.tools.machine.clone(),
             key: Vec::new(),
             is_new,
+            keeps_snapshots: self
+                .there
+                .done
+                .contains(&Step::SendSnapshots(id, self.instance()?.record().generation)),
         };
         Ok(self.tools.ways.open(twin, request).await?)
     }

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::Job;
 use crate::{
-    editor::{ArriveInstance, ForgetInstance},
+    editor::ForgetInstance,
     keeper::{setbacks::Failure, there::Made},
 };
 
@@ -26,14 +26,6 @@ impl Job<'_> {
                 volumes.delete_snapshot(id, snapshot).await?;
             }
         }
-        Ok(Made::Done)
-    }
-
-    /// Says that the instance is where its copies are. Nothing of it runs here.
-    pub(super) async fn arrive(self) -> Result<Made, Failure> {
-        let change =
-            ArriveInstance { id: self.id, machine: &self.tools.machine, is_clean: self.there.past.is_clean };
-        self.tools.editor.edit(self.instance()?.project(), &self.tools.author, &change).await?;
         Ok(Made::Done)
     }
 

@@ -6,12 +6,14 @@ use tokio::task::spawn_blocking;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::{Job, changed, done};
+use super::{Job, Tools, changed, done};
 use crate::{
     editor::PutVolume,
     hypervisor::{Boot, Nic},
     images::Cached,
     keeper::{setbacks::Failure, there::Made, words::FETCHING},
+    metadata::records::VolumeRecord,
+    progress::percent,
     seed::Seed,
     volumes::VolumeError,
 };
@@ -43,6 +45,9 @@ impl Job<'_> {
         }
         // What was the copy of another machine is this one's own now.
         self.tools.copies.close(id).await?;
+        if !volumes.has(id)? {
+            Box::pin(self.first_content(id, volume)).await?;
+        }
         let (size_bytes, is_here) = (volume.size_bytes, volumes.has(id)?);
         // A volume that is there needs its image only if somebody has deleted that here.
         let disk = match volume.image {
@@ -60,8 +65,36 @@ impl Job<'_> {
         Ok(Made::Disk(disk))
     }
 
+    /// Writes a volume that begins with a backup, or with UEFI's default variables.
+    async fn first_content(self, id: Uuid, volume: &VolumeRecord) -> Result<(), Failure> {
+        let Tools { volumes, backups, hypervisor, reports, .. } = self.tools;
+        if let Some(source) = &volume.backup {
+            let repository = backups.open(&source.target).await?;
+            let manifest = repository.manifest(&source.manifest).await?;
+            let disk = manifest
+                .disks
+                .get(source.index)
+                .ok_or_else(|| Failure::lasting("the backup has no such disk"))?;
+            let mut staged = volumes.stage(id, volume.size_bytes).await?;
+            let progress =
+                |done, total| reports.progress(self.id, "its disks are being restored", percent(done, total));
+            repository.restore(manifest.instance, disk, &mut staged, &progress).await?;
+            if let Some(digest) = &disk.tpm_state {
+                volumes.put_tpm_state(id, &repository.chunk(manifest.instance, digest).await?)?;
+            }
+            volumes.commit(staged).await?;
+        } else if let Some(hardware) = &self.instance()?.record().hardware
+            && hardware.firmware_volume == Some(id)
+        {
+            let mut staged = volumes.stage(id, volume.size_bytes).await?;
+            staged.write(0, &hypervisor.first_variables(hardware.firmware)?).await?;
+            volumes.commit(staged).await?;
+        }
+        Ok(())
+    }
+
     /// Gets an image to this machine.
-    async fn image(self, id: Uuid) -> Result<Cached, Failure> {
+    pub(super) async fn image(self, id: Uuid) -> Result<Cached, Failure> {
         let gone = || Failure::lasting(format!("image {id} is not there any more"));
         let record = self.instance()?.images.get(&id).ok_or_else(gone)?;
         let progress = |percent| self.tools.reports.progress(self.id, FETCHING, percent);

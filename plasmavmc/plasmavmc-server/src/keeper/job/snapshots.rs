@@ -34,7 +34,13 @@ impl Job<'_> {
     /// Keeps how all disks are now.
     async fn keep(self, id: Uuid) -> Result<(), Failure> {
         if self.there.run.is_some() {
-            return Ok(self.guest()?.snapshot(id).await?);
+            let guest = self.guest()?;
+            if self.instance()?.snapshots.get(&id).is_some_and(|snapshot| snapshot.is_temporary) {
+                guest.freeze().await?;
+            }
+            let taken = guest.snapshot(id).await;
+            guest.thaw().await;
+            return Ok(taken?);
         }
         let disks = self.instance()?.record().disks.iter();
         try_join_all(disks.map(async |disk| self.tools.volumes.snapshot(disk.volume, id).await)).await?;

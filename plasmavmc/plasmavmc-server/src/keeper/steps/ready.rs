@@ -19,6 +19,7 @@ pub(super) fn preparations(instance: &Instance, there: &There) -> Vec<Step> {
     steps.extend(kernel(instance).filter(|_id| there.kernel.is_none()).map(Step::Kernel));
     let ports = record.nics.iter().map(|nic| nic.port).filter(|id| !there.nics.contains_key(id));
     steps.extend(ports.map(Step::Port));
+    steps.extend(iso(record, there));
     steps.extend(unplugs(record, there));
     steps.extend(there.seed.is_none().then_some(Step::Seed));
     steps
@@ -37,4 +38,9 @@ pub(super) fn unplugs(record: &InstanceRecord, there: &There) -> impl Iterator<I
 pub(super) fn has_grown(instance: &Instance, there: &There, id: Uuid) -> bool {
     let known = there.sizes.get(&id).copied().unwrap_or_default();
     instance.volumes.get(&id).is_some_and(|volume| volume.size_bytes > known)
+}
+
+/// Fetches the image for the CD drive, unless it is here.
+pub(super) fn iso(record: &InstanceRecord, there: &There) -> Option<Step> {
+    record.cdrom.filter(|_| there.cdrom(record).is_none()).map(Step::Iso)
 }

@@ -24,6 +24,9 @@ impl Worker {
     pub(super) async fn work(&mut self, steps: Vec<Step>) -> bool {
         self.tell_busy(&steps);
         let Some(outcomes) = self.carry_out(&steps).await else { return true };
+        if steps.iter().any(|step| matches!(step, Step::Migrate | Step::SettleMigration | Step::Activate)) {
+            self.look_at_guest().await;
+        }
         let mut failures = Vec::new();
         for (step, outcome) in steps.into_iter().zip(outcomes) {
             match outcome {
@@ -32,6 +35,11 @@ impl Worker {
                     tracing::warn!(instance = %self.id, ?step, why = %failure.why, "an instance is not as it is wanted");
                     failures.push(failure);
                     self.there.copies.doubt();
+                    if let Step::FillCopy(id) = step {
+                        self.there
+                            .done
+                            .retain(|done| !matches!(done, Step::SendSnapshots(sent, _) if *sent == id));
+                    }
                     if step == Step::Start {
                         self.there.doubt();
                     }
@@ -49,7 +57,15 @@ impl Worker {
     async fn carry_out(&mut self, steps: &[Step]) -> Option<Vec<Result<Made, Failure>>> {
         let Self { id, tools, wishes, instance, there, guest, .. } = self;
         let (tools, there) = (&**tools, &*there);
-        let job = Job { id: *id, tools, instance: instance.as_ref(), there, guest: guest.as_ref() };
+        let latest = wishes.clone();
+        let job = Job {
+            wishes: &latest,
+            id: *id,
+            tools,
+            instance: instance.as_ref(),
+            there,
+            guest: guest.as_ref(),
+        };
         let mut outcomes = pin!(join_all(steps.iter().map(|step| job.carry_out(*step))));
         if !steps.iter().all(|step| step.is_preparation()) {
             return Some(outcomes.await);
@@ -85,7 +101,8 @@ impl Worker {
     /// A guest runs, or has run: one that was found may have ended since somebody has looked.
     async fn welcome(&mut self, guest: Guest, is_found: bool) {
         let ending = guest.ended().now_or_never().filter(|_| is_found);
-        let is_paused = is_found && matches!(guest.activity().await, Ok(Activity::Paused));
+        let is_paused =
+            is_found && matches!(guest.activity().await, Ok(Activity::Paused | Activity::IoError));
         let (order, now) = (guest.order(), Instant::now());
         let is_paused = is_paused || (!is_found && order.begins_paused);
         let is_fresh = !is_found && order.begins_paused && self.there.past.is_clean;
@@ -101,7 +118,13 @@ impl Worker {
         }
         let there = &mut self.there;
         let stands = !is_found && order.begins_paused;
-        there.begin(Run { stands, is_fresh, ..Run::new(order, is_paused, now) });
+        there.begin(Run {
+            stands,
+            is_fresh,
+            is_departing: guest.is_departing(),
+            awaited_migration: guest.awaited_migration(),
+            ..Run::new(order, is_paused, now)
+        });
         match ending {
             None => there.nics.extend(order.nics.iter().map(|nic| (nic.port, nic.clone()))),
             Some(ending) if there.past.runs => {
@@ -133,6 +156,18 @@ impl Worker {
         }
     }
 
+    /// Looks at what the guest does. One that has ended says nothing, and is noticed in a moment.
+    pub(super) async fn look_at_guest(&mut self) {
+        let (Some(run), Some(guest)) = (&mut self.there.run, &self.guest) else { return };
+        (run.is_departing, run.awaited_migration) = (guest.is_departing(), guest.awaited_migration());
+        if let Ok(activity) = guest.activity().await {
+            (run.is_paused, run.has_io_error) =
+                (activity != Activity::Running, activity == Activity::IoError && !guest.is_torn());
+            run.is_unbootable = guest.is_unbootable().await.unwrap_or(run.is_unbootable);
+        }
+        guest.thaw().await;
+    }
+
     /// Looks at how the copies of its disks are doing, if that may have changed. A guest whose copy has failed stands.
     pub(super) async fn look_at_copies(&mut self) {
         let Self { id, there, guest, .. } = self;
@@ -147,7 +182,7 @@ impl Worker {
             }
         }
         if let Ok(activity) = guest.activity().await {
-            run.is_paused = activity == Activity::Paused;
+            run.is_paused = activity != Activity::Running;
         }
     }
 

@@ -29,7 +29,7 @@ const DISK: &str = include_str!("guest/disk.sh");
 /// Unpacks the agent. It is not installed: it would run on this machine.
 const AGENT: &str = "apt-get -qq download qemu-guest-agent && dpkg-deb -x qemu-guest-agent_*.deb .";
 /// Disks, file systems of cloud-init's and of its own, the power button, and what the agent listens at.
-const MODULES: &str = "kernel/drivers/block/virtio_blk.ko* kernel/drivers/char kernel/drivers/acpi/button.ko* \
+const MODULES: &str = "kernel/drivers/block/virtio_blk.ko* kernel/drivers/char kernel/drivers/misc/pvpanic kernel/drivers/acpi/button.ko* \
     kernel/drivers/input/evdev.ko* kernel/fs/fat kernel/fs/nls/nls_cp437.ko* kernel/fs/nls/nls_ascii.ko*";
 /// What it has to be told.
 pub(crate) const ARGUMENTS: &str = computer::KERNEL_ARGUMENTS;

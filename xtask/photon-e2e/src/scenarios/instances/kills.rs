@@ -159,7 +159,7 @@ impl Town {
                 let (instance, volume, project) = (FIRST.to_owned(), DISKS[1].to_owned(), String::new());
                 self.has_passing_disk = !self.has_passing_disk;
                 let changed = if self.has_passing_disk {
-                    let attach = AttachVolumeRequest { project, instance, volume };
+                    let attach = AttachVolumeRequest { project, instance, volume, device: String::new() };
                     self.api.instances().attach_volume(attach).await
                 } else {
                     let detach = DetachVolumeRequest { project, instance, volume };

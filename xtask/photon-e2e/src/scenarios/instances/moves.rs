@@ -28,7 +28,7 @@ async fn travel(run: Run, files: [PathBuf; 2]) -> Result<()> {
     let mut town = Town::found(&mut site, files, WATCHER, false).await?;
     let sentry = Sentry::new(&town.instance);
     town.write().await?;
-    site.nets.photon(&format!("vm move {NAME} node-2"))?;
+    site.nets.photon(&format!("vm move {NAME} node-2 --mode restart"))?;
     ensure!(town.home().await? == 1, "it is where it was");
     town.boots_again().await?;
     town.remembers().await?;
@@ -36,7 +36,6 @@ async fn travel(run: Run, files: [PathBuf; 2]) -> Result<()> {
     town.write().await?;
     site.nets.photon("vm machine drain node-2")?;
     ensure!(town.home().await? == 0, "it did not leave its machine");
-    town.boots_again().await?;
     town.remembers().await?;
     sentry.ensure_never_twice()?;
 

@@ -9,7 +9,7 @@ photon() { "$PHOTON" --timeout-s 60 "$@"; }
 
 # Repeats a command until it succeeds.
 eventually() {
-    local deadline=$((SECONDS + 90))
+    local deadline=$((SECONDS + ${WITHIN:-90}))
     until "$@" > last.log 2>&1; do
         if ((SECONDS > deadline)); then
             echo "in vain: $*: $(cat last.log)" >&2

@@ -84,3 +84,8 @@ type_tutorial() {
     tutorial sh > typed.sh
     . typed.sh < /dev/null
 }
+
+# inside INSTANCE SCRIPT
+inside() { photon vm exec "$1" -- sh -ec "$2"; }
+# of INSTANCE FILTER
+of() { photon -o json vm show "$1" | jq -er "$2"; }

@@ -1,7 +1,9 @@
 //! What somebody says of instances that are to be. Pure.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use plasmavmc_proto::v1::{CreateInstanceRequest, InterfaceSpec, create_instance_request::Source};
+use plasmavmc_proto::v1::{
+    CreateInstanceRequest, InterfaceSpec, Tags, UpdateVolumeRequest, create_instance_request::Source,
+};
 
 use crate::api::ec2::{
     fault::{Code, Fault},
@@ -27,6 +29,8 @@ pub(super) struct Order {
     pub(super) most: u32,
     /// By what the client knows its request again.
     pub(super) client_token: String,
+    /// The labels of their boot disks.
+    pub(super) volume: UpdateVolumeRequest,
 }
 
 impl Order {
@@ -39,7 +43,19 @@ impl Order {
             return Err(form.refused("MinCount", &least.to_string(), &accepted));
         }
         let client_token = form.text("ClientToken");
-        Ok(Self { request: request(form)?, least, most, client_token })
+        let [tags, of_volume] = tags::specified_for(form, ["instance", "volume"])?;
+        let volume = UpdateVolumeRequest {
+            tags: (!of_volume.is_empty()).then_some(Tags { tags: of_volume }),
+            volume_type: form.take("BlockDeviceMapping.1.Ebs.VolumeType"),
+            ..UpdateVolumeRequest::default()
+        };
+        Ok(Self {
+            request: CreateInstanceRequest { tags, ..request(form)? },
+            volume,
+            least,
+            most,
+            client_token,
+        })
     }
 }
 
@@ -54,6 +70,13 @@ fn request(form: &mut Form) -> Result<CreateInstanceRequest, Fault> {
     let group = [placement.text("GroupId"), placement.text("GroupName")].concat();
     let (zone, machine) = (placement.text("AvailabilityZone"), placement.text("HostId"));
     placement.end()?;
+    for (option, value) in
+        [("HttpEndpoint", "enabled"), ("HttpTokens", "optional"), ("HttpProtocolIpv6", "disabled")]
+    {
+        form.only(&format!("MetadataOptions.{option}"), &[value])?;
+    }
+    // Nothing is metered.
+    form.text("CreditSpecification.CpuCredits");
     form.only("InstanceInitiatedShutdownBehavior", &["stop"])?;
     Ok(CreateInstanceRequest {
         source: Some(Source::Image(ids::named(ids::IMAGE, &form.needed("ImageId")?))),
@@ -66,7 +89,6 @@ fn request(form: &mut Form) -> Result<CreateInstanceRequest, Fault> {
         group: ids::named(ids::GROUP, &group),
         zone,
         machine,
-        tags: tags::specified(form, "instance")?,
         ..CreateInstanceRequest::default()
     })
 }

@@ -1,0 +1,101 @@
+//! `photon vm backup target`: where backups of instances can go.
+
+use anyhow::{Context as _, Result};
+use clap::Subcommand;
+use lightningstor_client::Account;
+use photon_runtime::output::Row;
+use plasmavmc_proto::v1;
+use serde::Serialize;
+
+use crate::{
+    backup::location::{Location, S3Options},
+    failure::Misuse,
+    outcome::report,
+    vm::{Session, answer},
+};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Verb {
+    /// Add a target for all projects, or replace one. Only for operators.
+    #[command(alias = "create")]
+    Add {
+        /// Its name.
+        name: String,
+        /// A bucket that exists, and a path in it.
+        #[arg(value_name = "s3://BUCKET/PATH")]
+        location: String,
+        #[command(flatten)]
+        s3: S3Options,
+    },
+    /// List the targets.
+    List,
+    /// Forget a target. Its backups stay where they are. Only for operators.
+    Delete {
+        /// Its name.
+        name: String,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct TargetRow {
+    name: String,
+    endpoint: String,
+    bucket: String,
+    prefix: String,
+}
+
+impl Row for TargetRow {
+    const COLUMNS: &'static [&'static str] = &["TARGET", "ENDPOINT", "BUCKET", "PATH"];
+
+    fn cells(&self) -> Vec<String> {
+        [&self.name, &self.endpoint, &self.bucket, &self.prefix].map(String::clone).into()
+    }
+}
+
+pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
+    let mut backups = session.client.backups();
+    match verb {
+        Verb::Add { name, location, s3 } => {
+            let Location::Remote { bucket, key: prefix, .. } = Location::parse(&location, &s3)? else {
+                return Err(Misuse("expected s3://BUCKET/PATH".to_owned()).into());
+            };
+            let Account { endpoint, region, access_key, secret_key, .. } = s3.account(&location)?;
+            let ca_pem = s3
+                .ca
+                .map(std::fs::read_to_string)
+                .transpose()
+                .context("the CA cannot be read")?
+                .unwrap_or_default();
+            let target = v1::BackupTarget {
+                name: name.clone(),
+                endpoint,
+                region,
+                bucket,
+                prefix,
+                access_key,
+                secret_key,
+                ca_pem,
+            };
+            answer(backups.put_backup_target(session.request(target)).await, || {
+                format!("target {name} was not added")
+            })?;
+            Ok(report(&format!("added {name}"))?)
+        }
+        Verb::List => {
+            let listed = backups.list_backup_targets(session.request(v1::ListBackupTargetsRequest {})).await;
+            let row = |v1::BackupTarget { name, endpoint, bucket, prefix, .. }| TargetRow {
+                name,
+                endpoint,
+                bucket,
+                prefix,
+            };
+            let targets = answer(listed, || "the targets cannot be listed".to_owned())?.targets;
+            Ok(session.output.rows(&targets.into_iter().map(row).collect::<Vec<_>>())?)
+        }
+        Verb::Delete { name } => {
+            let request = session.request(v1::DeleteBackupTargetRequest { name: name.clone() });
+            answer(backups.delete_backup_target(request).await, || format!("target {name} was not deleted"))?;
+            Ok(report(&format!("deleted {name}"))?)
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The options that choose an instance's virtual hardware.
+
+use clap::{Args, ValueEnum};
+use plasmavmc_proto::v1;
+use serde::Serialize;
+
+/// What can be changed later too. That takes effect at the next start, and the CD at once.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Hardware")]
+pub(super) struct Devices {
+    /// An ISO image for the CD drive. An empty text ejects it.
+    #[arg(long, value_name = "IMAGE")]
+    pub(super) cdrom: Option<String>,
+    /// What is tried first at boot. Default: disk.
+    #[arg(long, value_enum, ignore_case = true)]
+    boot: Option<Boot>,
+    /// How disks are connected. Default: virtio, which is faster but needs a driver.
+    #[arg(long, value_enum, ignore_case = true)]
+    disk_bus: Option<DiskBus>,
+    /// The model of its network cards. Default: virtio.
+    #[arg(long, value_enum, ignore_case = true)]
+    nic: Option<Nic>,
+    /// A CPU model of QEMU, host, or auto. Default: auto, the features that all nodes share.
+    #[arg(long, value_name = "MODEL")]
+    cpu_model: Option<String>,
+}
+
+/// What is chosen at creation.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Hardware")]
+pub(super) struct Platform {
+    /// Default: bios.
+    #[arg(long, value_enum, ignore_case = true)]
+    firmware: Option<Firmware>,
+    /// Give it a TPM 2.0. Needs UEFI.
+    #[arg(long)]
+    tpm: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Firmware {
+    Bios = v1::Firmware::Bios as isize,
+    Uefi = v1::Firmware::Uefi as isize,
+    SecureBoot = v1::Firmware::SecureBoot as isize,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Boot {
+    Disk = v1::BootDevice::Disk as isize,
+    Cdrom = v1::BootDevice::Cdrom as isize,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum DiskBus {
+    Virtio = v1::DiskBus::Virtio as isize,
+    Sata = v1::DiskBus::Sata as isize,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Nic {
+    Virtio = v1::NicModel::Virtio as isize,
+    E1000 = v1::NicModel::E1000 as isize,
+}
+
+impl Devices {
+    /// `None`: nothing was chosen.
+    pub(super) fn request(&self, platform: &Platform) -> Option<v1::Hardware> {
+        let hardware = v1::Hardware {
+            firmware: platform.firmware.map_or(0, |chosen| chosen as i32),
+            has_tpm: platform.tpm,
+            disk_bus: self.disk_bus.map_or(0, |chosen| chosen as i32),
+            nic_model: self.nic.map_or(0, |chosen| chosen as i32),
+            boot_device: self.boot.map_or(0, |chosen| chosen as i32),
+            cpu_model: self.cpu_model.clone().unwrap_or_default(),
+            cpu_features: Vec::new(),
+        };
+        (hardware != v1::Hardware::default()).then_some(hardware)
+    }
+}
+
+/// Hardware, as the API has it.
+#[derive(Debug, Serialize)]
+pub(super) struct HardwareRow {
+    firmware: &'static str,
+    has_tpm: bool,
+    disk_bus: &'static str,
+    nic_model: &'static str,
+    boot_device: &'static str,
+    cpu_model: String,
+    cpu_features: Vec<String>,
+}
+
+impl From<v1::Hardware> for HardwareRow {
+    fn from(hardware: v1::Hardware) -> Self {
+        Self {
+            firmware: hardware.firmware().as_str_name().trim_start_matches("FIRMWARE_"),
+            disk_bus: hardware.disk_bus().as_str_name().trim_start_matches("DISK_BUS_"),
+            nic_model: hardware.nic_model().as_str_name().trim_start_matches("NIC_MODEL_"),
+            boot_device: hardware.boot_device().as_str_name().trim_start_matches("BOOT_DEVICE_"),
+            has_tpm: hardware.has_tpm,
+            cpu_model: hardware.cpu_model,
+            cpu_features: hardware.cpu_features,
+        }
+    }
+}
+
+impl HardwareRow {
+    pub(super) fn summary(&self) -> String {
+        let Self { firmware, has_tpm, disk_bus, nic_model, boot_device, cpu_model, .. } = self;
+        let tpm = if *has_tpm { " with tpm" } else { "" };
+        format!("{firmware}{tpm}, boots {boot_device} first, {disk_bus} disks, {nic_model} network, cpu ")
+            .to_ascii_lowercase()
+            .replace('_', "-")
+            + cpu_model
+    }
+}

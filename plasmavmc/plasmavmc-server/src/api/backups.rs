@@ -1,0 +1,167 @@
+//! Backups that exist, their schedules, and their targets.
+
+use photon_runtime::Action;
+use plasmavmc_proto::v1::{self, backups_server::Backups};
+use tonic::{Request, Response, Status};
+
+use super::{Api, Place, caller::Caller, wire};
+use crate::{
+    backups::{LOCAL, Manifest},
+    editor::ScheduleBackups,
+    metadata::{backups::TargetRecord, keys::Kind},
+};
+
+impl Api {
+    /// Where the backups are that a caller may know of: in one project's folder, or anywhere.
+    async fn backup_scope(&self, caller: &Caller, project: &str) -> Result<String, Status> {
+        Ok(if project.is_empty() && caller.sees_all() {
+            String::new()
+        } else {
+            format!("{}/", self.project(caller, project).await?)
+        })
+    }
+
+    /// Reads the backup that a new instance is restored from, and fills the request's defaults from it.
+    pub(super) async fn backup_to_restore(
+        &self,
+        caller: &Caller,
+        request: &mut v1::CreateInstanceRequest,
+    ) -> Result<Option<Manifest>, Status> {
+        if request.backup.is_empty() {
+            return Ok(None);
+        }
+        let manifest = self
+            .backups
+            .open(&request.backup_target)
+            .await?
+            .find(&self.backup_scope(caller, "").await?, &request.backup)
+            .await?;
+        for (wanted, saved) in
+            [(&mut request.cpus, manifest.cpus), (&mut request.memory_mib, manifest.memory_mib)]
+        {
+            *wanted = if *wanted == 0 { saved } else { *wanted };
+        }
+        Ok(Some(manifest))
+    }
+}
+
+fn shown(manifest: Manifest) -> v1::Backup {
+    v1::Backup {
+        id: manifest.id.to_string(),
+        project_id: manifest.project,
+        instance_id: manifest.instance.to_string(),
+        instance_name: manifest.name,
+        size_bytes: manifest.disks.iter().map(|disk| disk.size_bytes).sum(),
+        transferred_bytes: manifest.transferred_bytes,
+        is_scheduled: manifest.is_scheduled,
+        created_unix_ms: wire::signed(manifest.created_unix_ms),
+    }
+}
+
+#[tonic::async_trait]
+impl Backups for Api {
+    async fn list_backups(
+        &self,
+        request: Request<v1::ListBackupsRequest>,
+    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Read)?;
+        let v1::ListBackupsRequest { project, target, instance, backup } = request.into_inner();
+        let (scope, repository) =
+            (self.backup_scope(&caller, &project).await?, self.backups.open(&target).await?);
+        let found = if backup.is_empty() {
+            repository.manifests(&scope).await?
+        } else {
+            vec![repository.find(&scope, &backup).await?]
+        };
+        let is_wanted = |backup: &v1::Backup| {
+            instance.is_empty()
+                || [&backup.instance_id, &backup.instance_name].contains(&&instance.to_ascii_lowercase())
+        };
+        Ok(Response::new(v1::ListBackupsResponse {
+            backups: found.into_iter().map(shown).filter(is_wanted).collect(),
+        }))
+    }
+
+    async fn delete_backup(
+        &self,
+        request: Request<v1::DeleteBackupRequest>,
+    ) -> Result<Response<v1::DeleteBackupResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let v1::DeleteBackupRequest { project, target, backup } = request.into_inner();
+        let (scope, repository) =
+            (self.backup_scope(&caller, &project).await?, self.backups.open(&target).await?);
+        let manifest = repository.find(&scope, &backup).await?;
+        let deletion = async move {
+            repository.delete(&manifest.key()).await?;
+            repository.prune(&manifest.project, manifest.instance).await
+        };
+        self.errands.run("backup deletion", Box::pin(deletion)).await?;
+        Ok(Response::new(v1::DeleteBackupResponse {}))
+    }
+
+    async fn schedule_backups(
+        &self,
+        request: Request<v1::ScheduleBackupsRequest>,
+    ) -> Result<Response<v1::ScheduleBackupsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let v1::ScheduleBackupsRequest { project, instance, schedule } = request.into_inner();
+        let Place { project, id } = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        if let Some(schedule) = &schedule {
+            self.backups.open(&schedule.target).await?;
+        }
+        self.editor.edit(&project, &caller.author(), &ScheduleBackups { id, wanted: schedule }).await?;
+        Ok(Response::new(v1::ScheduleBackupsResponse {}))
+    }
+
+    async fn put_backup_target(
+        &self,
+        request: Request<v1::BackupTarget>,
+    ) -> Result<Response<v1::PutBackupTargetResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        let v1::BackupTarget { name, endpoint, region, bucket, prefix, access_key, secret_key, ca_pem } =
+            request.into_inner();
+        let record = TargetRecord {
+            endpoint,
+            region,
+            bucket,
+            prefix,
+            access_key,
+            ca_pem,
+            sealed_secret_key: String::new(),
+        };
+        self.backups.put(&name, record, &secret_key).await?;
+        Ok(Response::new(v1::PutBackupTargetResponse {}))
+    }
+
+    async fn list_backup_targets(
+        &self,
+        request: Request<v1::ListBackupTargetsRequest>,
+    ) -> Result<Response<v1::ListBackupTargetsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Read)?;
+        let shown = |(name, record)| {
+            let TargetRecord { endpoint, region, bucket, prefix, access_key, .. } =
+                if caller.sees_all() { record } else { TargetRecord::default() };
+            v1::BackupTarget {
+                name,
+                endpoint,
+                region,
+                bucket,
+                prefix,
+                access_key,
+                ..v1::BackupTarget::default()
+            }
+        };
+        let targets =
+            [(LOCAL.to_owned(), TargetRecord::default())].into_iter().chain(self.backups.all().await?);
+        Ok(Response::new(v1::ListBackupTargetsResponse { targets: targets.map(shown).collect() }))
+    }
+
+    async fn delete_backup_target(
+        &self,
+        request: Request<v1::DeleteBackupTargetRequest>,
+    ) -> Result<Response<v1::DeleteBackupTargetResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        self.backups.delete(&request.get_ref().name).await?;
+        Ok(Response::new(v1::DeleteBackupTargetResponse {}))
+    }
+}

@@ -1,0 +1,62 @@
+//! Backups of instances in S3: deduplicated, compressed, and complete without the cloud's metadata.
+//!
+//! ```text
+//! manifests/<project>/<instance>/<id>   JSON: the instance, and the index pages of each disk
+//! chunks/<instance>/<SHA-256>           zstd: 1 MiB of a disk, an index page, or the state of a TPM
+//! locks/<instance>/<kind>/<id>          empty: somebody writes a backup, or prunes
+//! ```
+//!
+//! An index page has the digests of 1,024 chunks; 32 zero bytes stand for a chunk of zeros. Every backup names all of its chunks, so any one can be
+//! deleted. The manifest is written last.
+
+mod chunks;
+mod prune;
+mod repository;
+mod targets;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+pub(crate) use self::{
+    chunks::Uploader,
+    prune::Lock,
+    repository::Repository,
+    targets::{LOCAL, Targets},
+};
+use crate::hardware::Hardware;
+
+/// The version of this layout.
+pub(crate) const FORMAT: u32 = 1;
+
+/// One backup.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) format: u32,
+    pub(crate) id: Uuid,
+    pub(crate) project: String,
+    pub(crate) instance: Uuid,
+    pub(crate) name: String,
+    pub(crate) cpus: u32,
+    pub(crate) memory_mib: u32,
+    pub(crate) hardware: Hardware,
+    pub(crate) disks: Vec<ManifestDisk>,
+    pub(crate) is_scheduled: bool,
+    pub(crate) transferred_bytes: u64,
+    pub(crate) created_unix_ms: u64,
+}
+
+/// A disk in it. Digests are in hexadecimal digits.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ManifestDisk {
+    pub(crate) volume: Uuid,
+    pub(crate) ends_with_instance: bool,
+    pub(crate) size_bytes: u64,
+    pub(crate) pages: Vec<String>,
+    pub(crate) tpm_state: Option<String>,
+}
+
+impl Manifest {
+    pub(crate) fn key(&self) -> String {
+        format!("manifests/{}/{}/{}", self.project, self.instance, self.id)
+    }
+}

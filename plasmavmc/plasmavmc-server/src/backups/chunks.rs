@@ -1,0 +1,132 @@
+//! Turns disks into content-addressed chunks, and back.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use sha2::{Digest as _, Sha256};
+use tonic::Status;
+use uuid::Uuid;
+
+use super::{ManifestDisk, Repository, repository::CONCURRENCY};
+use crate::{
+    copies::hex,
+    images::files::apart,
+    progress::Progress,
+    volumes::{CHUNK_BYTES, NbdDisk, StagedVolume},
+};
+
+const CHUNKS_PER_PAGE: usize = 1_024;
+const ZEROS: [u8; 32] = [0; 32];
+
+/// Half of a digest, which is enough to tell chunks apart. A set of these takes 16 MiB for a TiB.
+pub(super) fn short(digest: &str) -> Option<u128> {
+    u128::from_str_radix(digest.get(..32)?, 16).ok()
+}
+
+/// Stores the chunks of one backup. Its user holds [`Lock::Backup`](super::Lock::Backup).
+#[derive(Debug)]
+pub(crate) struct Uploader<'a> {
+    repository: &'a Repository,
+    instance: Uuid,
+    /// What the target has, in order. It is listed and not remembered, so a lost chunk is sent again.
+    stored: Vec<u128>,
+    transferred_bytes: AtomicU64,
+}
+
+impl<'a> Uploader<'a> {
+    pub(crate) async fn new(repository: &'a Repository, instance: Uuid) -> Result<Self, Status> {
+        let mut stored = repository.list(&format!("chunks/{instance}/"), short).await?;
+        stored.sort_unstable();
+        Ok(Self { repository, instance, stored, transferred_bytes: AtomicU64::new(0) })
+    }
+
+    pub(crate) fn transferred_bytes(&self) -> u64 {
+        self.transferred_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Stores a disk, and returns the digests of its index pages.
+    pub(crate) async fn put_disk(
+        &self,
+        disk: NbdDisk,
+        progress: Progress<'_>,
+    ) -> Result<Vec<String>, Status> {
+        let chunks = stream::try_unfold((disk.offsets(), disk), |(mut offsets, mut disk)| async move {
+            let Some(offset) = offsets.next() else { return Ok::<_, Status>(None) };
+            progress(offset, disk.size_bytes);
+            Ok(Some((disk.read(offset).await?, (offsets, disk))))
+        });
+        let put = |chunk| async move {
+            match chunk {
+                Some(data) => self.put(data).await,
+                None => Ok(ZEROS),
+            }
+        };
+        let mut digests = chunks.map_ok(put).try_buffered(CONCURRENCY).try_chunks(CHUNKS_PER_PAGE).boxed();
+        let mut pages = Vec::new();
+        while let Some(page) = digests.try_next().await.map_err(|error| error.1)? {
+            pages.push(hex(&self.put(page.concat()).await?));
+        }
+        Ok(pages)
+    }
+
+    /// Stores one chunk unless the target has it, and returns its digest.
+    pub(crate) async fn put(&self, data: Vec<u8>) -> Result<[u8; 32], Status> {
+        let (digest, data): ([u8; 32], _) = apart(move || Ok((Sha256::digest(&data).into(), data))).await?;
+        let name = hex(&digest);
+        if short(&name).is_none_or(|short| self.stored.binary_search(&short).is_err()) {
+            let packed = apart(move || zstd::bulk::compress(&data, 1)).await?;
+            self.transferred_bytes.fetch_add(packed.len() as u64, Ordering::Relaxed);
+            self.repository.put(&format!("chunks/{}/{name}", self.instance), packed.into()).await?;
+        }
+        Ok(digest)
+    }
+}
+
+impl Repository {
+    /// Reads a chunk, and verifies it.
+    pub(crate) async fn chunk(&self, instance: Uuid, digest: &str) -> Result<Vec<u8>, Status> {
+        let key = format!("chunks/{instance}/{digest}");
+        let packed = self.get(&key).await?;
+        match apart(move || {
+            zstd::bulk::decompress(&packed, CHUNK_BYTES).map(|data| (hex(&Sha256::digest(&data)), data))
+        })
+        .await
+        {
+            Ok((found, data)) if found == digest => Ok(data),
+            _ => Err(Status::data_loss(format!("{key} at the backup target is damaged"))),
+        }
+    }
+
+    /// The chunks of an index page that have data, with their places in it.
+    pub(super) async fn page(&self, instance: Uuid, digest: &str) -> Result<Vec<(usize, String)>, Status> {
+        let page = self.chunk(instance, digest).await?;
+        Ok(page
+            .chunks(ZEROS.len())
+            .enumerate()
+            .filter(|(_, digest)| *digest != ZEROS)
+            .map(|(index, digest)| (index, hex(digest)))
+            .collect())
+    }
+
+    /// Writes a disk of a backup into a new volume.
+    pub(crate) async fn restore(
+        &self,
+        instance: Uuid,
+        disk: &ManifestDisk,
+        volume: &mut StagedVolume,
+        progress: Progress<'_>,
+    ) -> Result<(), Status> {
+        for (number, page) in disk.pages.iter().enumerate() {
+            let fetch = |(index, digest): (usize, String)| async move {
+                self.chunk(instance, &digest).await.map(|data| (index, data))
+            };
+            let mut chunks = stream::iter(self.page(instance, page).await?).map(fetch).buffered(CONCURRENCY);
+            while let Some((index, data)) = chunks.try_next().await? {
+                let offset = ((number * CHUNKS_PER_PAGE + index) * CHUNK_BYTES) as u64;
+                volume.write(offset, &data).await?;
+                progress(offset, disk.size_bytes);
+            }
+        }
+        Ok(())
+    }
+}

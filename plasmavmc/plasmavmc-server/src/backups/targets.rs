@@ -1,0 +1,133 @@
+//! Where backups can go. Only operators add targets, because nodes connect to them.
+
+use std::{collections::BTreeMap, fs, sync::Arc};
+
+use lightningstor_client::{Account, S3, Trusted};
+use metadata_store::{Commit, MetadataStore as _, Write, encode};
+use photon_runtime::{SealingKeys, errors::chain};
+use tonic::{Code, Status};
+
+use super::Repository;
+use crate::{
+    Config, ImagesConfig,
+    editor::EditError,
+    images::ImageError,
+    metadata::{FlareDbMetadataStore, backups::TargetRecord, keys},
+    spec::{self, quoted},
+};
+
+/// The target in the object storage of images.
+pub(crate) const LOCAL: &str = "local";
+const TARGETS_MAX: usize = 100;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Targets {
+    store: FlareDbMetadataStore,
+    config: Arc<Config>,
+}
+
+impl Targets {
+    pub(crate) fn new(store: FlareDbMetadataStore, config: &Config) -> Self {
+        Self { store, config: Arc::new(config.clone()) }
+    }
+
+    pub(crate) async fn open(&self, name: &str) -> Result<Repository, Status> {
+        if name.is_empty() || name == LOCAL {
+            let ImagesConfig { endpoint, region, bucket, access_key, secret_key } =
+                self.config.images.clone().ok_or(ImageError::NoStorage)?;
+            let record = TargetRecord {
+                endpoint,
+                region,
+                bucket,
+                access_key,
+                prefix: "backups".to_owned(),
+                ..TargetRecord::default()
+            };
+            let repository = connect(record, secret_key.expose())?;
+            return match repository.list("locks/", keys::id_of).await {
+                Err(missing) if missing.code() == Code::NotFound => {
+                    repository.create_bucket().await.map(|()| repository)
+                }
+                listed => listed.map(|_locks| repository),
+            };
+        }
+        let (key, record) = self.find(name).await?;
+        let secret = self.sealing_keys()?.open(&key, &record.sealed_secret_key);
+        let secret = secret.map_err(|error| {
+            Status::failed_precondition(format!("the secret of backup target {name} is lost: {error}"))
+        })?;
+        connect(record, secret.expose())
+    }
+
+    /// All but [`LOCAL`], by their names.
+    pub(crate) async fn all(&self) -> Result<BTreeMap<String, TargetRecord>, EditError> {
+        let page = self.store.scan(keys::BACKUP_TARGETS, 0, None).await?;
+        page.records
+            .iter()
+            .map(|found| Ok((found.key.replace(keys::BACKUP_TARGETS, ""), found.decode()?)))
+            .collect()
+    }
+
+    /// Stores a target, if it can be listed.
+    pub(crate) async fn put(&self, name: &str, mut record: TargetRecord, secret: &str) -> Result<(), Status> {
+        let (name, known) = (spec::host_name(name).map_err(EditError::from)?, self.all().await?);
+        if name == LOCAL || (known.len() >= TARGETS_MAX && !known.contains_key(&name)) {
+            return Err(Status::invalid_argument(format!(
+                "name: at most {TARGETS_MAX} targets are accepted, and {LOCAL} is taken"
+            )));
+        }
+        let key = format!("{}{name}", keys::BACKUP_TARGETS);
+        record.sealed_secret_key =
+            self.sealing_keys()?.seal(&key, secret).map_err(|error| Status::internal(error.to_string()))?;
+        connect(record.clone(), secret)?
+            .list("locks/", keys::id_of)
+            .await
+            .map_err(|status| Status::failed_precondition(status.message()))?;
+        self.write(Write::Put { key, value: encode(&record).map_err(EditError::from)? }).await
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), Status> {
+        self.write(Write::Delete { key: self.find(name).await?.0 }).await
+    }
+
+    async fn find(&self, name: &str) -> Result<(String, TargetRecord), Status> {
+        let found = self.all().await?.remove_entry(&name.to_ascii_lowercase());
+        let (name, record) =
+            found.ok_or_else(|| Status::not_found(format!("there is no backup target {}", quoted(name))))?;
+        Ok((format!("{}{name}", keys::BACKUP_TARGETS), record))
+    }
+
+    async fn write(&self, write: Write) -> Result<(), Status> {
+        self.store
+            .commit(Commit { writes: vec![write], ..Commit::default() })
+            .await
+            .map_err(EditError::from)?;
+        Ok(())
+    }
+
+    fn sealing_keys(&self) -> Result<SealingKeys, Status> {
+        let file = self.config.sealing_keys_file.as_ref();
+        let file = file.ok_or_else(|| {
+            Status::failed_precondition(
+                "backup targets need sealing_keys_file in the configuration of plasmavmc",
+            )
+        })?;
+        SealingKeys::read("sealing_keys_file", file)
+            .map_err(|error| Status::failed_precondition(chain(&error).to_string()))
+    }
+}
+
+fn connect(record: TargetRecord, secret: &str) -> Result<Repository, Status> {
+    let TargetRecord { endpoint, region, bucket, prefix, access_key, ca_pem, .. } = record;
+    let account =
+        Account { endpoint, region, access_key, secret_key: secret.to_owned(), session_token: None };
+    let s3 = if ca_pem.is_empty() {
+        S3::new(account, &Trusted::System)
+    } else {
+        let ca = tempfile::NamedTempFile::new()?;
+        fs::write(&ca, ca_pem)?;
+        S3::new(account, &Trusted::Ca(ca.path().to_owned()))
+    };
+    let prefix = prefix.split('/').filter(|part| !part.is_empty()).flat_map(|part| [part, "/"]).collect();
+    Ok(Repository { s3: s3.map_err(|error| Status::invalid_argument(error.to_string()))?, bucket, prefix })
+}

@@ -1,0 +1,137 @@
+//! The virtual hardware of instances, and which nodes can provide it. Pure. Both types are stored.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// x86-64-v2, which every node has. Instances without [`Hardware`] get exactly this.
+pub(crate) const BASE_CPU: &str = "Westmere-v1";
+/// The model that passes the node's own CPU through.
+pub(crate) const HOST_CPU: &str = "host";
+/// What is added to [`BASE_CPU`] where all nodes have it: x86-64-v3 and v4, cryptography, and mitigations of speculative execution.
+pub(crate) const OPTIONAL_CPU_FEATURES: &str = "xsave xsaveopt avx avx2 bmi1 bmi2 f16c fma abm movbe avx512f avx512bw avx512cd avx512dq \
+    avx512vl adx rdrand rdseed sha-ni rdtscp fsgsbase pdpe1gb smep smap 3dnowprefetch tsc-deadline pcid invpcid spec-ctrl stibp ssbd \
+    md-clear ibpb amd-stibp amd-ssbd virt-ssbd";
+/// The controller has six ports, and the last one is the CD drive's.
+pub(crate) const SATA_DISKS_MAX: usize = 5;
+/// The size of OVMF's variable store in its 4 MiB build.
+pub(crate) const UEFI_VARIABLES_BYTES: u64 = 540_672;
+
+/// What an instance has besides a screen, a tablet, a CD drive and pvpanic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Hardware {
+    pub(crate) firmware: Firmware,
+    /// The one of its disks that holds the UEFI variables. So these are in snapshots, mirrors and backups.
+    pub(crate) firmware_volume: Option<Uuid>,
+    pub(crate) has_tpm: bool,
+    pub(crate) has_sata_disks: bool,
+    pub(crate) has_e1000: bool,
+    pub(crate) boots_cdrom_first: bool,
+    /// `None`: [`BASE_CPU`] with `cpu_features`.
+    pub(crate) cpu_model: Option<String>,
+    pub(crate) cpu_features: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Firmware {
+    #[default]
+    Bios,
+    Uefi,
+    SecureBoot,
+}
+
+/// What a node can give to guests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Capabilities {
+    pub(crate) qemu_version: (u32, u32),
+    pub(crate) cpu_models: BTreeSet<String>,
+    /// Those of [`OPTIONAL_CPU_FEATURES`] that it has.
+    pub(crate) cpu_features: BTreeSet<String>,
+    pub(crate) has_uefi: bool,
+    pub(crate) has_tpm: bool,
+}
+
+impl Firmware {
+    /// OVMF's files with the code and with the first variables.
+    pub(crate) fn files(self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Self::Bios => None,
+            Self::Uefi => Some(("OVMF_CODE_4M.fd", "OVMF_VARS_4M.fd")),
+            Self::SecureBoot => Some(("OVMF_CODE_4M.secboot.fd", "OVMF_VARS_4M.ms.fd")),
+        }
+    }
+}
+
+impl Hardware {
+    /// Whether nodes that report no capabilities can run it too.
+    pub(crate) fn is_plain(&self) -> bool {
+        *self == Self { cpu_features: self.cpu_features.clone(), ..Self::default() }
+    }
+
+    /// Says why a node cannot start such a guest.
+    pub(crate) fn check_node(&self, node: Option<&Capabilities>) -> Result<(), String> {
+        let install =
+            |package| Err(format!("it needs the package {package}, and then a restart of plasmavmc"));
+        match (node, &self.cpu_model) {
+            (None, _) if !self.is_plain() => Err("it runs an older release".to_owned()),
+            (Some(node), _) if self.firmware != Firmware::Bios && !node.has_uefi => install("ovmf"),
+            (Some(node), _) if self.has_tpm && !node.has_tpm => install("swtpm"),
+            (Some(node), Some(model)) if model != HOST_CPU && !node.cpu_models.contains(model) => {
+                let models: Vec<_> = node.cpu_models.iter().map(String::as_str).collect();
+                Err(format!("it has no CPU model {model:?}, but auto, host, {}", models.join(", ")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Says why such a guest cannot continue on another node without a restart.
+    pub(crate) fn check_migration(&self, from: &Capabilities, to: &Capabilities) -> Result<(), String> {
+        match self.cpu_features.difference(&to.cpu_features).next() {
+            Some(feature) => Err(format!("its CPU lacks {feature}")),
+            None if self.cpu_model.as_deref() == Some(HOST_CPU) => {
+                Err("the CPU model host belongs to one node".to_owned())
+            }
+            None if to.qemu_version < from.qemu_version => Err("its QEMU is older".to_owned()),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The optional features that all of these nodes have.
+pub(crate) fn shared_features<'a>(nodes: impl Iterator<Item = &'a Capabilities>) -> BTreeSet<String> {
+    nodes.map(|node| node.cpu_features.clone()).reduce(|all, one| &all & &one).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(features: &str) -> Capabilities {
+        Capabilities {
+            cpu_features: features.split(' ').map(str::to_owned).collect(),
+            ..Capabilities::default()
+        }
+    }
+
+    #[test]
+    fn default_cpu_migrates_between_the_nodes_that_it_was_chosen_for() {
+        let nodes = [node("avx avx2 pcid"), node("avx avx2 ibpb")];
+        let hardware = Hardware { cpu_features: shared_features(nodes.iter()), ..Hardware::default() };
+        assert_eq!(hardware.cpu_features, node("avx avx2").cpu_features);
+        assert_eq!(hardware.check_migration(&nodes[0], &nodes[1]), Ok(()));
+        assert_eq!(hardware.check_migration(&nodes[0], &node("avx")).unwrap_err(), "its CPU lacks avx2");
+        let newer = Capabilities { qemu_version: (10, 0), ..nodes[0].clone() };
+        assert_eq!(hardware.check_migration(&newer, &nodes[0]).unwrap_err(), "its QEMU is older");
+    }
+
+    #[test]
+    fn missing_firmware_is_named_with_its_package() {
+        let uefi = Hardware { firmware: Firmware::Uefi, ..Hardware::default() };
+        assert!(uefi.check_node(Some(&node("avx"))).unwrap_err().contains("ovmf"));
+        assert!(uefi.check_node(None).is_err() && Hardware::default().check_node(None).is_ok());
+    }
+}

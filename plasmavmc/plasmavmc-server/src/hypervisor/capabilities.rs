@@ -1,0 +1,87 @@
+//! Finds out what this node can give to guests.
+
+use std::{fs, io, path::Path, process::Stdio, time::Duration};
+
+use serde_json::{Value, json};
+use tokio::{io::AsyncWriteExt as _, process::Command, time::timeout};
+
+use super::{Hypervisor, Order, Trouble, accelerator::Accelerator, files, template, tpm};
+use crate::{
+    NodeConfig,
+    hardware::{Capabilities, Firmware, OPTIONAL_CPU_FEATURES},
+};
+
+/// QEMU answers in some milliseconds, unless the node is very busy.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
+const QUESTIONS: &str = r#"{"execute": "qmp_capabilities"}
+{"execute": "query-version", "id": "version"}
+{"execute": "query-cpu-definitions", "id": "models"}
+{"execute": "query-cpu-model-expansion", "id": "features", "arguments": {"type": "static", "model": {"name": "max"}}}
+{"execute": "quit"}
+"#;
+
+/// Asks a QEMU that has no guest.
+pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::Result<Capabilities> {
+    let mut qemu = Command::new(&node.qemu);
+    qemu.args([
+        "-machine",
+        "none",
+        "-nodefaults",
+        "-display",
+        "none",
+        "-qmp",
+        "stdio",
+        "-accel",
+        accelerator.name,
+    ]);
+    let mut qemu = qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+    // It stays open: at its end, QEMU may drop the questions that wait.
+    let mut questions = qemu.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    questions.write_all(QUESTIONS.as_bytes()).await?;
+    let printed = timeout(PROBE_TIMEOUT, qemu.wait_with_output()).await??.stdout;
+    let answers: Vec<Value> =
+        serde_json::Deserializer::from_slice(&printed).into_iter().map_while(Result::ok).collect();
+    let answer = |id: &str| {
+        let found = answers.iter().find(|answer| answer["id"] == id).and_then(|answer| answer.get("return"));
+        found.ok_or_else(|| io::Error::other(format!("{} does not report its {id}", node.qemu.display())))
+    };
+    let (version, features) = (&answer("version")?["qemu"], &answer("features")?["model"]["props"]);
+    let models = answer("models")?.as_array().into_iter().flatten();
+    let models =
+        models.filter(|model| model["unavailable-features"] == json!([]) && model["migration-safe"] == true);
+    let exists = |(code, variables)| [code, variables].iter().all(|name| node.ovmf_dir.join(name).exists());
+    Ok(Capabilities {
+        qemu_version: serde_json::from_value(json!([version["major"], version["minor"]]))?,
+        cpu_models: models.filter_map(|model| model["name"].as_str().map(str::to_owned)).collect(),
+        cpu_features: OPTIONAL_CPU_FEATURES
+            .split(' ')
+            .filter(|name| features[name] == true)
+            .map(str::to_owned)
+            .collect(),
+        has_uefi: Firmware::Uefi.files().is_some_and(exists),
+        has_tpm: template::find(Path::new(tpm::PROGRAM)).is_absolute(),
+    })
+}
+
+impl Hypervisor {
+    pub(crate) fn capabilities(&self) -> &Capabilities {
+        &self.0.capabilities
+    }
+
+    /// The UEFI variables of a new instance.
+    pub(crate) fn first_variables(&self, firmware: Firmware) -> Result<Vec<u8>, Trouble> {
+        let path = self.0.ovmf_dir.join(firmware.files().unwrap_or_default().1);
+        fs::read(&path).map_err(|error| Trouble::File(path, error))
+    }
+
+    /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some writes, and 10 does not.
+    pub(crate) fn has_safe_precopy(&self) -> bool {
+        self.0.accelerator.name == "kvm" || self.0.capabilities.qemu_version.0 >= 10
+    }
+
+    /// Whether the kernel can move a guest's packets.
+    pub(super) fn offers_vhost(&self, order: &Order) -> bool {
+        let has_virtio = order.hardware.as_ref().is_some_and(|hardware| !hardware.has_e1000);
+        has_virtio && self.0.accelerator.name == "kvm" && files::vhost().is_ok()
+    }
+}

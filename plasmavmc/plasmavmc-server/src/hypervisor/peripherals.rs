@@ -1,0 +1,99 @@
+//! The part of QEMU's command line that [`Hardware`] decides: CPU, firmware, screen, CD drive, and emulated devices. Pure.
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{
+    Format, Nic, Order,
+    accelerator::Accelerator,
+    arguments::{Files, Words},
+    parts,
+};
+use crate::hardware::{BASE_CPU, Firmware, HOST_CPU, Hardware, SATA_DISKS_MAX};
+
+/// The boot index of the first disk. A kernel and the CD drive can come before it.
+pub(super) const FIRST_DISK: usize = 2;
+const AFTER_ALL_DISKS: usize = 100;
+/// The CD drive, and the block node of its medium.
+pub(super) const CDROM: &str = "cdrom";
+/// The ring buffer with the last messages of the BIOS.
+pub(super) const BIOS_LOG: &str = "bios";
+const FIRST_E1000_SLOT: usize = 0x10;
+
+pub(super) fn machine_options(order: &Order) -> String {
+    let Some(hardware) = &order.hardware else { return "sata=off,smm=off".to_owned() };
+    let smm = if hardware.firmware == Firmware::SecureBoot { "on" } else { "off" };
+    let flash =
+        hardware.firmware_volume.map(|id| format!(",pflash0=firmware,pflash1={}", parts::node_name(id)));
+    format!("sata=on,smm={smm}{}", flash.unwrap_or_default())
+}
+
+pub(super) fn cpu(order: &Order, accelerator: &Accelerator) -> String {
+    let Some(hardware) = &order.hardware else { return BASE_CPU.to_owned() };
+    let model = match hardware.cpu_model.as_deref().unwrap_or(BASE_CPU) {
+        HOST_CPU if accelerator.name == "tcg" => "max",
+        model => model,
+    };
+    let features: String = hardware.cpu_features.iter().map(|name| format!(",{name}=on")).collect();
+    // A guest can boot with fewer features, but must not lose one while it runs.
+    format!("{model}{features}{}", if order.migration.is_some() { ",enforce=on" } else { "" })
+}
+
+pub(super) fn sata_disk(id: Uuid, port: usize) -> Value {
+    json!({
+        "driver": "ide-hd", "id": parts::disk_name(id), "bus": format!("ide.{port}"), "drive": parts::node_name(id),
+        "serial": parts::serial(id), "werror": "stop", "bootindex": FIRST_DISK + port,
+    })
+}
+
+pub(super) fn e1000(nic: &Nic, index: usize) -> Value {
+    json!({
+        "driver": "e1000", "id": parts::nic_name(nic.port), "netdev": parts::link_name(nic.port), "mac": nic.mac,
+        "romfile": "", "addr": format!("{:x}", FIRST_E1000_SLOT + index),
+    })
+}
+
+/// A block node that reads a file as it is.
+pub(super) fn read_only_node(name: &str, file: &str) -> Value {
+    let mut node = parts::layer(Format::Raw, file, true, &Value::Null);
+    node["node-name"] = name.into();
+    node
+}
+
+impl Words {
+    pub(super) fn peripherals(&mut self, hardware: &Hardware, files: &Files) {
+        self.add("-object", format!("iothread,id={}", parts::IO_THREAD));
+        // There are more ports than windows of I/O addresses, and virtio needs none.
+        self.add("-global", "pcie-root-port.io-reserve=0");
+        // It listens nowhere, and is handed each client's connection.
+        self.add("-vnc", "none,share=ignore");
+        self.device(&json!({ "driver": "VGA", "addr": "1b" }));
+        self.device(&json!({ "driver": "qemu-xhci", "addr": "1a" }));
+        self.device(&json!({ "driver": "usb-tablet" }));
+        self.device(&json!({ "driver": "pvpanic" }));
+        self.add("-action", if files.exits_on_panic { "panic=exit-failure" } else { "panic=none" });
+        self.add("-chardev", format!("ringbuf,id={BIOS_LOG},size=128"));
+        self.device(&json!({ "driver": "isa-debugcon", "iobase": 0x402, "chardev": BIOS_LOG }));
+        for (name, file) in [(CDROM, files.cdrom), ("firmware", files.firmware)] {
+            if let Some(file) = file.map(|number| self.file(number)) {
+                self.add("-blockdev", read_only_node(name, &file).to_string());
+            }
+        }
+        let boot = if hardware.boots_cdrom_first { FIRST_DISK - 1 } else { AFTER_ALL_DISKS };
+        let mut drive = json!({ "driver": "ide-cd", "id": CDROM, "bus": format!("ide.{SATA_DISKS_MAX}"), "bootindex": boot });
+        if files.cdrom.is_some() {
+            drive["drive"] = CDROM.into();
+        }
+        self.device(&drive);
+        if hardware.firmware == Firmware::SecureBoot {
+            self.add("-global", "driver=cfi.pflash01,property=secure,value=on");
+        }
+        // Nobody would wake a guest that has gone to sleep.
+        self.add("-global", "ICH9-LPC.disable_s3=1");
+        if let Some(socket) = files.tpm {
+            self.add("-chardev", format!("socket,id=tpm,fd={socket}"));
+            self.add("-tpmdev", "emulator,id=tpm,chardev=tpm");
+            self.device(&json!({ "driver": "tpm-tis", "tpmdev": "tpm" }));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Takes a disk out of an OVA or another tar archive. Names in it are only compared, and never become paths.
+
+use std::{
+    fs::File,
+    io::{self, Seek as _},
+};
+
+use super::{
+    ImageError, Refusal,
+    files::{apart, room},
+    writer::Written,
+};
+
+const DISK_ENDINGS: [&str; 8] = [".vmdk", ".qcow2", ".raw", ".img", ".vhd", ".vhdx", ".vdi", ".vmdk.gz"];
+const ENTRIES_MAX: usize = 1_000;
+/// Of a header with a long name or other attributes, which the reader holds in memory.
+const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
+
+/// Copies the member of this name to `output`; without a name, the only disk.
+pub(super) async fn extract_disk(
+    archive: Written,
+    member: String,
+    output: File,
+) -> Result<Written, ImageError> {
+    let room = room(&output)?;
+    let extracted = apart(move || Ok(extract(&archive.file, &member, &output, room)?.map(|()| output))).await;
+    let output = extracted.map_err(|error| match error.kind() {
+        io::ErrorKind::Other => Refusal::Damaged(error.to_string()).into(),
+        _ => ImageError::Disk(error),
+    })??;
+    Ok(Written::read(output).await?)
+}
+
+fn extract(mut file: &File, member: &str, mut output: &File, room: u64) -> io::Result<Result<(), Refusal>> {
+    file.rewind()?;
+    // A sparse member ends this raw walk early, with an error.
+    let mut headers = tar::Archive::new(file);
+    let is_oversized = |entry: tar::Entry<'_, _>| {
+        !matches!(entry.header().entry_type().as_byte(), b'0' | b'S') && entry.size() > ATTRIBUTES_BYTES_MAX
+    };
+    if headers.entries_with_seek()?.raw(true).map_while(Result::ok).any(is_oversized) {
+        return Err(io::Error::other("a header of the archive is too large"));
+    }
+    file.rewind()?;
+    let (mut disks, mut is_found) = (Vec::new(), false);
+    for entry in tar::Archive::new(file).entries_with_seek()?.take(ENTRIES_MAX) {
+        let mut entry = entry?;
+        let name: String = String::from_utf8_lossy(&entry.path_bytes()).chars().take(255).collect();
+        let is_disk = DISK_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending));
+        if !is_found && (name == member || (member.is_empty() && is_disk)) {
+            let needed = entry.size();
+            if needed > room {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            let found = io::copy(&mut entry, &mut output)?;
+            if found < needed {
+                return Ok(Err(Refusal::Truncated { found, needed }));
+            }
+            is_found = found > 0;
+        }
+        disks.extend(is_disk.then_some(name));
+        if entry.header().entry_type().is_gnu_sparse() {
+            // The headers behind it were not checked.
+            break;
+        }
+    }
+    output.rewind()?;
+    Ok(if is_found && (disks.len() == 1 || !member.is_empty()) {
+        Ok(())
+    } else {
+        Err(Refusal::Members(disks))
+    })
+}

@@ -1,0 +1,29 @@
+//! Which instances and snapshots a transfer of this process is working on.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use uuid::Uuid;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Claims(Arc<Mutex<BTreeSet<Uuid>>>);
+
+/// Ends when it is dropped.
+#[derive(Debug)]
+pub(super) struct Claim(Claims, Uuid);
+
+impl Claims {
+    /// `None`: somebody has it.
+    pub(super) fn take(&self, id: Uuid) -> Option<Claim> {
+        let is_free = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+        is_free.then(|| Claim(self.clone(), id))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+    }
+}

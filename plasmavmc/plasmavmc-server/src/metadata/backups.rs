@@ -1,0 +1,41 @@
+//! Records about backups. The backups themselves are described at their targets.
+
+use metadata_store::Entity;
+use serde::{Deserialize, Serialize};
+
+/// When an instance is backed up.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BackupSchedule {
+    pub(crate) target: String,
+    pub(crate) interval_s: u32,
+    pub(crate) keep: u32,
+    pub(crate) last_attempt_unix_ms: u64,
+    /// Why that attempt failed.
+    pub(crate) error: String,
+}
+
+/// One disk of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BackupDisk {
+    pub(crate) target: String,
+    /// The key of its manifest.
+    pub(crate) manifest: String,
+    pub(crate) index: usize,
+}
+
+/// A place in some S3. Its name is in its key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TargetRecord {
+    pub(crate) endpoint: String,
+    pub(crate) region: String,
+    pub(crate) bucket: String,
+    pub(crate) prefix: String,
+    pub(crate) access_key: String,
+    pub(crate) sealed_secret_key: String,
+    pub(crate) ca_pem: String,
+}
+
+impl Entity for TargetRecord {
+    const KIND: &'static str = "BackupTarget";
+    const SCHEMA: u32 = 1;
+}
