@@ -53,7 +53,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 56, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 69, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -62,6 +62,8 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
         let expected = match rpc.method.as_str() {
             "ListMachines" | "ListOrphanVolumes" => Code::PermissionDenied,
             "GetProject" => Code::Ok,
+            // There is no object storage.
+            "ListBackups" => Code::FailedPrecondition,
             list if list.starts_with("List") => Code::Ok,
             // They name nothing.
             get if get.starts_with("Get") => Code::InvalidArgument,
@@ -82,7 +84,9 @@ async fn what_belongs_to_another_project_is_not_there() {
         let expected = match rpc.method.as_str() {
             "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
             | "ListOrphanVolumes" | "ResolvePorts" | "AdoptVolume" | "DiscardVolume" | "OpenCopy"
-            | "CloseCopy" | "DescribeGuest" => Code::PermissionDenied,
+            | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget" | "DeleteBackupTarget" | "CloseCopy"
+            | "DescribeGuest" => Code::PermissionDenied,
+            "ListBackupTargets" => Code::Ok,
             // They are known by their ids alone.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,
             // It names its project in a message within the first one.

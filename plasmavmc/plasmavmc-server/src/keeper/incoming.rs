@@ -1,10 +1,10 @@
 //! The destination's part of a move, before the records say that the instance is here.
 
-use std::io;
+use std::{io, time::Duration};
 
 use futures::{FutureExt as _, future::BoxFuture};
 use plasmavmc_proto::v1::ReceiveGuestRequest;
-use tokio::io::AsyncWriteExt as _;
+use tokio::{io::AsyncWriteExt as _, time::timeout};
 use tonic::{Status, Streaming};
 use uuid::Uuid;
 
@@ -18,6 +18,9 @@ use crate::{
     plan::Plan,
     seed::Seed,
 };
+
+/// A source that has given up cannot say so behind data that nobody reads.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Keeper {
     /// Takes a guest's log, TPM and layout, and starts its QEMU if memory follows. Returns the work of loading that.
@@ -58,10 +61,14 @@ impl Keeper {
         let (guest, mut socket) = tools.hypervisor.start_incoming(layout).await?;
         let load = async move {
             let _claim = claim;
-            // If QEMU hangs up, it says why below.
-            while let Some(message) = memory.message().await?
-                && socket.write_all(&message.memory).await.is_ok()
-            {}
+            let stalled = |_elapsed| Status::aborted("the guest's memory has stopped arriving");
+            while let Some(message) = timeout(STALL_TIMEOUT, memory.message()).await.map_err(stalled)?? {
+                if timeout(STALL_TIMEOUT, socket.write_all(&message.memory)).await.map_err(stalled)?.is_err()
+                {
+                    // QEMU has ended, and says why below.
+                    break;
+                }
+            }
             drop(socket.shutdown().await);
             Ok(guest.until_loaded().await?)
         };

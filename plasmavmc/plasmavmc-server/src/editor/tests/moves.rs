@@ -1,7 +1,7 @@
 //! Instances on their way to another machine: what they take there, and what others do meanwhile.
 
 use plasmavmc_proto::v1::{
-    CreateGroupRequest, CreateSnapshotRequest, CreateVolumeRequest, GroupRule, UpdateVolumeRequest,
+    CreateGroupRequest, CreateSnapshotRequest, CreateVolumeRequest, GroupRule, MoveMode, UpdateVolumeRequest,
 };
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Instances whose machine is lost.
 
-use plasmavmc_proto::v1::CreateVolumeRequest;
+use plasmavmc_proto::v1::{CreateVolumeRequest, MoveMode};
 
 use super::*;
 use crate::{

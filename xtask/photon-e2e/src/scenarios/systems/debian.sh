@@ -21,12 +21,12 @@ migrates() {
     prints "$before" remote "$1" 'cat /proc/sys/kernel/random/boot_id'
 }
 
-launch debian bios --memory 512M
-launch debian uefi --memory 512M --firmware secure-boot --tpm
+launch debian bios --memory 2G
+launch debian uefi --memory 2G --firmware secure-boot --tpm
 is_set_up bios
 remote bios 'test ! -e /sys/firmware/efi'
 photon vm delete bios
-photon vm template create base debian --memory 512M --ready login:
+photon vm template create base debian --memory 2G --ready login:
 is_set_up uefi
 launch template:base clone
 of clone '.reason == ""'

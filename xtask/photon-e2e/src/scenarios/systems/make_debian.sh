@@ -8,11 +8,12 @@ rm root/etc/ssh/ssh_host_*
 echo uninitialized > root/etc/machine-id
 chroot root systemctl --quiet enable systemd-networkd
 mkdir -p root/boot/grub
+# The last two options of the kernel are for emulated CPUs.
 cat > root/boot/grub/grub.cfg << 'END'
 search --set --label root
 loadfont /usr/share/grub/ascii.pf2
 terminal_output gfxterm
-linux /vmlinuz root=LABEL=root console=ttyS0 quiet
+linux /vmlinuz root=LABEL=root console=ttyS0 quiet mitigations=off systemd.default_device_timeout_sec=600
 initrd /initrd.img
 boot
 END
