@@ -5,7 +5,7 @@ let
   names = "FLAREDB|CHAINFIRE|FLASHDNS|LIGHTNINGSTOR|FIBERLB|PRISMNET|PLASMAVMC";
   mentions = pattern: section: builtins.match ".*(${pattern}).*" (lib.toUpper (lib.head (split "\n" section))) != null;
   shared = lib.filter (section: mentions (lib.toUpper service) section || !mentions names section) (
-    split "\n#+ " (builtins.readFile ../docs/configuration.md)
+    split "\n#+ " (builtins.readFile ../docs/reference/configuration.md)
   );
   pages = lib.filter (name: builtins.match "${service}.*[.]md" name != null) (lib.attrNames (builtins.readDir ../docs));
   texts = map (name: builtins.readFile (../docs + "/${name}")) pages ++ shared;

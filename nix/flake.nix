@@ -1,4 +1,4 @@
-# PhotonCloud for Nix and NixOS; docs/nixos.md shows how to use it.
+# PhotonCloud for Nix and NixOS; docs/operations/nixos.md shows how to use it.
 #
 # Whatever is here evaluates with nixpkgs and with the stand-in for it in offline/, by which it is tested.
 {

@@ -51,7 +51,7 @@ in
     settings = lib.mkOption {
       type = lib.types.submodule { options = settings.options schema; };
       default = { };
-      description = "The configuration of ${service}, as `docs/configuration.md` explains it.";
+      description = "The configuration of ${service}, as `docs/reference/configuration.md` explains it.";
     };
 
     environmentFile = lib.mkOption {

@@ -20,7 +20,7 @@ let
     let
       type = typeOf path setting;
       key = lib.concatStringsSep "." path;
-      description = "`${key}`: ${descriptions.${key} or "see `docs/configuration.md`"}.";
+      description = "`${key}`: ${descriptions.${key} or "see `docs/reference/configuration.md`"}.";
     in
     if isAlways setting then
       options path setting

@@ -33,7 +33,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} at {{ $labels.instance }} has too little free disk space for writes"
-          description: "Free or enlarge the disk; writes resume by themselves. See `Full disk` in docs/health.md."
+          description: "Free or enlarge the disk; writes resume by themselves. See `Full disk` in docs/operations/health.md."
 
       - alert: DiskFillsUp
         expr: >-
@@ -52,7 +52,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The data of {{ $labels.job }} at {{ $labels.instance }} differs from that of other nodes"
-          description: "Keep its data folder, add a new node, and remove this one. See `Quarantine` in docs/health.md."
+          description: "Keep its data folder, add a new node, and remove this one. See `Quarantine` in docs/operations/health.md."
 
       - alert: RecordsAreOld
         expr: flashdns_stale_seconds > 300

@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn every_setting_is_in_the_reference() {
-        let reference = include_str!("../../../docs/configuration.md");
+        let reference = include_str!("../../../docs/reference/configuration.md");
         let is_missing = |key: &String| !reference.contains(&format!("`{key}`"));
         let missing: Vec<String> =
             photon_runtime::config::keys::<Config>().into_iter().filter(is_missing).collect();

@@ -3,7 +3,7 @@
 //! It has its own folder, socket, processes and mounts, so that a daemon that the machine may run is not disturbed, and
 //! everything is gone when it ends, however that is. It makes no bridge and no firewall rules: those would be the
 //! machine's, and drop what other scenarios' bridges forward. So containers have the machine's network
-//! (`--network host`), which is also how `docs/containers.md` runs them.
+//! (`--network host`), which is also how `docs/operations/containers.md` runs them.
 //!
 //! `testcontainers` finds its daemon by `DOCKER_HOST` alone, so what uses it runs in a process that begins with that
 //! ([`Docker::run`]).

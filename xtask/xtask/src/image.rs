@@ -38,7 +38,7 @@ pub struct Program {
     pub name: &'static str,
     /// The words that start its server; `None` where there is none.
     serve: Option<&'static [&'static str]>,
-    /// Where its server listens, by the examples of `docs/operating.md`.
+    /// Where its server listens, by the examples of `docs/operations/operating.md`.
     ports: &'static [&'static str],
     /// Programs of others that it starts. They are in its image if they are on this machine.
     tools: &'static [&'static str],

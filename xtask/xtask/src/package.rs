@@ -84,7 +84,11 @@ fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
         let text = fs::read(&unit).with_context(|| format!("{} cannot be read", unit.display()))?;
         tree.insert(format!("lib/systemd/system/{name}.service"), Entry::Text(text));
     }
-    for (from, to) in [("docs", "docs"), ("docs/openapi", "docs/openapi"), ("nix/monitoring", "monitoring")] {
+    let manual =
+        ["docs", "docs/development", "docs/guides", "docs/openapi", "docs/operations", "docs/reference"];
+    for (from, to) in
+        manual.map(|folder| (folder, folder)).into_iter().chain([("nix/monitoring", "monitoring")])
+    {
         for entry in fs::read_dir(sources.join(from))? {
             let entry = entry?;
             if entry.file_type()?.is_file() {

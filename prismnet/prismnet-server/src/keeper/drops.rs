@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn manual_says_what_to_do_about_each_reason() {
-        let manual = include_str!("../../../../docs/prismnet.md");
+        let manual = include_str!("../../../../docs/guides/prismnet.md");
         for (_, reason) in REASONS {
             let is_told = |line: &str| line.starts_with("| `") && line.contains(&format!("`{reason}`"));
             assert!(manual.lines().any(is_told), "{reason}");

@@ -1,4 +1,4 @@
-//! FlareDB and ChainFire in containers of our own images, as `docs/containers.md` has people run them: killed, started
+//! FlareDB and ChainFire in containers of our own images, as `docs/operations/containers.md` has people run them: killed, started
 //! again on their volumes, and upgraded while clients write.
 
 mod clusters;

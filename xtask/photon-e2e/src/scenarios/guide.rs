@@ -2,7 +2,7 @@
 //! wrong fails here and not at somebody's terminal.
 //!
 //! What is typed are the blocks that are marked `sh`, in the folder in which the guide is begun. Here that is one of the scenario's
-//! own, which is also the person's home. `docs/operating.md` uses addresses 127.0.1.x.
+//! own, which is also the person's home. `docs/operations/operating.md` uses addresses 127.0.1.x.
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Run, say};
 use crate::{cloud::binary, process::Process, wait::wait_for};
 
-const GUIDE: &str = include_str!("../../../../docs/operating.md");
+const GUIDE: &str = include_str!("../../../../docs/operations/operating.md");
 /// Longest time that all commands together may take.
 const ENDS_AT_MOST: Duration = Duration::from_secs(300);
 /// Ends the shell at the first command that fails, and what it has started with it.
@@ -19,7 +19,7 @@ const SHELL: &str = "set -euo pipefail\ntrap 'kill -9 $(jobs -p) 2> /dev/null ||
 
 /// A cluster of three, a replaced node, a backup and a restore, by the guide's own words.
 pub(super) async fn guide_works_as_it_is_typed(run: Run) -> Result<()> {
-    type_all("docs/operating.md", GUIDE, &run.folder, &[]).await
+    type_all("docs/operations/operating.md", GUIDE, &run.folder, &[]).await
 }
 
 /// Types all commands of a page in a folder, with these variables besides those that everybody has.

@@ -1,5 +1,5 @@
 //! The flake in `nix/`, by Nix itself and with the stand-in for nixpkgs: all of it is built, the same bytes each time, and a
-//! machine as `docs/nixos.md` describes it is refused if there is a mistake in it.
+//! machine as `docs/operations/nixos.md` describes it is refused if there is a mistake in it.
 //!
 //! Nothing is compiled or fetched, and the store is in the scenario's own folder.
 
@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::Run;
 use crate::{cloud::binary, process::output};
 
-const GUIDE: &str = include_str!("../../../../docs/nixos.md");
+const GUIDE: &str = include_str!("../../../../docs/operations/nixos.md");
 /// Builders are this user's own processes, and nobody is asked for what has been built elsewhere.
 const SETTINGS: &str = "\
 experimental-features = nix-command flakes

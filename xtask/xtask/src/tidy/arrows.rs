@@ -1,4 +1,4 @@
-//! The dependency arrows between our crates are those of the table in `ARCHITECTURE.md`, and the crates are those of
+//! The dependency arrows between our crates are those of the table in `docs/development/crates.md`, and the crates are those of
 //! its tree.
 
 use std::{
@@ -22,8 +22,8 @@ struct Allowed {
 }
 
 pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
-    let file = workspace::root().join("ARCHITECTURE.md");
-    let text = fs::read_to_string(&file).context("ARCHITECTURE.md cannot be read")?;
+    let file = workspace::root().join("docs/development/crates.md");
+    let text = fs::read_to_string(&file).context("docs/development/crates.md cannot be read")?;
     let table = table(&text);
     let members = metadata.workspace_packages();
     let names: BTreeSet<_> = members.iter().map(|package| package.name.to_string()).collect();
@@ -34,18 +34,21 @@ pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
     for package in &members {
         let name = package.name.as_str();
         if !text.contains(&format!("| `{name}` | ")) {
-            findings.push(format!("ARCHITECTURE.md: {name} is not in the tree"));
+            findings.push(format!("docs/development/crates.md: {name} is not in the tree"));
         }
         match table.get(name) {
             Some(allowed) => findings.extend(excess(package, allowed, &names)),
-            None => findings.push(format!("ARCHITECTURE.md: {name} is not in the table of arrows")),
+            None => {
+                findings.push(format!("docs/development/crates.md: {name} is not in the table of arrows"))
+            }
         }
         findings.extend(manifest(package)?);
         findings.extend(database(package));
     }
     let gone = table.keys().filter(|name| !names.contains(*name));
-    findings
-        .extend(gone.map(|name| format!("ARCHITECTURE.md: the table of arrows has {name}, which is gone")));
+    findings.extend(
+        gone.map(|name| format!("docs/development/crates.md: the table of arrows has {name}, which is gone")),
+    );
     Ok(findings)
 }
 
@@ -59,7 +62,9 @@ fn excess(package: &Package, allowed: &Allowed, ours: &BTreeSet<String>) -> Vec<
         !allowed.always.contains(&dependency.name) && !tests.contains(&dependency.name)
     });
     forbidden
-        .map(|to| format!("{name} may not depend on {} (ARCHITECTURE.md, table of arrows)", to.name))
+        .map(|to| {
+            format!("{name} may not depend on {} (docs/development/crates.md, table of arrows)", to.name)
+        })
         .collect()
 }
 

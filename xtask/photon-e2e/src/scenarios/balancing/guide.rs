@@ -1,4 +1,4 @@
-//! Types the commands of `docs/fiberlb.md`, whose machines are in a network of their own here.
+//! Types the commands of `docs/guides/fiberlb.md`, whose machines are in a network of their own here.
 
 use std::{path::PathBuf, process::Command};
 
@@ -14,8 +14,8 @@ use crate::{
     process::output,
 };
 
-const PAGE: &str = "docs/fiberlb.md";
-const GUIDE: &str = include_str!("../../../../../docs/fiberlb.md");
+const PAGE: &str = "docs/guides/fiberlb.md";
+const GUIDE: &str = include_str!("../../../../../docs/guides/fiberlb.md");
 /// Where the page has its servers, by their names here.
 const SERVERS: [(&str, &str); 3] =
     [("one", "10.0.0.5:8080"), ("two", "10.0.0.6:8080"), ("three", "10.0.0.7:8080")];

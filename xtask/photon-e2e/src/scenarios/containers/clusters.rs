@@ -129,7 +129,7 @@ impl Clusters {
         Ok(())
     }
 
-    /// A container as `docs/containers.md` runs it.
+    /// A container as `docs/operations/containers.md` runs it.
     fn request(&self, process: &Process, images: &[Image]) -> Result<ContainerRequest<GenericImage>> {
         let Process { name, binary, .. } = process;
         let (image, tag) =

@@ -22,7 +22,7 @@ trap '[[ ! -v pids[container] ]] || kill -KILL "$(init)"' EXIT
 inside() { nsenter --all --target "$(init)" env -i HOME=/root PATH=/usr/sbin:/usr/bin bash -ec "cd; umask 027; $1"; }
 
 boot
-inside 'dpkg -i photon.deb; test -e /usr/share/doc/photon/docs/install.md; photon up --install'
+inside 'dpkg -i photon.deb; test -e /usr/share/doc/photon/docs/operations/install.md; photon up --install'
 printf '[disks]\nfolders = ["/var/lib/photon/lightningstor", "/mnt/disk2"]\n' >> root/etc/photon/lightningstor.toml
 inside 'photon up --install
     photon dns zone create example.org

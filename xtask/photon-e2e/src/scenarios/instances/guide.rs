@@ -1,4 +1,4 @@
-//! Types the commands of `docs/plasmavmc.md`, on a machine that has its network and its mounts to itself.
+//! Types the commands of `docs/guides/plasmavmc.md`, on a machine that has its network and its mounts to itself.
 
 use std::{fs, path::PathBuf};
 
@@ -7,8 +7,8 @@ use anyhow::Result;
 use super::{super::guide::type_all, Run, alone::Alone, guest::Files};
 use crate::{apart::Apart, cloud::Layout, scenarios::networks::site::keep_namespaces};
 
-const PAGE: &str = "docs/plasmavmc.md";
-const GUIDE: &str = include_str!("../../../../../docs/plasmavmc.md");
+const PAGE: &str = "docs/guides/plasmavmc.md";
+const GUIDE: &str = include_str!("../../../../../docs/guides/plasmavmc.md");
 /// What somebody has fetched who begins with the page. Here, it is smaller.
 const IMAGE: &str = "debian-13-genericcloud-amd64.qcow2";
 

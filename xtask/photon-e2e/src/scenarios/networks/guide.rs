@@ -1,4 +1,4 @@
-//! Types the commands of `docs/prismnet.md`, on a machine that has its network and its mounts to itself.
+//! Types the commands of `docs/guides/prismnet.md`, on a machine that has its network and its mounts to itself.
 
 use std::path::PathBuf;
 
@@ -14,8 +14,8 @@ use crate::{
     cloud::{Backend, Cloud, Layout},
 };
 
-const PAGE: &str = "docs/prismnet.md";
-const GUIDE: &str = include_str!("../../../../../docs/prismnet.md");
+const PAGE: &str = "docs/guides/prismnet.md";
+const GUIDE: &str = include_str!("../../../../../docs/guides/prismnet.md");
 
 /// From the first network to its end.
 pub(in crate::scenarios) async fn guide_to_networks_works_as_it_is_typed(run: Run) -> Result<()> {

@@ -9,7 +9,7 @@ photon net create shop --subnet 10.1.0.0/24
 for name in web admin; do photon net group create $name; done
 photon storage key create > aws.config
 ssh-keygen -qt ed25519 -N '' -f ada
-sed -n '/^```hcl$/,/^```$/{/^```/!p}' "$(dirname "$0")/../../../../../docs/plasmavmc-ec2.md" > main.tf
+sed -n '/^```hcl$/,/^```$/{/^```/!p}' "$(dirname "$0")/../../../../../docs/guides/plasmavmc-ec2.md" > main.tf
 tofu() { env -i HOME="$PWD" AWS_CONFIG_FILE=aws.config AWS_EC2_METADATA_DISABLED=true opentofu/bin/tofu "$@" -no-color >&2; }
 mkdir plugins && cp -rs "$(realpath opentofu/plugins/registry.terraform.io)" plugins/registry.opentofu.org
 tofu init -plugin-dir plugins
