@@ -38,12 +38,12 @@ pub(crate) const EXAMPLES: &str = "Examples:
   photon backup create /mnt/backups --passphrase-file /root/passphrase
   photon backup schedule /mnt/backups --every 1d --keep 7 --passphrase-file /root/passphrase
   photon backup list
-Run these on a voter. A backup does not hold the data of large objects or of volumes.";
+Run these on a voter. Backups do not include the data of large objects or volumes.";
 
 /// Backups of the cloud on this node.
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// The folder that `photon up --data` was given.
+    /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER", global = true)]
     data: Option<PathBuf>,
     #[command(subcommand)]
@@ -54,32 +54,32 @@ pub(crate) struct Backup {
 enum Verb {
     /// Take a backup now.
     Create {
-        /// A folder, or s3://BUCKET/PREFIX.
+        /// A directory, or s3://BUCKET/PREFIX.
         destination: String,
         #[command(flatten)]
         access: Access,
     },
-    /// Take a backup now and then regularly, and delete the oldest ones.
+    /// Back up now and then periodically, pruning the oldest backups.
     Schedule(schedule::Settings),
-    /// Stop taking backups. The existing ones stay.
+    /// Stop scheduled backups. Existing backups are kept.
     Unschedule,
-    /// List the backups, and whether the objects and volumes that they refer to are still kept.
+    /// List backups, and whether the objects and volumes they reference are still retained.
     List,
-    /// Check that a backup is intact and that the passphrase opens it.
+    /// Check that a backup is intact and that the passphrase decrypts it.
     Verify {
         /// A file, or s3://BUCKET/KEY.
         backup: String,
         #[command(flatten)]
         access: Access,
     },
-    /// Delete a backup, and free the data that only it refers to.
+    /// Delete a backup and free the data that only it references.
     Delete {
-        /// Its name, as `photon backup list` shows it.
+        /// Backup name, as shown by `photon backup list`.
         name: String,
-        /// Free the data, but leave the file.
+        /// Free the data but keep the file.
         #[arg(long)]
         keep_file: bool,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -93,7 +93,7 @@ enum Verb {
 /// What it takes to read or write a backup.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub(crate) struct Access {
-    /// File with the passphrase. Keep a copy away from this host: no backup can be read without it.
+    /// Passphrase file. Keep a copy off this host: backups cannot be read without it.
     #[arg(long, value_name = "FILE", env = "PHOTON_PASSPHRASE_FILE")]
     pub(crate) passphrase_file: PathBuf,
     #[command(flatten)]

@@ -126,7 +126,7 @@ const NODE_EXAMPLES: &str = "Examples:
   photon node remove m2
   photon node promote m4
 
-`photon token create --join --voter` prints the command that adds a machine.";
+`photon token create --join --voter` prints the command that adds a node.";
 
 const STORAGE_EXAMPLES: &str = "Examples:
   photon storage key create --comment backups
@@ -147,13 +147,13 @@ const STORAGE_EXAMPLES: &str = "Examples:
     after_help = EXAMPLES
 )]
 pub(crate) struct Cli {
-    /// The context to use; by default the current one.
+    /// Context to use. Default: the current context.
     #[arg(long, global = true, display_order = 900, env = "PHOTON_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,
-    /// Print a table for people, or JSON for programs.
+    /// Output format: table or JSON.
     #[arg(long, short, global = true, display_order = 900, value_enum, default_value_t = Output::Table, env = "PHOTON_OUTPUT")]
     pub(crate) output: Output,
-    /// Give up on a call after so many seconds.
+    /// Request timeout in seconds.
     #[arg(long, global = true, display_order = 900, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
     pub(crate) timeout_s: u64,
     #[command(subcommand)]
@@ -162,82 +162,82 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Start the whole cloud on this machine, and keep it running.
+    /// Start and supervise all cloud services on this host.
     #[command(after_help = UP_EXAMPLES)]
     Up(Options),
-    /// Shut this node's instances down, and stop its services.
+    /// Shut down this node's instances and stop its services.
     Down(photon_up::stop::Down),
     /// Show the logs of this node's services.
     Logs(photon_up::logs::Logs),
-    /// Stop this node, and remove the units of `photon up --install`. Data and configuration stay.
+    /// Stop this node and remove the systemd units of `photon up --install`. Keeps data and configuration.
     Uninstall,
-    /// Work with a cloud from this computer: paste the line that `photon token create --login` has printed.
+    /// Log in to a cloud: paste the command printed by `photon token create --login`.
     Login(login::Login),
-    /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and say how to fix each finding.
+    /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and suggest fixes.
     Doctor,
-    /// Show every process of the cloud: its role, its health and, if it is not ready, why.
+    /// Show the role, health and readiness problems of every cloud process.
     #[command(after_help = STATUS_EXAMPLES)]
     Status {
-        /// Wait up to so many seconds until every process is ready.
+        /// Seconds to wait for all processes to become ready.
         #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=3_600))]
         wait_s: u64,
     },
-    /// Show ChainFire's members, and the services that are registered.
+    /// Show ChainFire members and registered services.
     #[command(subcommand, after_help = CLUSTER_EXAMPLES)]
     Cluster(cluster::Verb),
     /// Manage DNS zones and records.
     #[command(subcommand, after_help = DNS_EXAMPLES)]
     Dns(dns::Verb),
-    /// Manage buckets, objects, access keys and disks of the object storage.
+    /// Manage object storage: buckets, objects, access keys and disks.
     #[command(after_help = STORAGE_EXAMPLES)]
     Storage(Box<storage::Storage>),
-    /// Manage load balancers: where they listen, and who answers.
+    /// Manage load balancers, listeners, pools and members.
     #[command(after_help = LB_EXAMPLES)]
     Lb(Box<lb::Lb>),
-    /// Manage networks: who is in them, and who may send what to whom.
+    /// Manage networks, subnets, routers and security groups.
     #[command(after_help = NET_EXAMPLES)]
     Net(Box<net::Net>),
-    /// Manage virtual machines: launch, look into, stop and delete them.
+    /// Manage instances (virtual machines): launch, inspect, stop and delete.
     #[command(after_help = VM_EXAMPLES)]
     Vm(Box<vm::Vm>),
-    /// Manage images, which virtual machines are made of.
+    /// Manage instance images.
     #[command(after_help = IMAGE_EXAMPLES)]
     Image(Box<image::Image>),
-    /// Manage projects: each has its own buckets, load balancers, networks and machines.
+    /// Manage projects, each with its own buckets, load balancers, networks and instances.
     #[command(subcommand, after_help = PROJECT_EXAMPLES)]
     Project(project::Verb),
-    /// List, drain, remove and promote the machines of the cloud.
+    /// List, drain, remove and promote nodes.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
     /// Back up the cloud's metadata and keys, now or on a schedule.
     #[command(after_help = backup::EXAMPLES)]
     Backup(Box<backup::Backup>),
-    /// Take the cloud back to a backup, or rebuild it on a new host.
+    /// Restore the cloud from a backup, or rebuild it on a new host.
     #[command(after_help = restore::EXAMPLES)]
     Restore(Box<restore::Restore>),
-    /// Manage the tokens of people who work in projects, and of new machines.
+    /// Manage user tokens and node join tokens.
     #[command(subcommand, after_help = TOKEN_EXAMPLES)]
     Token(token::Verb),
-    /// Move services' records from ChainFire to FlareDB while they work.
+    /// Migrate service records from ChainFire to FlareDB online.
     #[command(subcommand, after_help = MIGRATE_EXAMPLES)]
     Migrate(migrate::Verb),
-    /// Say where the cloud is and who you are there, once for all commands.
+    /// Manage contexts: saved endpoints and credentials.
     #[command(subcommand, after_help = CONTEXT_EXAMPLES)]
     Context(context::Verb),
-    /// Make certificates and tokens, with a certificate authority of the cloud's own.
+    /// Issue certificates and tokens with the cloud's own certificate authority.
     #[command(subcommand, after_help = PKI_EXAMPLES)]
     Pki(pki::Verb),
-    /// Print the completion script of a shell, e.g. `photon completions bash > /etc/bash_completion.d/photon`.
+    /// Print a shell completion script, e.g. `photon completions bash > /etc/bash_completion.d/photon`.
     Completions {
-        /// The shell to complete for.
+        /// Target shell.
         shell: Shell,
     },
-    /// Write the manual pages into a folder, e.g. `photon man /usr/local/share/man/man1`.
+    /// Write man pages to a directory, e.g. `photon man /usr/local/share/man/man1`.
     Man {
-        /// The folder.
+        /// Output directory.
         folder: PathBuf,
     },
-    /// Do what systemd asks for around each process that `photon up --install` has set up.
+    /// Run a systemd hook for a unit installed by `photon up --install`.
     #[command(hide = true)]
     Unit(UnitEvent),
 }

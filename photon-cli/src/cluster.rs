@@ -24,12 +24,12 @@ use crate::{
     status::role_in_chainfire,
 };
 
-/// Verbs on the cluster.
+/// Subcommands for the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the members of ChainFire's cluster, and how each of them is.
+    /// List ChainFire members and their health.
     Members,
-    /// List the services that are registered, or the instances of one.
+    /// List registered services, or the instances of one.
     Services {
         /// The service, e.g. flaredb.
         name: Option<String>,

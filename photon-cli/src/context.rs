@@ -17,25 +17,25 @@ use crate::{
     output::{Output, Row, remark},
 };
 
-/// Verbs on contexts.
+/// Subcommands for contexts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Write a context and make it the current one.
+    /// Save a context and switch to it.
     Set(Set),
-    /// Change what is given of a context, and keep the rest.
+    /// Update only the given fields of a context.
     Update(Update),
-    /// Make a context the current one.
+    /// Switch the current context.
     Use {
-        /// Name of the context.
+        /// Context name.
         name: String,
     },
-    /// List the contexts.
+    /// List contexts.
     List,
-    /// Show the current context, or the one that --context names.
+    /// Show the current context, or the one given by --context.
     Show,
-    /// Delete a context. The files that it names stay.
+    /// Delete a context. The files it references are kept.
     Delete {
-        /// Name of the context.
+        /// Context name.
         name: String,
     },
 }
@@ -43,59 +43,59 @@ pub(crate) enum Verb {
 /// A context as given on the command line.
 #[derive(Debug, Args)]
 pub(crate) struct Set {
-    /// Name of the context.
+    /// Context name.
     name: String,
     #[command(flatten)]
     endpoints: Endpoints,
     /// The cloud's CA certificate (PEM).
     #[arg(long, value_name = "FILE")]
     ca: PathBuf,
-    /// File with your token.
+    /// Token file.
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
     #[command(flatten)]
     identity: Identity,
 }
 
-/// What changes of a context.
+/// Changes to a context.
 #[derive(Debug, Args)]
 pub(crate) struct Update {
-    /// Name of the context.
+    /// Context name.
     name: String,
     #[command(flatten)]
     endpoints: Endpoints,
     /// The cloud's CA certificate (PEM).
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// File with your token.
+    /// Token file.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
     identity: Identity,
 }
 
-/// Where a cloud is.
+/// Service endpoints.
 #[derive(Debug, Args)]
 struct Endpoints {
-    /// Address of a FlareDB node, https://host:port. Give all: repeat the option, or separate them by commas.
+    /// FlareDB node endpoint, https://host:port. List all nodes. Repeatable or comma-separated.
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     flaredb_endpoint: Vec<String>,
-    /// Address of FlashDNS.
+    /// FlashDNS endpoint.
     #[arg(long, value_name = "URL")]
     flashdns_endpoint: Option<String>,
-    /// Address of LightningSTOR's control API.
+    /// LightningSTOR control API endpoint.
     #[arg(long, value_name = "URL")]
     lightningstor_endpoint: Option<String>,
-    /// Address of FiberLB's control API.
+    /// FiberLB control API endpoint.
     #[arg(long, value_name = "URL")]
     fiberlb_endpoint: Option<String>,
-    /// Address of PrismNET's control API.
+    /// PrismNET control API endpoint.
     #[arg(long, value_name = "URL")]
     prismnet_endpoint: Option<String>,
-    /// Address of PlasmaVMC's control API.
+    /// PlasmaVMC control API endpoint.
     #[arg(long, value_name = "URL")]
     plasmavmc_endpoint: Option<String>,
-    /// Address at which a ChainFire node serves clients (`client.listen`). Give all.
+    /// ChainFire client endpoint (`client.listen`). List all nodes.
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     chainfire_endpoint: Vec<String>,
 }
@@ -103,10 +103,10 @@ struct Endpoints {
 /// Your certificate.
 #[derive(Debug, Args)]
 struct Identity {
-    /// Your certificate (PEM). ChainFire asks for it where `client.tls` is `mutual`, which is the default.
+    /// Client certificate (PEM). ChainFire requires it when `client.tls` is `mutual` (the default).
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// The key of your certificate (PEM).
+    /// Client private key (PEM).
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
 }

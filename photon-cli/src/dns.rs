@@ -20,13 +20,13 @@ use photon_runtime::output::Output;
 pub(crate) use self::dashes::behind_spaces;
 use crate::connect::FlashDns;
 
-/// Verbs on zones and records.
+/// Subcommands for zones and records.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Zones: create, list, show, update, delete, import, export, history.
+    /// Manage zones.
     #[command(subcommand)]
     Zone(zone::Verb),
-    /// Record sets: create, list, show, update, delete.
+    /// Manage record sets.
     #[command(subcommand)]
     Record(record::Verb),
 }

@@ -29,7 +29,7 @@ const IMPORT_EXAMPLES: &str = "Examples:
   photon image import appliance.ova
   photon image import vmlinuz --initrd initrd.img --kernel-arguments console=ttyS0 --name tiny";
 
-/// Verbs on images, and whose they are.
+/// Subcommands for images.
 #[derive(Debug, Args)]
 pub(crate) struct Image {
     #[command(flatten)]
@@ -43,28 +43,28 @@ enum Verb {
     /// Import an image from a file, a URL or stdin.
     #[command(after_help = IMPORT_EXAMPLES)]
     Import(import::Import),
-    /// Make an image of an instance's boot disk, also while it runs.
+    /// Create an image from an instance's boot disk. The instance may be running.
     Capture {
-        /// The instance's name or id.
+        /// Instance name or ID.
         instance: String,
-        /// The image's name.
+        /// Image name.
         name: String,
-        /// Describe it.
+        /// Description.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         description: String,
     },
-    /// List the images, with those that are for all projects.
+    /// List images, including public ones.
     List,
     /// Show an image.
     Show {
-        /// Its name or id.
+        /// Image name or ID.
         image: String,
     },
-    /// Delete an image; on a terminal it asks first. Instances that were made of it go on.
+    /// Delete an image. Instances created from it keep running. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Image name or ID.
         image: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]

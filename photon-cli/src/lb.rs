@@ -96,7 +96,7 @@ const MEMBER_EXAMPLES: &str = "Examples:
   photon lb member update web 10.0.0.5:8080 --weight 1
   photon lb member remove web 10.0.0.5:8080";
 
-/// Verbs on load balancing, and whose it is.
+/// Subcommands for load balancing.
 #[derive(Debug, Args)]
 pub(crate) struct Lb {
     #[command(flatten)]
@@ -107,44 +107,44 @@ pub(crate) struct Lb {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create a load balancer with its members, and wait until every machine serves it.
+    /// Create a load balancer with its members, and wait until every node serves it.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(balancer::Create),
-    /// List the load balancers.
+    /// List load balancers.
     List,
-    /// Show which members get requests, machine by machine, and why others get none.
+    /// Show which members receive traffic on each node, and why others do not.
     Show {
-        /// The load balancer's name or id.
+        /// Load balancer name or ID.
         name: String,
     },
-    /// Show what has passed at each listener, on all machines together: connections, requests and bytes.
+    /// Show connections, requests and bytes per listener, summed over all nodes.
     Stats {
-        /// The load balancer's name or id.
+        /// Load balancer name or ID.
         name: String,
     },
-    /// Rename a load balancer, describe it, or turn it off and on.
+    /// Rename, enable or disable a load balancer, or set its description.
     Update(balancer::Update),
-    /// Delete a load balancer; on a terminal it asks first.
+    /// Delete a load balancer. Asks for confirmation on a terminal.
     Delete(balancer::Delete),
-    /// Listeners, the ports where clients connect: create, list, update, delete.
+    /// Manage listeners (frontend ports).
     #[command(subcommand, after_help = LISTENER_EXAMPLES)]
     Listener(listener::ListenerVerb),
-    /// Pools, members that share requests: create, list, update, delete.
+    /// Manage pools (groups of backend members).
     #[command(subcommand, after_help = POOL_EXAMPLES)]
     Pool(pool::PoolVerb),
-    /// Policies, which send some requests to another pool, redirect or reject them: create, list, show, update, delete.
+    /// Manage L7 policies, which route requests to another pool, redirect or reject them.
     #[command(subcommand, after_help = POLICY_EXAMPLES)]
     Policy(policy::PolicyVerb),
-    /// Members, the servers that answer: add, list, update, drain, remove.
+    /// Manage pool members (backend servers).
     #[command(subcommand, after_help = MEMBER_EXAMPLES)]
     Member(member::MemberVerb),
-    /// Certificates for HTTPS, and CAs by which clients and members are verified: create, list, show, update, delete.
+    /// Manage HTTPS certificates, and CAs for verifying clients and members.
     #[command(subcommand, after_help = CERTIFICATE_EXAMPLES)]
     Certificate(certificate::CertificateVerb),
-    /// Address pools, addresses that move to another machine when theirs dies: create, list, update, delete.
+    /// Manage pools of virtual IPs that fail over between nodes.
     #[command(subcommand, after_help = ADDRESS_POOL_EXAMPLES)]
     AddressPool(address_pool::AddressPoolVerb),
-    /// Machines that serve the load balancers: list, and forget one that is gone.
+    /// List load balancer nodes, or remove a lost one.
     #[command(subcommand, after_help = MACHINE_EXAMPLES)]
     Machine(machine::MachineVerb),
 }

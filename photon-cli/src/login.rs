@@ -46,19 +46,19 @@ const TOKEN_DELAY: Duration = Duration::from_secs(3);
 /// Where the cloud is, and who you are.
 #[derive(Debug, Args)]
 pub(crate) struct Login {
-    /// Addresses or host names of voters, with commas between them.
+    /// Comma-separated addresses or host names of voters.
     #[arg(value_delimiter = ',', required_unless_present = "print")]
     voters: Vec<String>,
     /// SHA-256 of the public key of the cloud's CA.
     #[arg(long, value_name = "HEX", value_parser = sha256, required_unless_present = "print")]
     ca_sha256: Option<[u8; 32]>,
-    /// Your token; - reads it from stdin, which keeps it out of the shell's history.
+    /// Token; - reads stdin, which keeps it out of the shell history.
     #[arg(long, required_unless_present = "print")]
     token: Option<Secret>,
-    /// What the context is called.
+    /// Context name.
     #[arg(long, default_value = "remote", value_parser = name)]
     name: String,
-    /// Print the line that logs another computer in with the token of the current context.
+    /// Print a login command for another computer, with the current context's token.
     #[arg(long, conflicts_with_all = ["voters", "ca_sha256", "token"])]
     print: bool,
 }

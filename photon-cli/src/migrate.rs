@@ -23,30 +23,30 @@ use crate::{
     output::{Output, Row, remark},
 };
 
-/// Verbs on the moves of services' records.
+/// Migration subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show what a move would meet. Changes nothing.
+    /// Preview a migration without changing anything.
     Plan(Services),
-    /// Move a service's records to FlareDB, then keep ChainFire up to date until `complete` or `rollback`. Continues an
-    /// interrupted move.
+    /// Migrate a service's records to FlareDB, then keep ChainFire in sync until `complete` or `rollback`. Resumes an interrupted
+    /// migration.
     Run(Move),
-    /// Pause a move until `resume`, even if the copying process restarts.
+    /// Pause a migration until `resume`, even if the copying process restarts.
     Pause(Service),
-    /// Continue a paused or interrupted move, unless another process does.
+    /// Resume a paused or interrupted migration, unless another process is running it.
     Resume(Move),
-    /// Show the progress of moves.
+    /// Show migration progress.
     Status(Services),
-    /// Compare every record on both sides. Works once all are copied, until the move is completed.
+    /// Compare every record in both stores. Available after the copy, until the migration is completed.
     Verify(Service),
-    /// Move the records back to ChainFire, with all changes since. Also ends an outage in which a move stopped between closing
-    /// ChainFire and opening FlareDB.
+    /// Migrate the records back to ChainFire, including later changes. Also ends an outage caused by a migration that stopped between
+    /// closing ChainFire and opening FlareDB.
     Rollback(Service),
-    /// End the move: delete the records in ChainFire. There is no way back afterwards.
+    /// Complete the migration and delete the records in ChainFire. Cannot be undone.
     Complete {
         #[command(flatten)]
         service: Service,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -55,7 +55,7 @@ pub(crate) enum Verb {
 /// One service.
 #[derive(Debug, Args)]
 pub(crate) struct Service {
-    /// The service.
+    /// Service name.
     #[arg(value_parser = PossibleValuesParser::new(SERVICES.map(|service| service.name)))]
     service: String,
 }
@@ -65,7 +65,7 @@ pub(crate) struct Service {
 pub(crate) struct Move {
     #[command(flatten)]
     service: Service,
-    /// Write metrics into this file once a second, for the textfile collector of Prometheus's node_exporter.
+    /// Write metrics to this file every second, for the Prometheus node_exporter textfile collector.
     #[arg(long, value_name = "FILE")]
     metrics: Option<PathBuf>,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Move {
 /// Some services.
 #[derive(Debug, Args)]
 pub(crate) struct Services {
-    /// The services; default: all that have records.
+    /// Service names. Default: all that have records.
     #[arg(value_parser = PossibleValuesParser::new(SERVICES.map(|service| service.name)))]
     services: Vec<String>,
 }

@@ -119,7 +119,7 @@ const GRAPH_EXAMPLES: &str = "Examples:
   photon net graph
   photon net graph --svg networks.svg";
 
-/// Verbs on networks, and whose they are.
+/// Subcommands for networks.
 #[derive(Debug, Args)]
 pub(crate) struct Net {
     #[command(flatten)]
@@ -133,57 +133,57 @@ enum Verb {
     /// Create a network with its subnets.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(network::Create),
-    /// List the networks.
+    /// List networks.
     List,
-    /// Show which ports of a network work, machine by machine, and why others do not.
+    /// Show the status of a network's ports on each node, with failure reasons.
     Show {
-        /// The network's name or id.
+        /// Network name or ID.
         network: String,
     },
-    /// Say whether a port reaches another one, and which rule, route or missing thing stops it. Nothing is sent.
+    /// Check reachability between ports and name the rule, route or missing resource that blocks it. Sends no packets.
     #[command(after_help = WHY_EXAMPLES)]
     Why(why::Why),
-    /// Try a packet with the program that handles real ones, and show each decision. Nobody gets it, and nothing changes. Only for operators.
+    /// Trace a test packet through the real data path and show each decision. Delivers nothing and changes no state. Operators only.
     #[command(after_help = TRACE_EXAMPLES)]
     Trace(trace::Trace),
-    /// Show which flows ports have had, with the rules that have allowed them, and what was refused.
+    /// Show flow logs: allowed flows with their matching rules, and denied traffic.
     #[command(after_help = FLOWS_EXAMPLES)]
     Flows(flows::Flows),
-    /// Draw the networks, who is in them, and what connects them.
+    /// Draw the network topology.
     #[command(after_help = GRAPH_EXAMPLES)]
     Graph(graph::Graph),
-    /// Rename a network, describe it, change its settings, or turn it off and on.
+    /// Update a network's name, description or settings, or enable or disable it.
     Update(network::Update),
-    /// Delete a network with its subnets; on a terminal it asks first. It must have no ports any more.
+    /// Delete a network and its subnets. It must have no ports. Asks for confirmation on a terminal.
     Delete(network::Delete),
-    /// Subnets, the addresses of a network: create, list, update, delete.
+    /// Manage subnets.
     #[command(subcommand, after_help = SUBNET_EXAMPLES)]
     Subnet(subnet::SubnetVerb),
-    /// Ports, each of which gets somebody into a network: create, list, show, update, delete.
+    /// Manage ports (virtual network interfaces).
     #[command(subcommand, after_help = PORT_EXAMPLES)]
     Port(port::PortVerb),
-    /// Give a port to a network namespace or a virtual machine, and wait until it works on every machine. Only for operators.
+    /// Attach a port to a network namespace or virtual machine, and wait until it is active on every node. Operators only.
     #[command(after_help = PLUG_EXAMPLES)]
     Plug(plug::Plug),
-    /// Take a port from where it is plugged in. It keeps its addresses. Only for operators.
+    /// Detach a port. It keeps its addresses. Operators only.
     Unplug(plug::Unplug),
-    /// Connect standard input and output with a TCP port of a guest, through the API. Its security groups must allow `hosts`.
+    /// Tunnel stdin and stdout to a guest's TCP port through the API. Its security groups must allow `hosts`.
     Connect(tunnel::Connect),
     /// Show whether projects get a default network. Operators can change that.
     Defaults(defaults::Options),
-    /// Security groups, which say who may send what to their ports: create, list, show, update, delete, allow, disallow.
+    /// Manage security groups and their rules.
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupVerb),
-    /// Address groups, addresses that rules name together: create, list, show, add, remove, delete.
+    /// Manage address groups (named address sets for rules).
     #[command(subcommand, after_help = ADDRESS_GROUP_EXAMPLES)]
     AddressGroup(address_group::AddressGroupVerb),
-    /// Routers, which connect subnets with each other and with the outside: create, list, show, connect, disconnect, update, delete.
+    /// Manage routers, which connect subnets to each other and to external networks.
     #[command(subcommand, after_help = ROUTER_EXAMPLES)]
     Router(router::RouterVerb),
-    /// Floating IPs, outside addresses that move between ports: create, list, move, name, release.
+    /// Manage floating IPs (external addresses that can move between ports).
     #[command(subcommand, after_help = FLOATING_IP_EXAMPLES)]
     FloatingIp(floating_ip::FloatingIpVerb),
-    /// Machines that are in the networks: list, and forget one that is gone.
+    /// List network nodes, or remove a lost one.
     #[command(subcommand, after_help = MACHINE_EXAMPLES)]
     Machine(machine::MachineVerb),
 }

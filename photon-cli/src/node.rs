@@ -23,46 +23,46 @@ use crate::{
     project,
 };
 
-/// Verbs that need a working cloud, and the one that does not.
+/// Subcommands that need a working cloud, and the one that does not.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
     Online(Verb),
-    /// After most voters are lost for good: make this stopped node the only voter, with all that it has stored.
+    /// Recover from permanent quorum loss: make this stopped node the only voter, keeping its data.
     Recover(crate::restore::Recover),
 }
 
-/// Verbs on machines.
+/// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the machines.
+    /// List nodes.
     List,
-    /// Get a machine ready to be switched off for a while: check the quorum, move its instances away, and put no new ones there.
+    /// Prepare a node for temporary shutdown: check quorum, migrate its instances and cordon it.
     Maintenance {
-        /// Its name or number.
+        /// Node name or number.
         node: String,
-        /// Use the machine again instead.
+        /// Return the node to service.
         #[arg(long)]
         cancel: bool,
     },
-    /// Move all instances and stored objects of a machine to the others, and put no new ones there.
+    /// Cordon a node and move all its instances and stored objects to other nodes.
     Drain {
-        /// Its name or number.
+        /// Node name or number.
         node: String,
-        /// Use the machine again instead.
+        /// Return the node to service.
         #[arg(long)]
         cancel: bool,
     },
-    /// Have a machine that stands by hold the data of FlareDB and ChainFire, as up to five do.
+    /// Promote a standby node to a FlareDB and ChainFire voter (at most five voters).
     Promote {
-        /// Its name or number.
+        /// Node name or number.
         node: String,
     },
-    /// Remove a machine, whether it runs or not. Its certificates stop working. If it held the data of FlareDB and ChainFire, one that stands by takes its place.
+    /// Remove a node, running or not, and invalidate its certificates. If it was a FlareDB and ChainFire voter, a standby replaces it.
     Remove {
-        /// Its name or number.
+        /// Node name or number.
         node: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },

@@ -24,82 +24,82 @@ use photon_runtime::{
 
 use crate::{failure::Misuse, outcome::report};
 
-/// Verbs on the certificate authority.
+/// Subcommands for the certificate authority.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Make a certificate authority, e.g. `photon pki init --dir pki --cluster photon`.
+    /// Create a certificate authority, e.g. `photon pki init --dir pki --cluster photon`.
     Init(Init),
     /// Issue a certificate, e.g. `photon pki issue --dir pki --service flaredb --node 1 --address db1.example.org`.
     Issue(Issue),
-    /// Make a person's token, e.g. `photon pki token --dir pki --name ada --role viewer`.
+    /// Create a user token, e.g. `photon pki token --dir pki --name ada --role viewer`.
     Token(NewToken),
-    /// Make a key that services seal stored secrets under. It seals from now on; those before it go on opening.
+    /// Create the key that services use to encrypt stored secrets from now on. Older keys still decrypt.
     SealingKey(NewSealingKey),
-    /// Revoke a person's token. It ends on each machine that gets the new tokens.toml.
+    /// Revoke a user token. Takes effect on each node that receives the new tokens.toml.
     Revoke(Revoked),
 }
 
-/// A certificate authority as it shall be.
+/// Specification of a certificate authority.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// The authority's folder; it is made.
+    /// CA directory to create.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The cloud's name, which every certificate carries.
+    /// Cloud name, included in every certificate.
     #[arg(long, value_name = "NAME", value_parser = name)]
     cluster: String,
-    /// Days until the authority expires.
+    /// CA validity in days.
     #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=3_653))]
     days: u32,
 }
 
-/// A certificate as it shall be.
+/// Specification of a certificate.
 #[derive(Debug, Args)]
 pub(crate) struct Issue {
-    /// The authority's folder.
+    /// CA directory.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// The service, e.g. flaredb.
     #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "user")]
     service: Option<String>,
-    /// The node inside the service, e.g. 1.
+    /// Node ID within the service, e.g. 1.
     #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "user")]
     node: Option<String>,
-    /// A DNS name or IP address at which others reach the process, without a port; repeat it for each.
+    /// DNS name or IP address of the process, without a port. Repeatable.
     #[arg(long = "address", value_name = "HOST", required_unless_present = "user", value_parser = host)]
     addresses: Vec<String>,
-    /// Issue it to a person instead of a service; the name is that of their user in ChainFire.
+    /// Issue to this ChainFire user instead of a service.
     #[arg(long, value_name = "NAME", value_parser = name, conflicts_with_all = ["service", "node", "addresses"])]
     user: Option<String>,
-    /// Days until the certificate expires.
+    /// Certificate validity in days.
     #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3_653))]
     days: u32,
 }
 
-/// A token as it shall be.
+/// Specification of a token.
 #[derive(Debug, Args)]
 pub(crate) struct NewToken {
-    /// The authority's folder.
+    /// CA directory.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Whose token it is; the change log shows this name.
+    /// Token owner, as shown in the change log.
     #[arg(long, value_name = "NAME", value_parser = name)]
     name: String,
-    /// What its owner may do.
+    /// Role to grant.
     #[arg(long, value_enum)]
     role: Role,
-    /// Make a new token in place of the one that the person has, which is revoked.
+    /// Revoke and replace the user's existing token.
     #[arg(long)]
     replace: bool,
 }
 
-/// A sealing key as it shall be.
+/// Specification of a sealing key.
 #[derive(Debug, Args)]
 pub(crate) struct NewSealingKey {
-    /// The authority's folder.
+    /// CA directory.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// What it is called; every secret that is sealed under it says so.
+    /// Key name, recorded with every secret it encrypts.
     #[arg(long, value_name = "NAME", value_parser = name)]
     name: String,
 }
@@ -107,10 +107,10 @@ pub(crate) struct NewSealingKey {
 /// A token that is to end.
 #[derive(Debug, Args)]
 pub(crate) struct Revoked {
-    /// The authority's folder.
+    /// CA directory.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Whose token it is.
+    /// Token owner.
     #[arg(long, value_name = "NAME", value_parser = name)]
     name: String,
 }
@@ -118,9 +118,9 @@ pub(crate) struct Revoked {
 /// What a token's owner may do.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Role {
-    /// Everything that people do.
+    /// All user operations.
     Admin,
-    /// Read everything, change nothing.
+    /// Read-only access to everything.
     Viewer,
 }
 

@@ -19,35 +19,35 @@ use crate::{
     output::{Output, Row},
 };
 
-/// Verbs on projects.
+/// Subcommands for projects.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Create a project, e.g. `photon project create shop`.
     Create {
-        /// Its name: up to 64 letters, digits, '-', '_' and '.'.
+        /// Project name: up to 64 letters, digits, '-', '_' and '.'.
         name: String,
     },
-    /// List the projects. There is always one named `default`.
+    /// List projects. The `default` project always exists.
     List,
-    /// Show how much a project has, and may have.
+    /// Show a project's usage and quotas.
     Show {
-        /// Its name or id. Default: your own; for operators, the one named `default`.
+        /// Project name or ID. Default: your project; for operators, `default`.
         project: Option<String>,
     },
-    /// Change how much a project may have. `photon project show` says how much that is. What it has beyond it stays.
+    /// Set a project's quotas; see `photon project show`. Existing resources over quota are kept.
     Limit(Box<limits::Limit>),
     /// Delete a project and its tokens. It must have no buckets, access keys, load balancers, networks, routers, floating IPs, instances,
-    /// volumes and images any more.
+    /// volumes or images.
     Delete {
-        /// Its name or id.
+        /// Project name or ID.
         project: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Rename a project. Its id and its account number stay.
+    /// Rename a project. Its ID and account number do not change.
     Rename {
-        /// Its name or id.
+        /// Project name or ID.
         project: String,
         /// The new name.
         name: String,

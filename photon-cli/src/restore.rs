@@ -38,19 +38,19 @@ const ORPHANS: &str =
 pub(crate) struct Restore {
     /// A file, or s3://BUCKET/KEY.
     backup: String,
-    /// The folder that `photon up --data` is given.
+    /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Rebuild this stopped node as the only voter, although it has a cloud. Its databases and keys are set aside.
+    /// Rebuild this stopped node as the only voter, even if it already has a cloud. Its databases and keys are moved aside.
     #[arg(long)]
     rebuild: bool,
-    /// On a new host: where other nodes reach it. Default: the address of the node that took the backup.
+    /// On a new host: the address advertised to other nodes. Default: that of the node that took the backup.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
-    /// On a new host: its name in the cloud. It gets the instances of that name. Default: the node that took the backup.
+    /// On a new host: the node name, whose instances it takes over. Default: that of the node that took the backup.
     #[arg(long, value_name = "NAME", requires = "address")]
     name: Option<String>,
-    /// Do not ask.
+    /// Skip confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -60,10 +60,10 @@ pub(crate) struct Restore {
 /// Which node has survived.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
-    /// The folder that `photon up --data` is given.
+    /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Do not ask.
+    /// Skip confirmation.
     #[arg(long)]
     yes: bool,
 }

@@ -40,10 +40,10 @@ pub(crate) trait Follows: Service {
     async fn behind(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status>;
 }
 
-/// Whose things a verb is about.
+/// Project scope of a command.
 #[derive(Debug, Args)]
 pub(crate) struct Owner {
-    /// The project: its name or id. Default: your own; for operators, the one named `default`, and all in lists.
+    /// Project name or ID. Default: your project; for operators, `default`, or all projects when listing.
     #[arg(
         long,
         global = true,

@@ -45,8 +45,8 @@ const IMPORT_EXAMPLES: &str = "Examples:
   photon storage import --from https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
   photon storage import --from https://s3.eu-west-1.amazonaws.com --region eu-west-1 photos backups
 
-The same command finishes an import that was interrupted: what is there already is left alone. Objects that differ
-are replaced by those of the other S3. Exits with 0 when everything is there.";
+Rerun the command to resume an interrupted import: objects already copied are skipped, and objects that differ
+are overwritten from the source. Exits with 0 when the import is complete.";
 
 const POLICY_EXAMPLES: &str = "Examples:
   photon storage policy public backups --prefix public/
@@ -59,7 +59,7 @@ const QUOTA_EXAMPLES: &str = "Examples:
   photon storage quota set backups --size 1.5TiB --objects 1000000
   photon storage quota remove backups";
 
-/// Verbs on object storage, and whose it is.
+/// Subcommands for object storage.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Storage {
     #[command(flatten)]
@@ -68,35 +68,35 @@ pub(crate) struct Storage {
     verb: Verb,
 }
 
-/// Verbs on object storage.
+/// Subcommands for object storage.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Buckets: list, create, delete.
+    /// Manage buckets.
     #[command(subcommand, after_help = BUCKET_EXAMPLES)]
     Bucket(bucket::BucketVerb),
-    /// Objects: list, put, get, delete.
+    /// List, upload, download and delete objects.
     #[command(subcommand, after_help = OBJECT_EXAMPLES)]
     Object(object::ObjectVerb),
-    /// Copy buckets from another S3, such as MinIO, Ceph or AWS, with all that is in them.
+    /// Copy buckets and their contents from another S3 service, such as MinIO, Ceph or AWS.
     #[command(after_help = IMPORT_EXAMPLES)]
     Import(import::Import),
-    /// Access keys, which S3's clients sign their requests with: create, list, delete.
+    /// Manage S3 access keys.
     #[command(subcommand)]
     Key(key::KeyVerb),
-    /// Disks that data is on: list, drain, remove.
+    /// List, drain and remove storage disks.
     #[command(subcommand)]
     Disk(disk::DiskVerb),
-    /// Policies: let others than the project's access keys use a bucket, or everybody.
+    /// Manage bucket policies, which grant access outside the project or to the public.
     #[command(subcommand, after_help = POLICY_EXAMPLES)]
     Policy(policy::PolicyVerb),
-    /// Quotas: limit how much a bucket may hold.
+    /// Manage bucket quotas.
     #[command(subcommand, after_help = QUOTA_EXAMPLES)]
     Quota(quota::QuotaVerb),
-    /// Show how much each bucket holds, and its quota.
+    /// Show each bucket's usage and quota.
     Usage,
-    /// Check that no data is lost or left over. Exits with 1 if something is wrong.
+    /// Check for lost or orphaned data. Exits with 1 if a problem is found.
     Doctor(doctor::Doctor),
-    /// Data on disks without a record, such as objects that are newer than a restored backup: list, recover, discard.
+    /// Manage orphans: on-disk data without a record, such as objects newer than a restored backup.
     #[command(subcommand)]
     Orphan(orphan::Verb),
 }

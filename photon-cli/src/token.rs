@@ -19,43 +19,43 @@ use crate::{
     project,
 };
 
-/// Verbs on tokens.
+/// Subcommands for tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Create a token and print it, this once, e.g. `photon token create ci --project shop --role editor > ci.token`.
+    /// Create a token and print it only once, e.g. `photon token create ci --project shop --role editor > ci.token`.
     Create(Create),
-    /// List the tokens: their names, not the tokens themselves.
+    /// List tokens by name, without their secrets.
     List {
-        /// List the join tokens that still work instead.
+        /// List valid join tokens instead.
         #[arg(long)]
         join: bool,
     },
-    /// Revoke a token. Within seconds, no service accepts it any more.
+    /// Revoke a token. Takes effect in all services within seconds.
     Revoke {
-        /// Its name; of a join token, its id.
+        /// Token name, or join token ID.
         name: String,
-        /// It is a join token.
+        /// Revoke a join token.
         #[arg(long)]
         join: bool,
     },
 }
 
-/// A token as it shall be.
+/// Specification of a token.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// What it is called; logs call its owner so.
+    /// Token name; identifies its owner in logs.
     #[arg(required_unless_present = "join")]
     name: Option<String>,
-    /// The project that it is for: its name or id. Default: the one named `default`.
+    /// Project name or ID. Default: the `default` project.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
-    /// What its owner may do.
+    /// Role to grant.
     #[arg(long, value_enum, required_unless_present = "join")]
     role: Option<Role>,
-    /// Let a new machine in, and not a person: print the command to type there.
+    /// Create a node join token, and print the command to run on the new node.
     #[arg(long, conflicts_with_all = ["name", "project", "role"])]
     join: bool,
-    /// Print the line that logs its owner in at another computer, in place of the bare token.
+    /// Print a login command for another computer instead of the bare token.
     #[arg(long, conflicts_with = "join")]
     login: bool,
     #[command(flatten)]
@@ -65,11 +65,11 @@ pub(crate) struct Create {
 /// What a token's owner may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Role {
-    /// Read what belongs to the project.
+    /// Read-only access to the project.
     Viewer,
-    /// Read and change what belongs to the project.
+    /// Read and write access to the project.
     Editor,
-    /// Everything that people do, in all projects.
+    /// All user operations in all projects.
     Admin,
 }
 

@@ -58,7 +58,7 @@ const SSH_EXAMPLES: &str = "Examples:
   photon vm ssh web
   photon vm ssh admin@web -- uptime
   photon vm ssh web -- -L 5432:localhost:5432
-Exits as ssh does. It goes through the API, so it works wherever photon does.";
+Exits with the status of ssh. The connection is tunneled through the API, so it works wherever photon does.";
 
 const FORWARD_EXAMPLES: &str = "Examples:
   photon vm forward web 2222:22
@@ -70,7 +70,7 @@ const EXEC_EXAMPLES: &str = "Examples:
   photon vm exec web -- sh -c 'df -h | sort'
   photon vm exec web --stdin -- tar --extract --directory /srv < site.tar
 
-Exits as the program does. The guest needs QEMU's agent, which is the package qemu-guest-agent in most systems.";
+Exits with the command's status. Requires the QEMU guest agent (qemu-guest-agent in most distributions).";
 
 const SNAPSHOT_EXAMPLES: &str = "Examples:
   photon vm snapshot create web before-upgrade
@@ -116,7 +116,7 @@ const MACHINE_EXAMPLES: &str = "Examples:
   photon vm machine uncordon host-3
   photon vm machine remove host-3";
 
-/// Verbs on virtual machines, and whose they are.
+/// Subcommands for instances.
 #[derive(Debug, Args)]
 pub(crate) struct Vm {
     #[command(flatten)]
@@ -127,79 +127,79 @@ pub(crate) struct Vm {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create an instance of an image, and wait until it runs.
+    /// Create an instance from an image and wait until it is running.
     #[command(after_help = LAUNCH_EXAMPLES)]
     Launch(Box<launch::Launch>),
-    /// List the instances.
+    /// List instances.
     List {
-        /// Only those at this machine.
+        /// Filter by node.
         #[arg(long, value_name = "MACHINE", default_value = "", hide_default_value = true)]
         machine: String,
     },
-    /// Show what an instance has and does, and why it does not run.
+    /// Show an instance's configuration and status, including why it is not running.
     Show {
-        /// Its name or id.
+        /// Instance name or ID.
         instance: String,
     },
     #[command(flatten)]
     Power(power::Order),
-    /// Move an instance to another node with its disks and snapshots, without a restart.
+    /// Migrate an instance with its disks and snapshots to another node, without a restart.
     #[command(after_help = MOVE_EXAMPLES)]
     Move(moves::Move),
-    /// Give an instance other processors, more or less memory, or a larger disk.
+    /// Change an instance's vCPUs or memory, or grow its disk.
     Resize(instance::Resize),
     /// Change the name, description, tags, hardware or CD of an instance.
     Update(instance::Update),
-    /// Delete an instance, with its snapshots, and the disks and ports that were made for it; on a terminal it asks first.
+    /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a terminal.
     Delete(instance::Delete),
-    /// Print what an instance has written to its serial console.
+    /// Print an instance's serial console log.
     Log(console::Log),
-    /// Connect the terminal with an instance's serial console. Ctrl-] leaves it.
+    /// Attach to an instance's serial console. Ctrl-] detaches.
     Console {
-        /// Its name or id.
+        /// Instance name or ID.
         instance: String,
     },
-    /// Serve the screen of an instance to a VNC client on this computer.
+    /// Serve an instance's display to a local VNC client.
     #[command(alias = "vnc")]
     Screen(screen::Screen),
-    /// Write the boot disk of an instance to a raw file, also while it runs.
+    /// Export an instance's boot disk to a raw file. The instance may be running.
     Export {
-        /// Its name or id.
+        /// Instance name or ID.
         instance: String,
-        /// A new file, such as web.raw.
+        /// File to create, e.g. web.raw.
         file: PathBuf,
     },
-    /// Incremental backups of instances in S3: create, list, restore, delete, schedule, target.
+    /// Manage incremental instance backups in S3.
     #[command(after_help = BACKUP_EXAMPLES)]
     Backup(Box<backup::Backups>),
     /// Log in to an instance with ssh.
     #[command(after_help = SSH_EXAMPLES)]
     Ssh(ssh::Login),
-    /// Forward a port of the nodes to an instance. `photon lb list` shows such ports.
+    /// Forward a node port to an instance. `photon lb list` shows forwarded ports.
     #[command(after_help = FORWARD_EXAMPLES)]
     Forward(forward::Forward),
-    /// Run a program in an instance, and exit as it does.
+    /// Run a command in an instance and exit with its status.
     #[command(after_help = EXEC_EXAMPLES)]
     Exec(exec::Exec),
-    /// Snapshots, which keep how all disks of an instance are: create, list, restore, delete.
+    /// Manage snapshots of all of an instance's disks.
     #[command(subcommand, after_help = SNAPSHOT_EXAMPLES)]
     Snapshot(snapshot::SnapshotVerb),
-    /// Templates, systems that have booted already, from which new instances go on in a moment: create, list, delete.
+    /// Manage templates: pre-booted systems for fast instance launches.
     #[command(subcommand, after_help = TEMPLATE_EXAMPLES)]
     Template(template::TemplateVerb),
-    /// Volumes, disks that outlive instances: create, list, show, grow, attach, detach, export, move, delete.
+    /// Manage volumes: disks that outlive instances.
     #[command(subcommand, after_help = VOLUME_EXAMPLES)]
     Volume(volume::VolumeVerb),
-    /// Public keys of SSH, whose owners may log in to new instances: import, list, delete.
+    /// Manage SSH public keys for new instances.
     #[command(subcommand, after_help = KEY_EXAMPLES)]
     Key(key::KeyVerb),
-    /// Groups, which keep instances apart or together: create, list, delete.
+    /// Manage placement groups (affinity and anti-affinity).
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupVerb),
-    /// Machines that instances are at: list, cordon, drain, uncordon, remove. Only for operators.
+    /// List, cordon, drain, uncordon and remove compute nodes. Operators only.
     #[command(subcommand, after_help = MACHINE_EXAMPLES)]
     Machine(machine::MachineVerb),
-    /// Volumes that lie where no record expects them, as after a restore: list, adopt, discard. Only for operators.
+    /// Manage orphans: volumes with no record on their node, e.g. after a restore. Operators only.
     #[command(subcommand)]
     Orphan(orphan::Verb),
 }

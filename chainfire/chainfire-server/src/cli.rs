@@ -10,7 +10,7 @@ use photon_runtime::operator::{Shell, usage};
 
 use crate::{Agent, ChainFire, verbs};
 
-/// ChainFire: a replicated store of configuration and coordination that speaks etcd's v3 API.
+/// ChainFire: a replicated configuration and coordination store compatible with the etcd v3 API.
 #[derive(Debug, Parser)]
 #[command(name = "chainfire", version, propagate_version = true, after_help = EXAMPLES)]
 struct Cli {
@@ -30,40 +30,40 @@ const EXAMPLES: &str = "Examples:
   chainfire snapshot restore backup.db --data-dir /var/lib/chainfire --cluster photon --node-id 1 \\
       --member 1=https://db1:2380 --member 2=https://db2:2380 --member 3=https://db3:2380
 
-Where the cluster is and who you are is said once, by `photon context set`.";
+Set endpoints and credentials once with `photon context set`.";
 
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Run a node.
     Serve(photon_runtime::ServeArgs),
-    /// Run only gossip, on a machine that holds none of ChainFire's data.
+    /// Run a gossip-only agent on a host that stores no ChainFire data.
     Agent(photon_runtime::ServeArgs),
-    /// Save and restore snapshots in etcd's format; they can be exchanged with etcd.
+    /// Save and restore etcd-compatible snapshots.
     #[command(subcommand)]
     Snapshot(verbs::Snapshot),
-    /// Show the members of the cluster, and the machines that gossip.
+    /// List cluster members and gossip nodes.
     Members,
     /// List, add and remove members of the cluster.
     #[command(subcommand)]
     Member(verbs::Member),
-    /// Show every member: who leads, how far it is, and what is wrong with it. Exits with 5 if anything is wrong.
+    /// Show each member's role, progress and errors. Exits with 5 if any has a problem.
     Status,
-    /// Show which services are registered, or the instances of one.
+    /// List registered services, or the instances of one.
     Services {
-        /// The service.
+        /// Service name.
         name: Option<String>,
     },
-    /// Manage the keys that encrypt gossip.
+    /// Manage gossip encryption keys.
     #[command(subcommand)]
     Gossip(verbs::Gossip),
-    /// Print the completion script of a shell, e.g. `chainfire completions bash > /etc/bash_completion.d/chainfire`.
+    /// Print a shell completion script, e.g. `chainfire completions bash > /etc/bash_completion.d/chainfire`.
     Completions {
-        /// The shell to complete for.
+        /// Target shell.
         shell: Shell,
     },
-    /// Write the manual pages into a folder, e.g. `chainfire man /usr/local/share/man/man1`.
+    /// Write man pages to a directory, e.g. `chainfire man /usr/local/share/man/man1`.
     Man {
-        /// The folder.
+        /// Output directory.
         folder: PathBuf,
     },
 }

@@ -36,9 +36,9 @@ const GAP: u64 = 1_000_000_000;
 /// What a restore must be told.
 #[derive(Debug, Parser)]
 pub struct Args {
-    /// What `chainfire snapshot save` or `etcdctl snapshot save` has saved, from ChainFire or from etcd.
+    /// ChainFire or etcd snapshot from `chainfire snapshot save` or `etcdctl snapshot save`.
     pub snapshot: PathBuf,
-    /// The folder to make: `node.data_dir` of the node. It must not be there, or be empty.
+    /// Data directory to create (`node.data_dir`). Must be absent or empty.
     #[arg(long)]
     pub data_dir: PathBuf,
     /// `cluster.id` of the new cluster.
@@ -47,24 +47,23 @@ pub struct Args {
     /// `node.id` of the node.
     #[arg(long)]
     pub node_id: u64,
-    /// A first member of the new cluster, as ID=URL; given once for each, this node included.
+    /// Initial member of the new cluster, as ID=URL. Repeat for each, including this node.
     #[arg(long = "member", required = true, value_parser = member)]
     pub members: Vec<InitialMember>,
 }
 
-/// What a restore may be told besides; the same for all first members.
+/// Optional restore settings; must match on all initial members.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Choices {
-    /// Accept a file without the hash that `snapshot save` puts at its end, such as member/snap/db of a lost etcd, or with a
-    /// wrong one.
+    /// Accept a file whose trailing `snapshot save` hash is wrong or missing, such as member/snap/db of a lost etcd.
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Raise the revision by so many now and drop the history, as etcdutl does. By default, history stays, and the first change
-    /// gets a revision that no client of the old cluster can know. 0: continue with the next revision; right only if no client
-    /// of the old cluster is used again.
+    /// Increase the revision by this amount and compact the history, as etcdutl does. By default, history is kept and the first write
+    /// gets a revision that no client of the old cluster can have seen. 0 continues at the next revision, which is safe only if no client
+    /// of the old cluster is reused.
     #[arg(long, value_name = "REVISIONS")]
     pub bump_revision: Option<u64>,
-    /// Drop the history of the snapshot. --bump-revision does so as well; the option is there because etcdutl has it.
+    /// Compact the snapshot's history. Implied by --bump-revision; provided for etcdutl compatibility.
     #[arg(long, requires = "bump_revision")]
     pub mark_compacted: bool,
 }

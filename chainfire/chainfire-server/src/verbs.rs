@@ -23,22 +23,21 @@ use photon_runtime::{
 use self::connect::Connect;
 pub(crate) use self::{member::Verb as Member, snapshot::Snapshot};
 
-/// What every verb understands.
+/// Global options.
 #[derive(Debug, Clone, Args)]
 #[group(skip)]
 pub(crate) struct Options {
     #[command(flatten)]
     connect: Connect,
-    /// Print a table for people, or JSON for programs.
+    /// Output format: table or JSON.
     #[arg(long, short, global = true, value_enum, default_value = "table", env = "CHAINFIRE_OUTPUT")]
     output: Output,
 }
 
-/// What can be done about gossip.
+/// Gossip subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Gossip {
-    /// Make, list and change the keys. A change takes three steps, each on all nodes: add the new key, use it, remove the old
-    /// one.
+    /// Generate, list and rotate keys. Rotation takes three steps, each on all nodes: add the new key, use it, remove the old one.
     #[command(subcommand)]
     Keys(keys::Verb),
 }

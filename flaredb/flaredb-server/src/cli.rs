@@ -41,15 +41,15 @@ const EXAMPLES: &str = "Examples:
   flaredb put notes greeting hello --if-version 0
   flaredb scan notes --prefix gr --output json
 
-Where the cluster is and who you are is said once, by `photon context set`.";
+Set endpoints and credentials once with `photon context set`.";
 
-/// What every verb but `serve` understands.
+/// Options of all commands except `serve`.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 struct Options {
     #[command(flatten)]
     connect: connect::Options,
-    /// Print a table for people, or JSON for programs.
+    /// Output format: table or JSON.
     #[arg(long, short, global = true, value_enum, default_value = "table", env = "FLAREDB_OUTPUT")]
     output: output::Output,
 }
@@ -58,14 +58,14 @@ struct Options {
 enum Verb {
     /// Run a node.
     Serve(photon_runtime::ServeArgs),
-    /// Show every node: its role, its term, how far it is, and why it is not ready. Exits with 5 if one is not ready.
+    /// Show each node's role, term, progress and readiness problems. Exits with 5 if any is not ready.
     Status,
-    /// Examine every node: clocks, disks, certificates, quorum and lag. Exits with 1 if something is bad.
+    /// Check clocks, disks, certificates, quorum and lag on every node. Exits with 1 if a check fails.
     Doctor,
     /// List, add and remove nodes of the cluster.
     #[command(alias = "members")]
     Member {
-        /// What to do; default: list them.
+        /// Subcommand. Default: list.
         #[command(subcommand)]
         verb: Option<member::Verb>,
     },
@@ -78,21 +78,21 @@ enum Verb {
     Put(data::Put),
     /// Delete one record.
     Delete(data::Delete),
-    /// Read a range of records, in the order of their keys.
+    /// Read a range of records in key order.
     Scan(data::Scan),
-    /// Print changes as they happen, until you press Ctrl-C.
+    /// Stream changes until interrupted with Ctrl-C.
     Watch(watch::Watch),
-    /// Save the whole cluster into a file, or restore a file into a new cluster.
+    /// Save a cluster snapshot, or restore one into a new cluster.
     #[command(subcommand)]
     Snapshot(snapshot::Verb),
-    /// Print the completion script of a shell, e.g. `flaredb completions bash > /etc/bash_completion.d/flaredb`.
+    /// Print a shell completion script, e.g. `flaredb completions bash > /etc/bash_completion.d/flaredb`.
     Completions {
-        /// The shell to complete for.
+        /// Target shell.
         shell: Shell,
     },
-    /// Write the manual pages into a folder, e.g. `flaredb man /usr/local/share/man/man1`.
+    /// Write man pages to a directory, e.g. `flaredb man /usr/local/share/man/man1`.
     Man {
-        /// The folder.
+        /// Output directory.
         folder: PathBuf,
     },
 }

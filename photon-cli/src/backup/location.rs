@@ -23,23 +23,23 @@ use crate::{
     },
 };
 
-/// How an S3 is reached.
+/// S3 connection options.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 #[command(next_help_heading = "S3")]
 pub(crate) struct S3Options {
-    /// Its address, such as `https://s3.example.org`.
+    /// S3 endpoint, e.g. `https://s3.example.org`.
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     endpoint: Option<String>,
-    /// The access key.
+    /// S3 access key.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID", hide_env_values = true)]
     access_key: Option<String>,
-    /// File with its secret. Default: the variable `AWS_SECRET_ACCESS_KEY`.
+    /// Secret key file. Default: the `AWS_SECRET_ACCESS_KEY` environment variable.
     #[arg(long, value_name = "FILE")]
     pub(super) secret_key_file: Option<PathBuf>,
-    /// Its region.
+    /// S3 region.
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     region: String,
-    /// The CA of its certificate. Default: those of this host.
+    /// CA certificate for the endpoint. Default: the system trust store.
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
 }

@@ -26,12 +26,12 @@ const RETRY: Duration = Duration::from_secs(15 * 60);
 /// When backups are taken, and where they go.
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(super) struct Settings {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     destination: String,
-    /// Time between two backups, such as 6h.
+    /// Backup interval, e.g. 6h.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = span)]
     every: Duration,
-    /// How many scheduled backups stay.
+    /// Number of scheduled backups to keep.
     #[arg(long, value_name = "NUMBER", default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     keep: u16,
     #[command(flatten)]

@@ -32,17 +32,17 @@ const TOLD_EVERY: Duration = Duration::from_secs(5);
 /// What to import.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// The zone's name; it is created if it is not there.
+    /// Zone name. The zone is created if it does not exist.
     zone: String,
-    /// The zone file, as BIND, NSD and Knot read it and as providers export it.
+    /// Zone file in the format of BIND, NSD, Knot and provider exports.
     file: PathBuf,
-    /// Keep the zone's own SOA record and name servers, whatever the file says.
+    /// Keep the zone's SOA and name servers, ignoring those in the file.
     #[arg(long, conflicts_with = "replace_apex")]
     keep_apex: bool,
-    /// Take the file's SOA record and name servers, though they are another provider's.
+    /// Use the file's SOA and name servers, even if they are another provider's.
     #[arg(long)]
     replace_apex: bool,
-    /// A word for the change log.
+    /// Comment for the change log.
     #[arg(long, default_value = "")]
     comment: String,
 }

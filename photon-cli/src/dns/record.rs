@@ -15,14 +15,14 @@ use crate::{
 /// How many rows one page of a listing asks for.
 const PAGE_ROWS: u32 = 500;
 
-/// Verbs on record sets.
+/// Subcommands for record sets.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Create a record set, e.g. `photon dns record create example.org www A 192.0.2.1 192.0.2.2`.
     Create(Set),
     /// List the record sets of a zone.
     List {
-        /// The zone.
+        /// Zone name.
         zone: String,
     },
     /// Show one record set.
@@ -42,7 +42,7 @@ pub(crate) enum Verb {
         /// Only if the record set is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
-        /// A word for the change log.
+        /// Comment for the change log.
         #[arg(long, default_value = "")]
         comment: String,
     },
@@ -51,26 +51,26 @@ pub(crate) enum Verb {
 /// Names one record set.
 #[derive(Debug, Args)]
 pub(crate) struct Which {
-    /// The zone.
+    /// Zone name.
     zone: String,
-    /// The owner's name, relative to the zone; `@` is the zone itself.
+    /// Owner name, relative to the zone; `@` is the apex.
     name: String,
-    /// The type: A, AAAA, CNAME, MX, TXT, NS, SRV, CAA, PTR, … or TYPE123.
+    /// Record type: A, AAAA, CNAME, MX, TXT, NS, SRV, CAA, PTR, … or TYPE123.
     r#type: String,
 }
 
-/// A record set as it shall be.
+/// Specification of a record set.
 #[derive(Debug, Args)]
 pub(crate) struct Set {
     #[command(flatten)]
     which: Which,
-    /// The records' data, an argument each, e.g. 192.0.2.1, "10 mail.example.org" or "v=spf1 mx -all".
+    /// Record data, one argument per record, e.g. 192.0.2.1, "10 mail.example.org" or "v=spf1 mx -all".
     #[arg(required = true)]
     data: Vec<String>,
-    /// Seconds for which resolvers may cache the records. Default: 300, or what it is for a set that is there.
+    /// TTL in seconds. Default: 300, or the current TTL of an existing set.
     #[arg(long)]
     ttl_s: Option<u32>,
-    /// A word for the change log.
+    /// Comment for the change log.
     #[arg(long, default_value = "")]
     comment: String,
 }

@@ -18,63 +18,63 @@ use crate::{
 /// How many rows one page of a listing asks for.
 const PAGE_ROWS: u32 = 500;
 
-/// Verbs on zones.
+/// Subcommands for zones.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Create a zone, e.g. `photon dns zone create example.org`.
     Create {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
-        /// A name server of the zone; repeat it for each. Default: ns1 in the zone.
+        /// Name server for the zone. Repeatable. Default: ns1 in the zone.
         #[arg(long = "name-server", value_name = "NAME")]
         name_servers: Vec<String>,
         #[command(flatten)]
         soa: SoaArgs,
-        /// A word for the change log.
+        /// Comment for the change log.
         #[arg(long, default_value = "")]
         comment: String,
     },
-    /// List the zones.
+    /// List zones.
     List,
     /// Show a zone and whether it is served.
     Show {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
     },
     /// Change the SOA of a zone.
     Update {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
         #[command(flatten)]
         soa: SoaArgs,
         /// Only if the zone is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
-        /// A word for the change log.
+        /// Comment for the change log.
         #[arg(long, default_value = "")]
         comment: String,
     },
-    /// Delete a zone with its records; on a terminal it asks first.
+    /// Delete a zone with its records. Asks for confirmation on a terminal.
     Delete {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         /// Only if the zone is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
     },
-    /// Replace a zone's records by those of a zone file.
+    /// Replace a zone's records with those in a zone file.
     Import(import::Import),
     /// Print a zone as a zone file.
     Export {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
     },
-    /// Show what changed in a zone, when and by whom, newest first.
+    /// Show a zone's changes with time and author, newest first.
     History {
-        /// The zone's name.
+        /// Zone name.
         zone: String,
     },
 }
@@ -85,22 +85,22 @@ pub(crate) struct SoaArgs {
     /// Primary name server.
     #[arg(long, value_name = "NAME")]
     primary: Option<String>,
-    /// Mailbox of the person responsible, e.g. admin@example.org.
+    /// Contact email address, e.g. admin@example.org.
     #[arg(long, value_name = "NAME")]
     mailbox: Option<String>,
-    /// Seconds between a secondary's checks.
+    /// Refresh interval for secondaries, in seconds.
     #[arg(long, value_name = "SECONDS")]
     refresh_s: Option<u32>,
-    /// Seconds before a secondary tries a failed check again.
+    /// Retry interval after a failed refresh, in seconds.
     #[arg(long, value_name = "SECONDS")]
     retry_s: Option<u32>,
     /// Seconds after which a secondary stops answering.
     #[arg(long, value_name = "SECONDS")]
     expire_s: Option<u32>,
-    /// Seconds for which "no such name" may be cached.
+    /// Negative caching TTL in seconds.
     #[arg(long, value_name = "SECONDS")]
     minimum_s: Option<u32>,
-    /// Seconds for which the SOA record itself may be cached.
+    /// TTL of the SOA record in seconds.
     #[arg(long, value_name = "SECONDS")]
     soa_ttl_s: Option<u32>,
 }

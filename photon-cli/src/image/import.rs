@@ -25,27 +25,27 @@ const PIECES_AHEAD: usize = 4;
 /// How compressed files end. PlasmaVMC unpacks them.
 const COMPRESSED: [&str; 4] = ["bz2", "gz", "xz", "zst"];
 
-/// An image as it shall be.
+/// Specification of an image.
 #[derive(Debug, Args)]
 pub(super) struct Import {
-    /// The file or its URL; - is stdin. It may be compressed, or an OVA.
+    /// Image file or URL; - reads stdin. May be compressed or an OVA.
     file: PathBuf,
-    /// Its name. Default: that of the file, without its ending.
+    /// Image name. Default: the file name without its extension.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
-    /// What the file is. Default: what its first bytes say.
+    /// Image format. Default: detected from the file header.
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Of an OVA or tar archive with several disks: the one to import.
+    /// Disk to import from a multi-disk OVA or tar archive.
     #[arg(long, value_name = "FILE")]
     member: Option<String>,
-    /// Refuse the file unless it has this SHA-256.
+    /// Reject the file unless it has this SHA-256 checksum.
     #[arg(long, value_name = "DIGITS", default_value = "", hide_default_value = true)]
     sha256: String,
-    /// The file is Linux itself, and this one is what it starts with.
+    /// Initrd file; implies that the image is a Linux kernel.
     #[arg(long, value_name = "FILE")]
     initrd: Option<PathBuf>,
-    /// What Linux is told when it starts, such as console=ttyS0, if the file is Linux itself.
+    /// Command line for a Linux kernel image, e.g. console=ttyS0.
     #[arg(
         long,
         value_name = "TEXT",
@@ -54,37 +54,37 @@ pub(super) struct Import {
         allow_hyphen_values = true
     )]
     kernel_arguments: String,
-    /// Memory that instances of it need at least, such as 512M.
+    /// Minimum instance memory, e.g. 512M.
     #[arg(long, value_name = "SIZE", value_parser = given::memory)]
     memory: Option<u32>,
-    /// Let all projects use it. Only for operators.
+    /// Share the image with all projects. Operators only.
     #[arg(long)]
     public: bool,
-    /// A tag. Repeat the option for more.
+    /// A tag. Repeatable.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
     tags: Vec<(String, String)>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A disk, byte for byte.
+    /// Raw disk image.
     Raw,
-    /// QEMU's own.
+    /// QEMU disk image.
     Qcow2,
-    /// VMware's.
+    /// VMware disk image.
     Vmdk,
-    /// Older ones of Hyper-V and Azure.
+    /// Legacy Hyper-V and Azure disk image.
     Vhd,
-    /// Hyper-V's.
+    /// Hyper-V disk image.
     Vhdx,
-    /// VirtualBox's.
+    /// VirtualBox disk image.
     Vdi,
-    /// A CD, such as one that installs a system.
+    /// CD image, such as an OS installer.
     Iso,
-    /// Linux itself, without a disk.
+    /// Linux kernel without a disk.
     Kernel,
 }
 

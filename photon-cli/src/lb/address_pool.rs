@@ -15,34 +15,34 @@ use crate::{
     service::addresses::{Range, range},
 };
 
-/// Verbs on address pools.
+/// Subcommands for address pools.
 #[derive(Debug, Subcommand)]
 pub(super) enum AddressPoolVerb {
-    /// Name addresses that load balancers may get.
+    /// Create a pool of addresses for load balancers.
     Create(Create),
-    /// List the address pools.
+    /// List address pools.
     List,
-    /// Change which machines may have the addresses.
+    /// Change which nodes may hold the addresses.
     Update(Update),
-    /// Delete an address pool of which no load balancer has an address.
+    /// Delete an address pool that no load balancer uses.
     Delete {
-        /// Its name.
+        /// Address pool name.
         pool: String,
     },
 }
 
-/// An address pool as it shall be.
+/// Specification of an address pool.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Address pool name.
     pool: String,
-    /// The first and the last address, such as 10.0.0.200-10.0.0.220, or a network, such as 192.0.2.0/28. Nobody else may use them.
+    /// Address range or CIDR, e.g. 10.0.0.200-10.0.0.220 or 192.0.2.0/28. Must not be used elsewhere.
     #[arg(long, value_name = "FIRST-LAST", value_parser = range)]
     range: Range,
-    /// How clients find the addresses.
+    /// How the addresses are announced.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW", default_value = "arp")]
     announce: Announce,
-    /// The network interface that gets the addresses, on each machine. Needed with arp.
+    /// Network interface to assign the addresses to on each node. Required with arp.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     interface: String,
     #[command(flatten)]
@@ -51,10 +51,10 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of an address pool.
+/// Changes to an address pool.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name.
+    /// Address pool name.
     pool: String,
     #[command(flatten)]
     machines: Machines,
@@ -65,9 +65,9 @@ pub(super) struct Update {
 /// How the network learns where an address is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Announce {
-    /// One machine at a time has an address, and tells everybody on its network.
+    /// One node at a time holds an address and announces it on the local network.
     Arp,
-    /// All machines have it, and tell the routers of their configuration, which spread the clients.
+    /// All nodes advertise the address to their configured routers, which distribute clients.
     Bgp,
 }
 
@@ -83,8 +83,7 @@ impl From<Announce> for AddressAnnouncement {
 /// Who may have the addresses.
 #[derive(Debug, Args)]
 struct Machines {
-    /// A machine that may have the addresses. Repeat the option, in the order in which they take over. Default: all that there are now, and
-    /// with bgp also those to come.
+    /// Node that may hold the addresses. Repeat in failover order. Default: all current nodes; with bgp, future nodes too.
     #[arg(long = "machine", value_name = "NAME")]
     machines: Vec<String>,
 }

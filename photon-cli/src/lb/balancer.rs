@@ -32,13 +32,13 @@ use super::{
 };
 use crate::outcome::report;
 
-/// A load balancer as it shall be.
+/// Specification of a load balancer.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name, and that of its pool of members.
+    /// Name of the load balancer and its pool.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// A port where clients connect, such as 80. Repeat the option for more, or put commas between them.
+    /// Port to listen on, e.g. 80. Repeatable or comma-separated.
     #[arg(
         long,
         value_name = "PORT[/http|/https|/tcp|/udp]",
@@ -49,30 +49,30 @@ pub(super) struct Create {
     listen: Vec<Port>,
     #[command(flatten)]
     identity: Identity,
-    /// A server that answers, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
-    /// Repeat the option for each, or put commas between them.
+    /// Backend server, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
-    /// Listen at this address alone. Default: at all addresses of every machine.
+    /// Listen only on this address. Default: all addresses of every node.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
-    /// Get an address of this pool, which moves to another machine when its own dies.
+    /// Allocate a virtual IP from this pool; it fails over between nodes.
     #[arg(long, value_name = "NAME", conflicts_with = "address")]
     address_pool: Option<String>,
-    /// Get an address in this subnet of `photon net`, where its guests reach it: any that is free, or --address.
+    /// Allocate an address in this `photon net` subnet, reachable by its guests: --address, or any free one.
     #[arg(long, value_name = "SUBNET", conflicts_with = "address_pool")]
     subnet: Option<String>,
-    /// A name in a zone of `photon dns`, whose records follow its addresses. Only for operators.
+    /// Name in a `photon dns` zone; its records track the load balancer's addresses. Operators only.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
-    /// What the members speak. Default: udp for ports of UDP, tcp if all other ports are of TCP, else http.
+    /// Backend protocol. Default: udp for UDP ports, tcp if all other ports are TCP, otherwise http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Speech>,
-    /// Which member gets the next request. Default: round-robin; for datagrams, source-ip-port.
+    /// Balancing algorithm. Default: round-robin; source-ip-port for UDP.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Keep clients with their member: by a cookie of FiberLB's (cookie), together with one of the application's
-    /// (app-cookie:JSESSIONID), or by their address (source-ip). Default: none.
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), or by client address
+    /// (source-ip). Default: none.
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
@@ -85,12 +85,12 @@ pub(super) struct Create {
     tls: Members,
 }
 
-/// What changes of a load balancer.
+/// Changes to a load balancer.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Load balancer name or ID.
     balancer: String,
-    /// A name in a zone of `photon dns`, whose records follow its addresses. An empty text takes it away. Only for operators.
+    /// Name in a `photon dns` zone; its records track the load balancer's addresses. An empty string clears it. Operators only.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
     #[command(flatten)]
@@ -100,12 +100,12 @@ pub(super) struct Update {
 /// Which load balancer goes, and with what.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
-    /// Its name or id.
+    /// Load balancer name or ID.
     balancer: String,
     /// Delete its listeners, pools and members as well.
     #[arg(long, short = 'r', alias = "recursive")]
     cascade: bool,
-    /// Do not ask.
+    /// Skip confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

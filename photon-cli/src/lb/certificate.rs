@@ -24,25 +24,25 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on certificates.
+/// Subcommands for certificates.
 #[derive(Debug, Subcommand)]
 pub(super) enum CertificateVerb {
-    /// Store a certificate with its private key, or get one from a CA; or store a CA or CRL by which clients or members are verified.
+    /// Upload a certificate and private key, request one from a CA, or upload a CA or CRL for verifying clients or members.
     Create(Create),
-    /// List the certificates: which hosts they are for, and when they expire.
+    /// List certificates with their host names and expiry dates.
     List,
-    /// Show a certificate. Its private key is not shown to anybody.
+    /// Show a certificate. The private key is never shown.
     Show {
-        /// Its name or id.
+        /// Certificate name or ID.
         certificate: String,
     },
-    /// Replace a certificate, for example by a renewed one, or rename it. Open connections continue.
+    /// Replace a certificate, e.g. after renewal, or rename it. Open connections are kept.
     Update(Update),
-    /// Delete a certificate; on a terminal it asks first. No listener or pool may use it.
+    /// Delete a certificate that no listener or pool uses. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Certificate name or ID.
         certificate: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -50,45 +50,45 @@ pub(super) enum CertificateVerb {
     },
 }
 
-/// A certificate as it shall be.
+/// Specification of a certificate.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Certificate name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// The file with the certificate, and those that lead to its root: PEM, in any order.
+    /// PEM file with the certificate and its chain, in any order.
     #[arg(long, value_name = "FILE", required_unless_present_any = ["ca", "crl", "acme"])]
     certificate: Option<PathBuf>,
-    /// The file with its private key. Default: it is in the same file.
+    /// Private key file. Default: the key in the certificate file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
     #[command(flatten)]
     instead: Instead,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// What changes of a certificate.
+/// Changes to a certificate.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Certificate name or ID.
     #[arg(value_name = "CERTIFICATE")]
     named: String,
-    /// The file with the new one.
+    /// New certificate file.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
-    /// The file with its private key. Default: it is in the same file, or as it was.
+    /// Private key file. Default: the key in the certificate file, or the current key.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
     #[command(flatten)]
     instead: Instead,
-    /// Give it another name.
+    /// New name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
@@ -98,14 +98,13 @@ pub(super) struct Update {
 /// What can be given in place of a certificate's file.
 #[derive(Debug, Args)]
 struct Instead {
-    /// In place of a certificate: hosts for which a CA signs one, which is renewed by itself. Repeat the option for more, or put commas
-    /// between them.
+    /// Instead of a file, request an automatically renewed ACME certificate for these host names. Repeatable or comma-separated.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with_all = ["certificate", "ca", "crl"])]
     acme: Vec<String>,
-    /// In place of a certificate: a file with those of CAs, by which clients or members are verified.
+    /// Instead of a certificate, upload this CA bundle for verifying clients or members.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["certificate", "crl"])]
     ca: Option<PathBuf>,
-    /// In place of a certificate: a file with the lists of certificates that CAs have revoked.
+    /// Instead of a certificate, upload this file of certificate revocation lists.
     #[arg(long, value_name = "FILE", conflicts_with = "certificate")]
     crl: Option<PathBuf>,
 }

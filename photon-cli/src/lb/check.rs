@@ -20,26 +20,26 @@ enum Check {
 /// How members are checked.
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// How members are checked: `tcp` (by a connection), `http:/PATH` or `https:/PATH` (by a request for this path), `tls` (by a handshake), `grpc`
-    /// (by gRPC's health service), `udp` (unless they refuse datagrams) or `none`. Default: tcp; where members get datagrams, udp.
+    /// Health check type: `tcp` (connect), `http:/PATH` or `https:/PATH` (request), `tls` (handshake), `grpc` (gRPC health service),
+    /// `udp` (healthy unless datagrams are refused) or `none`. Default: tcp; udp for UDP members.
     #[arg(long, value_name = "HOW", value_parser = check)]
     check: Option<Check>,
-    /// Milliseconds from one check of a member to the next. Default: 5000.
+    /// Check interval in milliseconds. Default: 5000.
     #[arg(long, value_name = "MS")]
     check_interval_ms: Option<u64>,
-    /// Milliseconds after which a check has failed. Default: 2000, or the interval if that is shorter.
+    /// Check timeout in milliseconds. Default: 2000, or the interval if shorter.
     #[arg(long, value_name = "MS")]
     check_timeout_ms: Option<u64>,
-    /// How many checks in a row must succeed until a member that is down gets requests again. Default: 2.
+    /// Consecutive successes before a member is marked up. Default: 2.
     #[arg(long, value_name = "COUNT")]
     check_rise: Option<u32>,
-    /// How many checks in a row must fail until a member gets no more requests. Default: 3.
+    /// Consecutive failures before a member is marked down. Default: 3.
     #[arg(long, value_name = "COUNT")]
     check_fall: Option<u32>,
-    /// With http: statuses of a member that is well, such as 200,202 or 200-204. Default: 200.
+    /// Expected status codes for HTTP checks, e.g. 200,202 or 200-204. Default: 200.
     #[arg(long, value_name = "CODES")]
     check_codes: Option<String>,
-    /// With http: the host that is asked for. Default: the member's address.
+    /// Host header for HTTP checks. Default: the member's address.
     #[arg(long, value_name = "HOST")]
     check_host: Option<String>,
 }

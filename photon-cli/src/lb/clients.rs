@@ -38,25 +38,26 @@ pub(super) fn words(persistence: &SessionPersistence) -> String {
     }
 }
 
-/// Who may come to a listener, how much each client may ask for, and what members are told.
+/// Client allowlist, rate limits and forwarded headers.
 #[derive(Debug, Args)]
 pub(super) struct Treatment {
-    /// Let in only clients from this network, such as 10.0.0.0/8. Repeat the option for more; an empty text lets in everybody.
+    /// Allow only clients in this CIDR, e.g. 10.0.0.0/8. Repeatable; an empty string allows all.
     #[arg(long = "allow", value_name = "CIDR", value_delimiter = ',')]
     allowed: Vec<String>,
-    /// Requests that a client may send in a second, to each machine; 0: any number. More get 429. Default: 0.
+    /// Maximum requests per second per client on each node; 0: unlimited. Excess requests get 429. Default: 0.
     #[arg(long, value_name = "COUNT")]
     client_request_limit: Option<u32>,
-    /// Connections that a client may have at the same time, to each machine; 0: any number. More get 429. Default: 0.
+    /// Maximum concurrent connections per client on each node; 0: unlimited. Excess connections get 429. Default: 0.
     #[arg(long, value_name = "COUNT")]
     client_connection_limit: Option<u32>,
-    /// Tell members the client's address in X-Forwarded-For. With false, they get what the client says, which has to be a proxy then. Default: true.
+    /// Send the client address to members in X-Forwarded-For. If false, the client's header is passed through, so the client must be a
+    /// proxy. Default: true.
     #[arg(long, value_name = "true|false")]
     x_forwarded_for: Option<bool>,
-    /// The same for the port to which the client has connected. Default: true.
+    /// Like --x-forwarded-for, for the port the client connected to. Default: true.
     #[arg(long, value_name = "true|false")]
     x_forwarded_port: Option<bool>,
-    /// The same for what the client speaks, http or https. Default: true.
+    /// Like --x-forwarded-for, for the client protocol (http or https). Default: true.
     #[arg(long, value_name = "true|false")]
     x_forwarded_proto: Option<bool>,
 }

@@ -19,12 +19,12 @@ use super::{
 /// A port that is forwarded.
 #[derive(Debug, Args)]
 pub(crate) struct Forward {
-    /// The instance's name or id.
+    /// Instance name or ID.
     instance: String,
-    /// The nodes' port and the guest's, such as 2222:22 or 5353:53/udp. One number stands for both.
+    /// Node port and guest port, e.g. 2222:22 or 5353:53/udp. A single number sets both.
     #[arg(value_name = "PORT[:GUEST_PORT][/udp]", value_parser = mapping)]
     ports: (Port, u16),
-    /// Listen at this address alone. Default: at all addresses of every node.
+    /// Listen only on this address. Default: all addresses of every node.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     #[command(flatten)]

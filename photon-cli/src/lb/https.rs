@@ -17,18 +17,18 @@ const HTTP_PORT: u16 = 80;
 /// What files with certificates are called.
 const EXTENSIONS: [&str; 7] = ["pem", "crt", "cer", "der", "p12", "pfx", "key"];
 
-/// What clients speak.
+/// Listener protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Protocol {
-    /// HTTP in the clear.
+    /// Plaintext HTTP.
     Http,
-    /// HTTP over TLS. Members get it in the clear.
+    /// HTTP with TLS termination. Members receive plaintext.
     Https,
-    /// Anything over TCP, passed as it is.
+    /// TCP passthrough.
     Tcp,
-    /// Datagrams.
+    /// UDP datagrams.
     Udp,
-    /// HTTP, to which the load balancer answers itself: its metrics for Prometheus, at /metrics.
+    /// Serve the load balancer's Prometheus metrics over HTTP at /metrics.
     Prometheus,
 }
 
@@ -50,14 +50,13 @@ impl Protocol {
 /// The certificate of a new load balancer.
 #[derive(Debug, Args)]
 pub(super) struct Identity {
-    /// Speak HTTPS with this certificate, on all ports but 80: the name of one that is there, or a file with a new one in PEM.
+    /// Serve HTTPS on all ports except 80 with this certificate: an existing certificate's name, or a PEM file.
     #[arg(long, value_name = "NAME|FILE")]
     certificate: Option<String>,
-    /// The file with its private key. Default: it is in the same file.
+    /// Private key file. Default: the key in the certificate file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
-    /// The same with a certificate that a CA signs for these hosts, and that is renewed by itself. Repeat the option for more, or put commas
-    /// between them.
+    /// Like --certificate, with an automatically renewed ACME certificate for these host names. Repeatable or comma-separated.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with = "certificate")]
     acme: Vec<String>,
 }
@@ -119,10 +118,10 @@ impl Identity {
 /// The certificates of a listener.
 #[derive(Debug, Args)]
 pub(super) struct Shown {
-    /// The certificate that clients see: its name or id. `photon lb certificate create` makes one.
+    /// Server certificate name or ID; see `photon lb certificate create`.
     #[arg(long, value_name = "NAME")]
     certificate: Option<String>,
-    /// A certificate for clients that ask for one of its hosts (SNI). Repeat the option for more; an empty text takes all away.
+    /// Additional certificate, selected by SNI. Repeatable; an empty string clears the list.
     #[arg(long = "sni-certificate", value_name = "NAME")]
     sni_certificates: Vec<String>,
 }

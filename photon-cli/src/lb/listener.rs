@@ -23,24 +23,24 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on listeners.
+/// Subcommands for listeners.
 #[derive(Debug, Subcommand)]
 pub(super) enum ListenerVerb {
-    /// Let a load balancer listen at one more port.
+    /// Add a listener to a load balancer.
     Create(Create),
-    /// List the listeners.
+    /// List listeners.
     List {
-        /// Only those of this load balancer: its name or id.
+        /// Filter by load balancer name or ID.
         #[arg(default_value = "", hide_default_value = true)]
         balancer: String,
     },
-    /// Change a listener. Open connections continue.
+    /// Update a listener. Open connections are kept.
     Update(Update),
-    /// Delete a listener; on a terminal it asks first.
+    /// Delete a listener. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Listener name or ID.
         listener: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -48,18 +48,18 @@ pub(super) enum ListenerVerb {
     },
 }
 
-/// A listener as it shall be.
+/// Specification of a listener.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// The load balancer's name or id.
+    /// Load balancer name or ID.
     balancer: String,
-    /// The port where clients connect, such as 8080.
+    /// Port to listen on, e.g. 8080.
     #[arg(value_name = "PORT[/http|/https|/tcp|/udp]", value_parser = given::port)]
     port: Port,
-    /// What clients speak. Default: https with a certificate, and http without.
+    /// Listener protocol. Default: https with a certificate, otherwise http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Protocol>,
-    /// Its name. Default: the load balancer and the port, such as web-8080.
+    /// Listener name. Default: the load balancer name and port, e.g. web-8080.
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
@@ -68,10 +68,10 @@ pub(super) struct Create {
     settings: Settings,
 }
 
-/// What changes of a listener.
+/// Changes to a listener.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Listener name or ID.
     listener: String,
     #[command(flatten)]
     change: Change,
@@ -79,26 +79,26 @@ pub(super) struct Update {
     settings: Settings,
 }
 
-/// What can be set for each listener. The names are Octavia's.
+/// Settings of a listener. The names are Octavia's.
 #[derive(Debug, Args)]
 struct Settings {
-    /// The pool that answers: its name or id. Without a pool, clients of HTTP get 503. An empty text takes it away.
+    /// Default pool name or ID. Without a pool, HTTP clients get 503. An empty string clears it.
     #[arg(long, value_name = "POOL")]
     pool: Option<String>,
-    /// Connections at the same time on each machine; 0: any number. Default: 0.
+    /// Maximum concurrent connections per node; 0: unlimited. Default: 0.
     #[arg(long, value_name = "COUNT")]
     connection_limit: Option<u32>,
-    /// Milliseconds after which a client that sends or takes nothing is disconnected. Default: 50000.
+    /// Client inactivity timeout in milliseconds. Default: 50000.
     #[arg(long, value_name = "MS")]
     timeout_client_data_ms: Option<u64>,
-    /// Milliseconds after which a member that has not accepted a connection counts as unreachable. Default: 5000.
+    /// Member connection timeout in milliseconds. Default: 5000.
     #[arg(long, value_name = "MS")]
     timeout_member_connect_ms: Option<u64>,
-    /// Milliseconds after which FiberLB gives up a member that sends or takes nothing. Default: 50000.
+    /// Member inactivity timeout in milliseconds. Default: 50000.
     #[arg(long, value_name = "MS")]
     timeout_member_data_ms: Option<u64>,
-    /// Have the kernel balance packets of TCP or UDP: members answer the load balancer (nat), or have its address themselves and answer
-    /// clients directly (direct). Only for operators. Default: none.
+    /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address and reply directly to clients
+    /// (direct). Operators only. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     kernel_path: Option<KernelPath>,
     #[command(flatten, next_help_heading = "Clients")]

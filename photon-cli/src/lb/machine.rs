@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::{Session, answer};
 use crate::outcome::report;
 
-/// Verbs on machines.
+/// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
 pub(super) enum MachineVerb {
-    /// List the machines, with the last change that each works by, how much is not well there, and whether routers send it clients.
+    /// List nodes with their applied version, failed listeners and members, and BGP router status.
     List,
-    /// Forget a machine that is gone for good, so that nobody waits for it.
+    /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Its name, as `photon lb machine list` shows it.
+        /// Node name, as shown by `photon lb machine list`.
         machine: String,
     },
 }

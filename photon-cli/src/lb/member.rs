@@ -20,68 +20,68 @@ use super::{
 };
 use crate::{failure::Misuse, outcome::report};
 
-/// Verbs on members.
+/// Subcommands for members.
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberVerb {
-    /// Add servers to a pool, wait until every machine knows them, and say which get no requests.
+    /// Add members to a pool, wait until all nodes apply the change, and report members that receive no traffic.
     Add(Add),
     /// List the members of a pool.
     List {
-        /// The pool's name or id. A load balancer's first pool has the load balancer's name.
+        /// Pool name or ID. A load balancer's first pool has the load balancer's name.
         pool: String,
     },
-    /// Change a member's share of the requests, or how it is checked.
+    /// Update a member's weight or health check.
     Update(Update),
-    /// Send no new requests to members. What they have begun, they end.
+    /// Stop sending new requests to members. In-flight requests complete.
     Drain(Which),
-    /// Remove members from a pool. What they have begun, they end.
+    /// Remove members from a pool. In-flight requests complete.
     Remove(Which),
 }
 
 /// New members.
 #[derive(Debug, Args)]
 pub(super) struct Add {
-    /// The pool's name or id. A load balancer's first pool has the load balancer's name.
+    /// Pool name or ID. A load balancer's first pool has the load balancer's name.
     pool: String,
-    /// Servers that answer, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Backend servers, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
     #[arg(value_name = "ADDRESS:PORT", value_parser = Target::parse, required = true)]
     members: Vec<Target>,
-    /// Their share of the requests, beside the others' weights: 0 to 256. Default: 1.
+    /// Relative weight, 0 to 256. Default: 1.
     #[arg(long)]
     weight: Option<u32>,
-    /// They get requests only when no other member can take them.
+    /// Add as backup members, used only when no other member is available.
     #[arg(long)]
     backup: bool,
-    /// Check them here instead.
+    /// Alternate health check target.
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = given::member)]
     check_at: Option<SocketAddr>,
-    /// The host that their certificates have to be for, where members speak TLS. Default: that of the pool.
+    /// Host name to verify in the members' TLS certificates. Default: the pool's setting.
     #[arg(long, value_name = "HOST")]
     tls_server_name: Option<String>,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// What changes of a member.
+/// Changes to a member.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// The pool's name or id.
+    /// Pool name or ID.
     pool: String,
-    /// Its address and port, or its id.
+    /// Member address and port, or ID.
     member: String,
-    /// Its share of the requests, beside the others' weights: 0 to 256. With 0, it gets no new ones.
+    /// Relative weight, 0 to 256. With 0, the member receives no new requests.
     #[arg(long)]
     weight: Option<u32>,
-    /// Whether it gets requests only when no other member can take them.
+    /// Whether the member is used only when no other is available.
     #[arg(long, value_name = "true|false")]
     backup: Option<bool>,
-    /// Check it here instead.
+    /// Alternate health check target.
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = given::member)]
     check_at: Option<SocketAddr>,
-    /// The host that its certificate has to be for, where members speak TLS. An empty text leaves that to the pool.
+    /// Host name to verify in the member's TLS certificate. An empty string uses the pool's setting.
     #[arg(long, value_name = "HOST")]
     tls_server_name: Option<String>,
-    /// Turn it on or off.
+    /// Enable or disable the resource.
     #[arg(long, value_enum)]
     state: Option<State>,
     #[command(flatten)]
@@ -91,9 +91,9 @@ pub(super) struct Update {
 /// Some members of a pool.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// The pool's name or id.
+    /// Pool name or ID.
     pool: String,
-    /// Their addresses and ports, their ids, or what they were added as.
+    /// Members, by address and port, ID, or the form used to add them.
     #[arg(value_name = "MEMBER", required = true)]
     members: Vec<String>,
     #[command(flatten)]

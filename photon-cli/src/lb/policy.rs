@@ -25,32 +25,32 @@ use crate::{failure::Misuse, outcome::report};
 const EVERYTHING: &str = "path starts with /";
 const HTTPS_PORT: u32 = 443;
 
-/// Verbs on policies.
+/// Subcommands for policies.
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyVerb {
     /// Send requests that match all conditions to another pool, redirect them, or reject them.
     Create(Create),
-    /// List the policies of a listener by their positions.
+    /// List a listener's policies by position.
     List {
-        /// The listener's name or id, or a load balancer that listens at one port.
+        /// Listener name or ID, or a load balancer with a single listener.
         listener: String,
     },
     /// Show a policy.
     Show {
-        /// The listener's name or id.
+        /// Listener name or ID.
         listener: String,
-        /// The policy's name or id.
+        /// Policy name or ID.
         policy: String,
     },
     /// Change a policy.
     Update(Update),
-    /// Delete a policy; on a terminal it asks first.
+    /// Delete a policy. Asks for confirmation on a terminal.
     Delete {
-        /// The listener's name or id.
+        /// Listener name or ID.
         listener: String,
-        /// The policy's name or id.
+        /// Policy name or ID.
         policy: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -58,16 +58,16 @@ pub(super) enum PolicyVerb {
     },
 }
 
-/// A policy as it shall be.
+/// Specification of a policy.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("action").required(true))]
 pub(super) struct Create {
-    /// The listener's name or id, or a load balancer that listens at one port.
+    /// Listener name or ID, or a load balancer with a single listener.
     listener: String,
-    /// Send clients to the same page by HTTPS.
+    /// Redirect to the same URL over HTTPS.
     #[arg(long, group = "action")]
     to_https: bool,
-    /// The policy's name.
+    /// Policy name.
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
@@ -76,12 +76,12 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of a policy.
+/// Changes to a policy.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// The listener's name or id.
+    /// Listener name or ID.
     listener: String,
-    /// The policy's name or id.
+    /// Policy name or ID.
     policy: String,
     #[command(flatten)]
     settings: Settings,
@@ -89,29 +89,29 @@ pub(super) struct Update {
     change: Change,
 }
 
-/// What matches, and what becomes of it.
+/// Match conditions and action.
 #[derive(Debug, Args)]
 struct Settings {
-    /// A condition, such as 'host = shop.example.org' or 'path starts with /api'. Repeat the option for more; all have to hold. Without
-    /// any, all requests match a new policy.
+    /// Match condition, e.g. 'host = shop.example.org' or 'path starts with /api'. Repeatable; all must match. A new policy without
+    /// conditions matches all requests.
     #[arg(long = "if", value_name = "CONDITION", value_parser = condition)]
     conditions: Vec<PolicyRule>,
-    /// Have this pool answer: its name or id.
+    /// Route to this pool (name or ID).
     #[arg(long, value_name = "POOL", group = "action")]
     to_pool: Option<String>,
-    /// Send clients to this URL. `{host}` in it stands for the host that they have asked for.
+    /// Redirect to this URL. `{host}` expands to the requested host.
     #[arg(long, value_name = "URL", group = "action")]
     to_url: Option<String>,
-    /// Send clients to the same path behind this URL.
+    /// Redirect to this URL prefix, keeping the request path.
     #[arg(long, value_name = "URL", group = "action")]
     to_prefix: Option<String>,
-    /// Answer with 403.
+    /// Reject with 403.
     #[arg(long, group = "action")]
     reject: bool,
-    /// The status with which clients are sent elsewhere: 301, 302, 303, 307 or 308. Default: 302, and 301 to HTTPS.
+    /// Redirect status code: 301, 302, 303, 307 or 308. Default: 302; 301 for redirects to HTTPS.
     #[arg(long, value_name = "STATUS")]
     code: Option<u32>,
-    /// Where it stands among the others, from 1 on. Default: behind them.
+    /// Position in the policy list, starting at 1. Default: last.
     #[arg(long, value_name = "NUMBER")]
     position: Option<u32>,
 }

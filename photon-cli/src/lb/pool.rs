@@ -22,24 +22,24 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on pools.
+/// Subcommands for pools.
 #[derive(Debug, Subcommand)]
 pub(super) enum PoolVerb {
-    /// Create a pool with its members. `photon lb listener update` has a listener use it.
+    /// Create a pool with its members. Attach it with `photon lb listener update`.
     Create(Create),
-    /// List the pools.
+    /// List pools.
     List {
-        /// Only those of this load balancer: its name or id.
+        /// Filter by load balancer name or ID.
         #[arg(default_value = "", hide_default_value = true)]
         balancer: String,
     },
-    /// Change which member gets the next request, how members are checked, or how they are spoken to.
+    /// Update a pool's algorithm, health checks or backend connection settings.
     Update(Update),
-    /// Delete a pool with its members; on a terminal it asks first. No listener may use it.
+    /// Delete a pool and its members. It must not be used by a listener. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Pool name or ID.
         pool: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -47,25 +47,25 @@ pub(super) enum PoolVerb {
     },
 }
 
-/// A pool as it shall be.
+/// Specification of a pool.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// The load balancer's name or id.
+    /// Load balancer name or ID.
     balancer: String,
-    /// The pool's name.
+    /// Pool name.
     name: String,
-    /// What the members speak. Ports of HTTP need http or h2, and ports of UDP need udp. Default: http.
+    /// Backend protocol. HTTP listeners need http or h2; UDP listeners need udp. Default: http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Speech>,
-    /// A server that answers, such as 10.0.0.5:8080; or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
-    /// Repeat the option for each, or put commas between them.
+    /// Backend server, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
-    /// Which member gets the next request. Default: round-robin; for datagrams, source-ip-port.
+    /// Balancing algorithm. Default: round-robin; source-ip-port for UDP.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Keep clients with their member: by a cookie of FiberLB's (cookie), together with one of the application's
-    /// (app-cookie:JSESSIONID), or by their address (source-ip). Default: none.
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), or by client address
+    /// (source-ip). Default: none.
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
@@ -78,16 +78,16 @@ pub(super) struct Create {
     tls: Members,
 }
 
-/// What changes of a pool.
+/// Changes to a pool.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Pool name or ID.
     pool: String,
-    /// Which member gets the next request.
+    /// Balancing algorithm.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Keep clients with their member: by a cookie of FiberLB's (cookie), together with one of the application's
-    /// (app-cookie:JSESSIONID), or by their address (source-ip). With none, they do not.
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), by client address
+    /// (source-ip), or disabled (none).
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
@@ -100,13 +100,13 @@ pub(super) struct Update {
     tls: Members,
 }
 
-/// Who gets the next request. All go by the members' weights. The API's spelling is accepted as well.
+/// Balancing algorithm. All are weighted. The API's spelling is also accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Algorithm {
-    /// One member after the other.
+    /// Each member in turn.
     #[value(alias = "round_robin")]
     RoundRobin,
-    /// The member that is the least busy.
+    /// The least loaded member.
     #[value(alias = "least_connections")]
     LeastConnections,
     /// The same member for all requests from one address.
@@ -115,7 +115,7 @@ pub(super) enum Algorithm {
     /// The same member for all requests of one connection.
     #[value(alias = "source_ip_port")]
     SourceIpPort,
-    /// The less busy of two random members.
+    /// The less loaded of two random members.
     #[value(alias = "two_random")]
     TwoRandom,
 }

@@ -5,16 +5,16 @@ use fiberlb_proto::v1::{self, Cidrs, ListenerSpec, PoolSpec};
 
 use super::{given::Port, https::Protocol};
 
-/// What members speak.
+/// Backend protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Speech {
     /// HTTP/1.1.
     Http,
-    /// HTTP/2, as servers of gRPC speak it.
+    /// HTTP/2, as used by gRPC servers.
     H2,
-    /// Anything over TCP.
+    /// Any TCP protocol.
     Tcp,
-    /// Datagrams.
+    /// UDP datagrams.
     Udp,
 }
 
@@ -35,18 +35,18 @@ impl Speech {
 /// Versions of the PROXY protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Version {
-    /// Members are told nothing.
+    /// No PROXY header.
     None,
-    /// A line of text.
+    /// Text header.
     V1,
-    /// Binary.
+    /// Binary header.
     V2,
 }
 
 /// How members are told who the client is.
 #[derive(Debug, Args)]
 pub(super) struct Introduction {
-    /// Begin each connection to a member with a header of the PROXY protocol, which it has to expect. Default: none.
+    /// Send a PROXY protocol header on each member connection. Members must expect it. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "VERSION")]
     proxy_protocol: Option<Version>,
 }
@@ -67,11 +67,11 @@ impl Introduction {
 /// How the kernel balances packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum KernelPath {
-    /// It does not.
+    /// No kernel balancing.
     None,
-    /// With other addresses and ports.
+    /// Translate addresses and ports.
     Nat,
-    /// Members answer clients directly.
+    /// Direct server return.
     Direct,
 }
 
@@ -88,11 +88,10 @@ impl KernelPath {
     }
 }
 
-/// Whom a listener takes for proxies.
+/// A listener's trusted proxies.
 #[derive(Debug, Args)]
 pub(super) struct Proxies {
-    /// Expect a header of the PROXY protocol from whoever connects from this network, such as 10.0.0.0/8. Repeat the option for more; an
-    /// empty text takes all away.
+    /// Expect a PROXY protocol header on connections from this CIDR, e.g. 10.0.0.0/8. Repeatable; an empty string clears the list.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     proxy_protocol_from: Vec<String>,
 }

@@ -13,53 +13,52 @@ const HEADERS: &str = "X-SSL-";
 /// Whether clients have to show certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Authentication {
-    /// They are not asked for one.
+    /// Do not request a client certificate.
     None,
-    /// Those without one get in as well.
+    /// Also accept clients without a certificate.
     Optional,
-    /// Only those with one get in.
+    /// Require a client certificate.
     Mandatory,
 }
 
-/// What a listener speaks, and what clients have to prove. The names are Octavia's.
+/// Listener TLS and client authentication settings, named as in Octavia.
 #[derive(Debug, Args)]
 pub(super) struct Clients {
-    /// Ask clients for a certificate that the CA has signed: none, optional or mandatory. Default: none.
+    /// Request a client certificate signed by the client CA: none, optional or mandatory. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "WHETHER")]
     client_authentication: Option<Authentication>,
-    /// The CA of clients, by the name that `photon lb certificate create NAME --ca FILE` gave it. An empty text takes it away.
+    /// Name of the client CA, from `photon lb certificate create NAME --ca FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     client_ca: Option<String>,
-    /// What this CA has revoked, by the name that `photon lb certificate create NAME --crl FILE` gave it. An empty text takes it away.
+    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     client_crl: Option<String>,
-    /// Tell members of the client's certificate in this header, such as X-SSL-Client-CN. Repeat the option for more; an empty text takes all
-    /// away.
+    /// Client certificate header to send to members, e.g. X-SSL-Client-CN. Repeatable; an empty string clears the list.
     #[arg(long = "client-certificate-header", value_name = "HEADER", value_delimiter = ',')]
     client_certificate_headers: Vec<String>,
     #[command(flatten)]
     spoken: Spoken,
-    /// Have browsers use only HTTPS for so many seconds (HSTS); -1: tell them nothing. Default: -1.
+    /// HSTS max-age in seconds; -1 omits the header. Default: -1.
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
     hsts_max_age_s: Option<i64>,
-    /// The same for all hosts below the one that was asked for.
+    /// Apply HSTS to subdomains too.
     #[arg(long, value_name = "true|false")]
     hsts_include_subdomains: Option<bool>,
-    /// Agree to be in the lists by which browsers know of it before their first visit.
+    /// Allow inclusion in browsers' HSTS preload lists.
     #[arg(long, value_name = "true|false")]
     hsts_preload: Option<bool>,
 }
 
-/// Versions and ciphers, and what is spoken over them.
+/// TLS versions, ciphers and ALPN protocols.
 #[derive(Debug, Args)]
 struct Spoken {
-    /// Speak only this version of TLS: TLSv1.2 or TLSv1.3. An empty text allows both.
+    /// Allowed TLS version: TLSv1.2 or TLSv1.3. An empty string allows both.
     #[arg(long = "tls-version", value_name = "VERSION", value_delimiter = ',')]
     tls_versions: Vec<String>,
-    /// Speak only these ciphers, by OpenSSL's names with colons between them. An empty text allows all.
+    /// Allowed ciphers, as colon-separated OpenSSL names. An empty string allows all.
     #[arg(long, value_name = "CIPHERS")]
     tls_ciphers: Option<String>,
-    /// Let the other side choose from these protocols, such as h2 (ALPN). An empty text leaves it to what is spoken there.
+    /// ALPN protocols to offer, e.g. h2. An empty string uses the defaults for the listener or pool protocol.
     #[arg(long = "tls-alpn", value_name = "PROTOCOL", value_delimiter = ',')]
     alpn_protocols: Vec<String>,
 }
@@ -112,10 +111,10 @@ impl Clients {
     }
 }
 
-/// How members are spoken to that speak TLS.
+/// Backend TLS settings.
 #[derive(Debug, Args)]
 pub(super) struct Members {
-    /// Speak TLS with members, and verify them by the CAs that the machines know. Each of the next options implies it.
+    /// Connect to members over TLS, verified against the nodes' trust stores. Implied by each of the following options.
     #[arg(
         long,
         value_name = "true|false",
@@ -124,19 +123,19 @@ pub(super) struct Members {
         default_missing_value = "true"
     )]
     tls: Option<bool>,
-    /// Verify members by this CA, by the name that `photon lb certificate create NAME --ca FILE` gave it. An empty text takes it away.
+    /// Name of the CA for verifying members, from `photon lb certificate create NAME --ca FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     tls_ca: Option<String>,
-    /// What this CA has revoked, by the name that `photon lb certificate create NAME --crl FILE` gave it. An empty text takes it away.
+    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     tls_crl: Option<String>,
-    /// Show this certificate to members that ask for one: its name. An empty text takes it away.
+    /// Name of the client certificate to present to members that request one. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     tls_certificate: Option<String>,
-    /// The host that members' certificates have to be for. Default: each member's address.
+    /// Host name to verify in member certificates. Default: each member's address.
     #[arg(long, value_name = "HOST")]
     tls_server_name: Option<String>,
-    /// Accept any certificate of members.
+    /// Skip verification of member certificates.
     #[arg(
         long,
         value_name = "true|false",

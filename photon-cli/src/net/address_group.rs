@@ -23,27 +23,27 @@ use crate::outcome::report;
 /// So many addresses are shown in a list.
 const LISTED_MAX: usize = 4;
 
-/// Verbs on address groups.
+/// Subcommands for address groups.
 #[derive(Debug, Subcommand)]
 pub(super) enum AddressGroupVerb {
-    /// Name some addresses.
+    /// Create an address group.
     Create(Addressed),
-    /// List the address groups.
+    /// List address groups.
     List,
     /// Show all addresses of a group.
     Show {
-        /// Its name or id.
+        /// Address group name or ID.
         group: String,
     },
-    /// Add addresses to a group. All rules that name it are for them as well.
+    /// Add addresses to a group. Rules that reference the group apply to them too.
     Add(Addressed),
     /// Remove addresses from a group.
     Remove(Addressed),
-    /// Delete an address group; on a terminal it asks first. No rule may name it.
+    /// Delete an address group that no rule references. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Address group name or ID.
         group: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -54,10 +54,10 @@ pub(super) enum AddressGroupVerb {
 /// A group, and some addresses.
 #[derive(Debug, Args)]
 pub(super) struct Addressed {
-    /// The group's name.
+    /// Group name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     group: String,
-    /// Addresses and networks, such as 192.0.2.0/24.
+    /// IP addresses or CIDRs, e.g. 192.0.2.0/24.
     #[arg(value_name = "ADDRESS", value_parser = given::prefix, required = true)]
     addresses: Vec<String>,
     #[command(flatten)]

@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::{Session, answer};
 
-/// What changes of the defaults.
+/// Changes to the defaults.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Whether a project without networks gets one with NAT at its first launch, and projects may turn on NAT themselves.
+    /// Whether a project without networks gets a NAT network at its first launch, and projects may enable NAT themselves.
     #[arg(long, value_name = "true|false")]
     networks: Option<bool>,
 }

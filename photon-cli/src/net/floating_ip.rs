@@ -20,36 +20,36 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on floating IPs.
+/// Subcommands for floating IPs.
 #[derive(Debug, Subcommand)]
 pub(super) enum FloatingIpVerb {
-    /// Take an address of an external network.
+    /// Allocate a floating IP from an external network.
     Create(Create),
-    /// List the floating IPs.
+    /// List floating IPs.
     List,
-    /// Give a floating IP to another port.
+    /// Associate a floating IP with another port.
     Move {
-        /// The address, or its id.
+        /// Floating IP address or ID.
         address: String,
-        /// The port's name or id. With an empty text, nobody has the address, and it stays yours.
+        /// Port name or ID. An empty string disassociates the address but keeps it allocated.
         port: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give a floating IP a DNS name, whose record goes when it is released. Only for operators.
+    /// Set a floating IP's DNS name. The record is deleted on release. Operators only.
     Name {
-        /// The address, or its id.
+        /// Floating IP address or ID.
         address: String,
-        /// A name in a zone of `photon dns`. An empty text takes it away.
+        /// Name in a `photon dns` zone. An empty string clears it.
         dns_name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give an address back; on a terminal it asks first. Others may get it.
+    /// Release a floating IP for others to allocate. Asks for confirmation on a terminal.
     Release {
-        /// The address, or its id.
+        /// Floating IP address or ID.
         address: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -57,16 +57,16 @@ pub(super) enum FloatingIpVerb {
     },
 }
 
-/// A floating IP as it shall be.
+/// Specification of a floating IP.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// The external network: its name or id. Default: the only one that there is.
+    /// External network name or ID. Default: the only external network.
     #[arg(long, value_name = "NETWORK", default_value = "", hide_default_value = true)]
     external: String,
-    /// The port that gets it: its name or id.
+    /// Port to associate (name or ID).
     #[arg(long, value_name = "PORT")]
     port: Option<String>,
-    /// The address that you want. Default: one that is free.
+    /// Address to allocate. Default: any free address.
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -75,10 +75,10 @@ pub(super) struct Create {
         hide_default_value = true
     )]
     address: String,
-    /// A name in a zone of `photon dns`, whose record comes and goes with the address. Only for operators.
+    /// Name in a `photon dns` zone; the record is created and deleted with the address. Operators only.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]

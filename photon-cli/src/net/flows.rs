@@ -21,15 +21,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Which flows are shown.
 #[derive(Debug, Args)]
 pub(super) struct Flows {
-    /// Only those of this port: its name or id.
+    /// Filter by port name or ID.
     port: Option<String>,
-    /// Since when, such as 30s, 10m, 2h or 7d ago.
+    /// How far back to look, e.g. 30s, 10m, 2h or 7d.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
     since: Duration,
-    /// Only what was refused.
+    /// Show only denied traffic.
     #[arg(long)]
     refused: bool,
-    /// Show what happens as it happens, until you stop it.
+    /// Stream new flows until interrupted.
     #[arg(long)]
     follow: bool,
 }

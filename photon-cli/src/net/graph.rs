@@ -26,7 +26,7 @@ use crate::outcome::report;
 /// Where the picture goes.
 #[derive(Debug, Args)]
 pub(super) struct Graph {
-    /// Draw it into this file, as an SVG for browsers and documents. Without it, a tree is printed.
+    /// Write an SVG to this file instead of printing a tree.
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
 }

@@ -22,42 +22,42 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on security groups.
+/// Subcommands for security groups.
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupVerb {
-    /// Create a security group. Its ports may send everything, and get answers and what you allow.
+    /// Create a security group. It allows all egress; ingress is limited to replies and what you allow.
     Create(Create),
-    /// List the security groups.
+    /// List security groups.
     List,
     /// Show the rules of a security group.
     Show {
-        /// Its name or id.
+        /// Group name or ID.
         group: String,
     },
-    /// Rename a security group, or describe it.
+    /// Update a security group's name or description.
     Update {
-        /// Its name or id.
+        /// Group name or ID.
         group: String,
         #[command(flatten)]
         naming: Naming,
         #[command(flatten)]
         terms: Terms,
     },
-    /// Delete a security group with its rules; on a terminal it asks first. No port may be in it, and no rule may name it.
+    /// Delete a security group and its rules. It must not be used by a port or referenced by a rule. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Group name or ID.
         group: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
         terms: Terms,
     },
-    /// Let others send something to the ports of a security group, or these to others.
+    /// Add ingress or egress rules to a security group.
     Allow(Allow),
-    /// Delete rules. Connections that only they have allowed end at once.
+    /// Delete rules. Connections allowed only by them are dropped immediately.
     Disallow {
-        /// Their ids, as `photon net group show` shows them.
+        /// Rule IDs, as shown by `photon net group show`.
         #[arg(value_name = "RULE", required = true)]
         rules: Vec<String>,
         #[command(flatten)]
@@ -65,19 +65,19 @@ pub(super) enum GroupVerb {
     },
 }
 
-/// A security group as it shall be.
+/// Specification of a security group.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Group name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// What everybody may send to its ports, such as tcp:443. Repeat the option for more, or put commas between them.
+    /// Ingress traffic to allow from anywhere, e.g. tcp:443. Repeatable or comma-separated.
     #[arg(long = "allow", value_name = "TRAFFIC", value_parser = rule::traffic, value_delimiter = ',')]
     allowed: Vec<Traffic>,
-    /// Let its ports send nothing but answers, until you allow more.
+    /// Deny all egress except replies, until rules allow more.
     #[arg(long)]
     no_egress: bool,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
@@ -87,20 +87,19 @@ pub(super) struct Create {
 /// New rules.
 #[derive(Debug, Args)]
 pub(super) struct Allow {
-    /// The security group's name or id.
+    /// Security group name or ID.
     group: String,
-    /// What may pass: tcp or udp, with ports if you like, such as tcp:80 or tcp:8000-8100; icmp or icmpv6, with a type if you like, such as
-    /// icmp:8; all; or the number of a protocol.
+    /// Traffic to allow: tcp or udp with optional ports (tcp:80, tcp:8000-8100); icmp or icmpv6 with an optional type (icmp:8); all; or a
+    /// protocol number.
     #[arg(value_parser = rule::traffic, required = true)]
     traffic: Vec<Traffic>,
-    /// Who may send it to the ports of the group: a network, such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeat the option for
-    /// more. Default: all.
+    /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeatable. Default: all.
     #[arg(long, value_name = "WHOM", value_parser = rule::remote, value_delimiter = ',')]
     from: Vec<Remote>,
-    /// To whom the ports of the group may send it.
+    /// Egress destination.
     #[arg(long, value_name = "WHOM", value_parser = rule::remote, value_delimiter = ',', conflicts_with = "from")]
     to: Vec<Remote>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
     #[command(flatten)]

@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::{Session, answer};
 use crate::outcome::report;
 
-/// Verbs on machines.
+/// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
 pub(super) enum MachineVerb {
-    /// List the machines, with the last change that each works by, how many of its ports do not work, and how many packets it has dropped.
+    /// List nodes with their applied version and counts of failed ports and dropped packets.
     List,
-    /// Forget a machine that is gone for good, so that nobody waits for it.
+    /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Its name, as `photon net machine list` shows it.
+        /// Node name, as shown by `photon net machine list`.
         machine: String,
     },
 }

@@ -24,34 +24,34 @@ use super::{
 };
 use crate::outcome::report;
 
-/// A network as it shall be.
+/// Specification of a network.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name, and that of its first subnet.
+    /// Name of the network and its first subnet.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// Addresses for its ports, such as 10.0.0.0/24. Repeat the option for more, or put commas between them.
+    /// Subnet CIDR, e.g. 10.0.0.0/24. Repeatable or comma-separated.
     #[arg(long = "subnet", value_name = "CIDR", value_parser = given::cidr, value_delimiter = ',')]
     subnets: Vec<String>,
-    /// Hand out only these addresses, such as those that nobody else has in a LAN. Default: all of each subnet.
+    /// Allocation range, e.g. the unused addresses of a LAN. Default: all of each subnet.
     #[arg(long = "range", value_name = "FIRST-LAST", value_parser = given::range, value_delimiter = ',', requires = "subnets")]
     ranges: Vec<AddressRange>,
-    /// Let routers and floating IPs lead there. Only for operators, as the next ones.
+    /// Mark as an external network for routers and floating IPs. Operators only.
     #[arg(long)]
     external: bool,
-    /// Let all projects have ports in it.
+    /// Allow all projects to create ports in the network. Operators only.
     #[arg(long)]
     shared: bool,
-    /// Make it a part of the network that the machines have under this name in their configuration, such as the office's LAN.
+    /// Physical network to attach to, as named in the nodes' configuration, e.g. an office LAN. Operators only.
     #[arg(long, value_name = "NAME")]
     physical: Option<String>,
-    /// Its VLAN there, from 1 to 4094. Default: untagged.
+    /// VLAN ID on the physical network, 1 to 4094. Operators only. Default: untagged.
     #[arg(long, value_name = "NUMBER", requires = "physical")]
     vlan: Option<u32>,
-    /// Let new ports send from any address, and put them into no security groups.
+    /// Disable source address checks and security groups for new ports.
     #[arg(long)]
     no_port_security: bool,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
@@ -60,18 +60,18 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of a network.
+/// Changes to a network.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Network name or ID.
     network: String,
-    /// Whether routers and floating IPs lead there. Only for operators, as the next one.
+    /// Whether this is an external network for routers and floating IPs. Operators only.
     #[arg(long, value_name = "true|false")]
     external: Option<bool>,
-    /// Whether all projects may have ports in it.
+    /// Whether all projects may create ports in the network. Operators only.
     #[arg(long, value_name = "true|false")]
     shared: Option<bool>,
-    /// Whether new ports may only send from their own addresses, and are in security groups.
+    /// Whether source address checks and security groups apply to new ports.
     #[arg(long, value_name = "true|false")]
     port_security: Option<bool>,
     #[command(flatten)]
@@ -80,19 +80,19 @@ pub(super) struct Update {
     change: Change,
 }
 
-/// What can be set for each network.
+/// Settings of a network.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Most bytes of an IP packet, from 68 (1280 with IPv6) to 9000. Guests are told. Default: what fits between the machines.
+    /// MTU advertised to guests, from 68 (1280 with IPv6) to 9000. Default: the largest that fits between nodes.
     #[arg(long, value_name = "BYTES")]
     mtu: Option<u32>,
-    /// The zone in which ports have names. Default: the cloud's.
+    /// DNS zone for port names. Default: the cloud's zone.
     #[arg(long, value_name = "ZONE")]
     dns_domain: Option<String>,
-    /// Whether it is written down which flows its ports have, for `photon net flows`. Default: true.
+    /// Whether to log flows for `photon net flows`. Default: true.
     #[arg(long, value_name = "true|false")]
     flow_records: Option<bool>,
-    /// Whether guests reach the outside from the address of their node, without a router. Default: false.
+    /// Whether guests get outbound access by NAT to their node's address, without a router. Default: false.
     #[arg(long, value_name = "true|false")]
     nat: Option<bool>,
 }
@@ -100,9 +100,9 @@ struct Settings {
 /// Which network goes.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
-    /// Its name or id.
+    /// Network name or ID.
     network: String,
-    /// Do not ask.
+    /// Skip confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -13,31 +13,31 @@ use crate::outcome::report;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("place").required(true))]
 pub(super) struct Plug {
-    /// The port's name or id.
+    /// Port name or ID.
     #[arg(required_unless_present = "new", conflicts_with = "new")]
     port: Option<String>,
-    /// Create a port in this network for it: the network's name or id.
+    /// Create a new port in this network (name or ID).
     #[arg(long, value_name = "NETWORK")]
     new: Option<String>,
-    /// The new port's name. Default: that of the namespace or the device.
+    /// Name of the new port. Default: the namespace or device name.
     #[arg(long, conflicts_with = "port")]
     name: Option<String>,
-    /// A security group that the new port is in. Repeat the option for more. Default: the group named `default`.
+    /// Security group for the new port. Repeatable. Default: the group named `default`.
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',', conflicts_with = "port")]
     groups: Vec<String>,
-    /// Give the port to this network namespace: its name, as `ip netns` has it, or its file.
+    /// Network namespace to attach to: its `ip netns` name or its path.
     #[arg(long, value_name = "NAME", group = "place")]
     namespace: Option<String>,
-    /// Give the port to the virtual machine that opens this device. With an empty text, PrismNET gives the device a name.
+    /// TAP device to attach to, for a virtual machine to open. With an empty string, PrismNET chooses the name.
     #[arg(long, value_name = "DEVICE", group = "place")]
     tap: Option<String>,
-    /// What the interface is called in the namespace. Default: eth0.
+    /// Interface name inside the namespace. Default: eth0.
     #[arg(long, value_name = "NAME", conflicts_with = "tap")]
     interface: Option<String>,
-    /// The number of the user who may open the device. Default: 0, which is root.
+    /// UID allowed to open the device. Default: 0 (root).
     #[arg(long, value_name = "UID", conflicts_with = "namespace")]
     user: Option<u32>,
-    /// The machine where that is. Default: the one that the context names.
+    /// Node with the namespace or device. Default: the node in the context.
     #[arg(long, value_name = "NAME")]
     machine: Option<String>,
     #[command(flatten)]
@@ -47,7 +47,7 @@ pub(super) struct Plug {
 /// Which port is taken back.
 #[derive(Debug, Args)]
 pub(super) struct Unplug {
-    /// The port's name or id.
+    /// Port name or ID.
     port: String,
     #[command(flatten)]
     wait: Wait,

@@ -21,29 +21,29 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on ports.
+/// Subcommands for ports.
 #[derive(Debug, Subcommand)]
 pub(super) enum PortVerb {
-    /// Create a port. `photon net plug` gives it to somebody.
+    /// Create a port. Attach it with `photon net plug`.
     Create(Create),
-    /// List the ports.
+    /// List ports.
     List {
-        /// Only those of this network: its name or id.
+        /// Filter by network name or ID.
         #[arg(default_value = "", hide_default_value = true)]
         network: String,
     },
-    /// Show whether a port works, machine by machine, and why not.
+    /// Show a port's status on each node, with failure reasons.
     Show {
-        /// Its name or id.
+        /// Port name or ID.
         port: String,
     },
-    /// Change a port's addresses, its groups, or what it may send from.
+    /// Update a port's addresses, security groups or allowed source addresses.
     Update(Update),
-    /// Delete a port, and take it from where it is plugged in; on a terminal it asks first.
+    /// Detach and delete a port. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Port name or ID.
         port: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -51,18 +51,18 @@ pub(super) enum PortVerb {
     },
 }
 
-/// A port as it shall be.
+/// Specification of a port.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// The network's name or id.
+    /// Network name or ID.
     network: String,
-    /// Its name.
+    /// Port name.
     #[arg(value_name = "NAME", conflicts_with = "name")]
     called: Option<String>,
-    /// The same as an option.
+    /// Port name, as an alternative to the positional argument.
     #[arg(long)]
     name: Option<String>,
-    /// Let it send from any address, and put it into no security groups.
+    /// Disable source address checks and security groups.
     #[arg(long, conflicts_with = "groups")]
     no_port_security: bool,
     #[command(flatten)]
@@ -71,12 +71,12 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of a port.
+/// Changes to a port.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Port name or ID.
     port: String,
-    /// Whether it may only send from its own addresses, and is in security groups.
+    /// Whether source address checks and security groups apply.
     #[arg(long, value_name = "true|false")]
     port_security: Option<bool>,
     #[command(flatten)]
@@ -85,25 +85,23 @@ pub(super) struct Update {
     change: Change,
 }
 
-/// What can be set for each port. Lists replace those that there are.
+/// Port settings. Lists replace the existing ones.
 #[derive(Debug, Args)]
 struct Settings {
-    /// An address that it gets. Repeat the option for more. Default: one of IPv4 and one of IPv6, if the network has both, and
-    /// all that guests make themselves.
+    /// Fixed IP address. Repeatable. Default: one IPv4 and one IPv6 address if the network has both, plus all SLAAC addresses.
     #[arg(long = "address", value_name = "ADDRESS", value_parser = given::address, value_delimiter = ',')]
     addresses: Vec<String>,
-    /// A subnet of which it gets an address: its name or id. Repeat the option for more. One subnet and one --address belong together.
+    /// Subnet to allocate an address from (name or ID). Repeatable. A single subnet and a single --address form a pair.
     #[arg(long = "subnet", value_name = "SUBNET", value_delimiter = ',')]
     subnets: Vec<String>,
-    /// Its MAC address. Default: one that is free.
+    /// MAC address. Default: an unused one.
     #[arg(long, value_name = "MAC")]
     mac: Option<String>,
-    /// A security group that it is in: its name or id. Repeat the option for more; an empty text stands for none. Default: the group
-    /// named `default`.
+    /// Security group name or ID. Repeatable; an empty string means none. Default: the group named `default`.
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
     groups: Vec<String>,
-    /// An address or a network from which it may send as well, and which it may share with other ports. Repeat the option for more; an
-    /// empty text stands for none. For another MAC address: 10.0.0.100=00:00:5e:00:01:07.
+    /// Additional allowed source address or CIDR, which other ports may share. Repeatable; an empty string means none. With another MAC
+    /// address: 10.0.0.100=00:00:5e:00:01:07.
     #[arg(
         long = "allow-address",
         value_name = "ADDRESS[=MAC]",
@@ -111,7 +109,7 @@ struct Settings {
         value_delimiter = ','
     )]
     allowed: Vec<AllowedAddress>,
-    /// Its name in the network's zone.
+    /// DNS name in the network's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
 }

@@ -22,25 +22,25 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on routers.
+/// Subcommands for routers.
 #[derive(Debug, Subcommand)]
 pub(super) enum RouterVerb {
     /// Create a router with its connections.
     Create(Create),
-    /// List the routers.
+    /// List routers.
     List,
     /// Show a router.
     Show {
-        /// Its name or id.
+        /// Router name or ID.
         router: String,
     },
     /// Connect a subnet to a router.
     Connect {
-        /// The router's name or id.
+        /// Router name or ID.
         router: String,
-        /// The subnet's name or id. A network's first subnet has the network's name.
+        /// Subnet name or ID. A network's first subnet has the network's name.
         subnet: String,
-        /// A port that the router takes over, with its address. Default: a new one with the address of the subnet's gateway.
+        /// Existing port to use as the router interface, with its address. Default: a new port with the subnet's gateway address.
         #[arg(long, value_name = "PORT", default_value = "", hide_default_value = true)]
         port: String,
         #[command(flatten)]
@@ -48,20 +48,20 @@ pub(super) enum RouterVerb {
     },
     /// Disconnect a subnet from a router.
     Disconnect {
-        /// The router's name or id.
+        /// Router name or ID.
         router: String,
-        /// The subnet's name or id.
+        /// Subnet name or ID.
         subnet: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Change where a router leads, rename it, or turn it off and on.
+    /// Update a router's external network, routes or name, or enable or disable it.
     Update(Update),
-    /// Delete a router; on a terminal it asks first. No subnet may be connected to it.
+    /// Delete a router that has no connected subnets. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Router name or ID.
         router: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -69,19 +69,19 @@ pub(super) enum RouterVerb {
     },
 }
 
-/// A router as it shall be.
+/// Specification of a router.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Router name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// A subnet that it connects: its name or id. Repeat the option for more. A network's first subnet has the network's name.
+    /// Subnet to connect (name or ID). Repeatable. A network's first subnet has the network's name.
     #[arg(long = "subnet", value_name = "SUBNET", value_delimiter = ',')]
     subnets: Vec<String>,
-    /// Let nobody outside who has no floating IP, in place of lending them the router's address.
+    /// Disable SNAT to the router's address: only ports with a floating IP get external access.
     #[arg(long, requires = "external")]
     no_snat: bool,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
@@ -90,12 +90,12 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of a router.
+/// Changes to a router.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Router name or ID.
     router: String,
-    /// Whether those who have no floating IP get outside, from the router's address.
+    /// Whether ports without a floating IP get external access by SNAT to the router's address.
     #[arg(long, value_name = "true|false")]
     snat: Option<bool>,
     #[command(flatten)]
@@ -104,17 +104,16 @@ pub(super) struct Update {
     change: Change,
 }
 
-/// What can be set for each router.
+/// Settings of a router.
 #[derive(Debug, Args)]
 struct Settings {
-    /// The external network that it leads to: its name or id. An empty text stands for none.
+    /// External network name or ID. An empty string means none.
     #[arg(long, value_name = "NETWORK")]
     external: Option<String>,
-    /// The router's address there. Default: one that is free.
+    /// The router's external IP. Default: any free address.
     #[arg(long, value_name = "ADDRESS", value_parser = given::address)]
     external_address: Option<String>,
-    /// Send what is for another network to an address, such as 10.9.0.0/16=10.0.0.9. Repeat the option for more. They replace those that
-    /// there are; an empty text takes all away.
+    /// Static route, e.g. 10.9.0.0/16=10.0.0.9. Replaces the existing routes. Repeatable; an empty string clears the list.
     #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = given::route, value_delimiter = ',')]
     routes: Vec<Route>,
 }

@@ -22,24 +22,24 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on subnets.
+/// Subcommands for subnets.
 #[derive(Debug, Subcommand)]
 pub(super) enum SubnetVerb {
-    /// Give a network more addresses.
+    /// Add a subnet to a network.
     Create(Create),
-    /// List the subnets.
+    /// List subnets.
     List {
-        /// Only those of this network: its name or id.
+        /// Filter by network name or ID.
         #[arg(default_value = "", hide_default_value = true)]
         network: String,
     },
-    /// Change what ports get and guests are told.
+    /// Update a subnet's address allocation and guest network settings.
     Update(Update),
-    /// Delete a subnet; on a terminal it asks first. No port may have one of its addresses.
+    /// Delete a subnet whose addresses no port uses. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Subnet name or ID.
         subnet: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -47,18 +47,18 @@ pub(super) enum SubnetVerb {
     },
 }
 
-/// A subnet as it shall be.
+/// Specification of a subnet.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// The network's name or id.
+    /// Network name or ID.
     network: String,
-    /// The addresses, such as 10.0.1.0/24.
+    /// Subnet CIDR, e.g. 10.0.1.0/24.
     #[arg(value_parser = given::cidr)]
     cidr: String,
-    /// Its name. Default: the network and the first address, such as shop-10.0.1.0.
+    /// Subnet name. Default: the network name and first address, e.g. shop-10.0.1.0.
     #[arg(long)]
     name: Option<String>,
-    /// Do not tell guests their addresses.
+    /// Disable DHCP.
     #[arg(long)]
     no_dhcp: bool,
     #[command(flatten)]
@@ -67,12 +67,12 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What changes of a subnet.
+/// Changes to a subnet.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Subnet name or ID.
     subnet: String,
-    /// Whether guests are told their addresses.
+    /// Whether DHCP is enabled.
     #[arg(long, value_name = "true|false")]
     dhcp: Option<bool>,
     #[command(flatten)]
@@ -83,34 +83,34 @@ pub(super) struct Update {
     terms: Terms,
 }
 
-/// What can be set for each subnet.
+/// Settings of a subnet.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Where ports send what is for other networks, or none. Default: the first address.
+    /// Gateway address, or none. Default: the first address.
     #[arg(long, value_name = "ADDRESS", value_parser = given::gateway)]
     gateway: Option<String>,
-    /// Ports that ask for no address get one of these, such as 10.0.1.10-10.0.1.99. Repeat the option for more. Default: all.
+    /// Range for automatic address allocation, e.g. 10.0.1.10-10.0.1.99. Repeatable. Default: the whole subnet.
     #[arg(long = "range", value_name = "FIRST-LAST", value_parser = given::range, value_delimiter = ',')]
     ranges: Vec<AddressRange>,
-    /// A name server for the guests. Repeat the option for more; an empty text stands for the cloud's own. Default: the cloud's own.
+    /// DNS server for guests. Repeatable. Default, or with an empty string: the cloud's DNS server.
     #[arg(long, value_name = "ADDRESS", value_parser = given::address, value_delimiter = ',')]
     dns: Vec<String>,
-    /// Tell guests who forwards to another network, such as 10.9.0.0/16=10.0.1.9. Repeat the option for more; an empty text takes all away.
+    /// Route to advertise to guests, e.g. 10.9.0.0/16=10.0.1.9. Repeatable; an empty string clears the list.
     #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = given::route, value_delimiter = ',')]
     routes: Vec<Route>,
-    /// How guests get addresses of IPv6. Default: stateful.
+    /// IPv6 address mode. Default: stateful.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     ipv6_mode: Option<Mode>,
 }
 
-/// How guests get addresses of IPv6.
+/// IPv6 address mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// By DHCPv6.
+    /// Addresses from DHCPv6.
     Stateful,
-    /// They make their own, and DHCPv6 has the rest.
+    /// Addresses from SLAAC, other settings from DHCPv6.
     Stateless,
-    /// They make their own, and there is no DHCPv6.
+    /// SLAAC without DHCPv6.
     Slaac,
 }
 

@@ -14,11 +14,11 @@ use super::{
 /// Which packet is tried.
 #[derive(Debug, Args)]
 pub(super) struct Trace {
-    /// Who would send it: a port's name, id or address.
+    /// Source: a port name, ID or address.
     from: String,
-    /// Who would get it: a port's name or id, or any address.
+    /// Destination: a port name or ID, or any address.
     to: String,
-    /// What it is: a port of TCP, such as 443, or tcp:443, udp:53 or icmp.
+    /// Traffic: a TCP port such as 443, or tcp:443, udp:53 or icmp.
     #[arg(value_parser = traffic)]
     traffic: Traffic,
 }

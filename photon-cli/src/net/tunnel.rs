@@ -22,7 +22,7 @@ const CHUNKS_AHEAD: usize = 16;
 /// Where a tunnel leads.
 #[derive(Debug, Args)]
 pub(crate) struct Connect {
-    /// The guest's port in its network: the name or id.
+    /// Name or ID of the guest's network port.
     pub(crate) port: String,
     /// The TCP port, such as 22.
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]

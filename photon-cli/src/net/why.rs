@@ -21,11 +21,11 @@ const ICMPV6: u32 = 58;
 /// Who sends what to whom.
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// Who sends: a port's name, id or address, an address outside, `host` for the nodes, or lb:NAME for a load balancer.
+    /// Source: a port name, ID or address, an external address, `host` for the nodes, or lb:NAME for a load balancer.
     from: String,
-    /// Who is to get it. From a port, any address will do.
+    /// Destination. May be any address if the source is a port.
     to: String,
-    /// What is sent: a port of TCP, such as 443, or tcp:443, udp:53, sctp:3868 or icmp.
+    /// Traffic: a TCP port such as 443, or tcp:443, udp:53, sctp:3868 or icmp.
     #[arg(value_parser = traffic)]
     traffic: Traffic,
 }

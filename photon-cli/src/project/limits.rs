@@ -20,37 +20,37 @@ use crate::{
     output::{Output, Row, line, remark},
 };
 
-/// How much a project may have. What is not given stays as it is.
+/// Project quotas. Omitted ones are unchanged.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limits").required(true).multiple(true))]
 pub(crate) struct Limit {
-    /// Its name or id.
+    /// Project name or ID.
     project: String,
-    /// Most buckets.
+    /// Maximum number of buckets.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     buckets: Option<u64>,
-    /// Most access keys.
+    /// Maximum number of access keys.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     access_keys: Option<u64>,
-    /// Most data in all its buckets together, such as 500G, or `unlimited`.
+    /// Maximum total size of all buckets, e.g. 500G, or `unlimited`.
     #[arg(long, value_name = "SIZE", group = "limits", value_parser = |text: &str| unlimited_or(text, parse_size))]
     storage: Option<u64>,
-    /// Most objects in all its buckets together, or `unlimited`.
+    /// Maximum number of objects across all buckets, or `unlimited`.
     #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| unlimited_or(text, str::parse))]
     objects: Option<u64>,
-    /// Most load balancers.
+    /// Maximum number of load balancers.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     load_balancers: Option<u64>,
-    /// Most listeners of load balancers.
+    /// Maximum number of load balancer listeners.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     listeners: Option<u64>,
-    /// Most pools of load balancers.
+    /// Maximum number of load balancer pools.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     pools: Option<u64>,
-    /// Most members of all pools together.
+    /// Maximum number of members across all pools.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     members: Option<u64>,
-    /// Most certificates of load balancers.
+    /// Maximum number of load balancer certificates.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     certificates: Option<u64>,
     #[command(flatten)]

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 pub(crate) struct Change {
     #[command(flatten)]
     pub(crate) naming: Naming,
-    /// Turn it on or off.
+    /// Enable or disable the resource.
     #[arg(long, value_enum)]
     pub(crate) state: Option<State>,
     #[command(flatten)]
@@ -17,10 +17,10 @@ pub(crate) struct Change {
 /// What something is called.
 #[derive(Debug, Args)]
 pub(crate) struct Naming {
-    /// Give it another name.
+    /// New name.
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     pub(crate) description: Option<String>,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Naming {
 /// Under which condition something is changed, and what is waited for.
 #[derive(Debug, Args)]
 pub(crate) struct Terms {
-    /// Only if it is still at this version, which `--output json` shows.
+    /// Only if the resource is still at this version, as shown by `--output json`.
     #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true)]
     pub(crate) if_version: u64,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(crate) struct Terms {
 /// Whether to wait.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
-    /// Return at once, and not when every machine works by the change.
+    /// Do not wait for all nodes to apply the change.
     #[arg(long)]
     pub(crate) no_wait: bool,
 }
@@ -46,9 +46,9 @@ pub(crate) struct Wait {
 /// Whether something is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum State {
-    /// It is used.
+    /// Enabled.
     On,
-    /// It stays as it is, and is not used.
+    /// Disabled; the configuration is kept.
     Off,
 }
 

@@ -17,24 +17,24 @@ use super::{
 };
 use crate::{connect::LightningStor, outcome::report};
 
-/// Verbs on buckets.
+/// Subcommands for buckets.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BucketVerb {
-    /// List the buckets.
+    /// List buckets.
     List,
-    /// Create a bucket, e.g. `photon storage bucket create backups`. One that is there already stays as it is.
+    /// Create a bucket, e.g. `photon storage bucket create backups`. An existing bucket is left unchanged.
     Create {
-        /// Its name: 3 to 63 lower-case letters, digits, dots and hyphens.
+        /// Bucket name: 3 to 63 lower-case letters, digits, dots and hyphens.
         bucket: String,
     },
     /// Delete a bucket, which must be empty.
     Delete {
-        /// Its name.
+        /// Bucket name.
         bucket: String,
-        /// Delete all objects in it first, with their versions; on a terminal it asks.
+        /// Delete all objects and their versions first. Asks for confirmation on a terminal.
         #[arg(long, short, alias = "cascade")]
         recursive: bool,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },

@@ -19,30 +19,30 @@ use crate::{connect::LightningStor, outcome::report};
 /// Between two looks at how far a disk is.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Verbs on disks.
+/// Subcommands for disks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DiskVerb {
-    /// List the disks with their share of the data. FILLING is what a disk does not have yet.
+    /// List disks and their share of the data. FILLING is the data a disk has yet to receive.
     List,
-    /// Move all data of a disk to the others, and wait until they have it.
+    /// Move all of a disk's data to other disks and wait for completion.
     Drain {
-        /// Its id, as `photon storage disk list` shows it.
+        /// Disk ID, as shown by `photon storage disk list`.
         id: String,
-        /// Return at once; the data moves all the same.
+        /// Return immediately and drain in the background.
         #[arg(long)]
         no_wait: bool,
-        /// Use the disk again instead.
+        /// Return the disk to service.
         #[arg(long)]
         cancel: bool,
         /// Drain it even if the remaining disks then keep fewer copies.
         #[arg(long, conflicts_with = "cancel")]
         reduce_redundancy: bool,
     },
-    /// Forget a disk that is empty after `drain`, or gone for good.
+    /// Remove a drained or permanently lost disk.
     Remove {
-        /// Its id, as `photon storage disk list` shows it.
+        /// Disk ID, as shown by `photon storage disk list`.
         id: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },

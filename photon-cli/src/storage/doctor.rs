@@ -26,7 +26,7 @@ const TOLD_EVERY: Duration = Duration::from_secs(60);
 /// How thoroughly to look.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// Read all data and check it as well, so many MiB a second (256 if you do not say).
+    /// Also read and verify all data, at this rate in MiB/s (256 if no value is given).
     #[arg(
         long,
         value_name = "MIB_PER_S",

@@ -31,22 +31,22 @@ const SESSION: &str = "AWS_SESSION_TOKEN";
 /// Another S3, and what is wanted of it.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// The buckets; default: all that the access key can list.
+    /// Buckets to import. Default: all that the access key can list.
     #[arg(value_name = "BUCKET")]
     buckets: Vec<String>,
-    /// Address of the other S3.
+    /// Source S3 endpoint.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// An access key of the other S3, which may read the buckets.
+    /// Source access key with read access to the buckets.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID", hide_env_values = true)]
     access_key: String,
-    /// File with the secret of the access key; default: what AWS_SECRET_ACCESS_KEY says.
+    /// Secret key file. Default: the `AWS_SECRET_ACCESS_KEY` environment variable.
     #[arg(long, value_name = "FILE")]
     secret_key_file: Option<PathBuf>,
-    /// Region of the other S3.
+    /// Source region.
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     region: String,
-    /// CA of the other S3 (PEM); default: those that this machine believes.
+    /// CA certificate for the source (PEM). Default: the system trust store.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 }

@@ -13,24 +13,24 @@ use serde::Serialize;
 use super::known;
 use crate::{connect::LightningStor, outcome::report};
 
-/// Verbs on access keys.
+/// Subcommands for access keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyVerb {
-    /// Create an access key, and print what to put into ~/.aws/config. The secret is shown this once.
+    /// Create an access key and print the settings for ~/.aws/config. The secret is shown only once.
     Create(Create),
-    /// List the access keys, without their secrets.
+    /// List access keys, without their secrets.
     List,
-    /// Delete an access key. Within seconds, nothing accepts it any more.
+    /// Delete an access key. Takes effect within seconds.
     Delete {
-        /// Its id, which begins with PK.
+        /// Access key ID, starting with PK.
         id: String,
     },
 }
 
-/// An access key as it shall be.
+/// Specification of an access key.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// What it is for; the list shows it.
+    /// Comment shown in the key list.
     #[arg(long, default_value = "")]
     comment: String,
 }

@@ -26,30 +26,30 @@ use super::{
 };
 use crate::{connect::LightningStor, outcome::report};
 
-/// Verbs on objects.
+/// Subcommands for objects.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ObjectVerb {
     /// List the objects of a bucket, e.g. `photon storage object list backups 2026/`.
     List {
-        /// The bucket.
+        /// Bucket name.
         bucket: String,
-        /// Only objects whose keys begin with this.
+        /// Filter by key prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Store files, e.g. `photon storage object put photo.jpg backups/2026/`.
+    /// Upload files, e.g. `photon storage object put photo.jpg backups/2026/`.
     Put(put::Put),
-    /// Fetch an object, e.g. `photon storage object get backups/2026/photo.jpg`.
+    /// Download an object, e.g. `photon storage object get backups/2026/photo.jpg`.
     Get(get::Get),
     /// Delete an object, e.g. `photon storage object delete backups/2026/photo.jpg`.
     Delete {
         /// The object: BUCKET/KEY.
         #[arg(value_name = "BUCKET/KEY")]
         object: String,
-        /// Delete all objects below this name; on a terminal it asks.
+        /// Delete all objects under this path. Asks for confirmation on a terminal.
         #[arg(long, short)]
         recursive: bool,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },

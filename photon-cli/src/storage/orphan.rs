@@ -13,16 +13,16 @@ use tonic::Status;
 
 use crate::{backup::shown_time, connect::LightningStor};
 
-/// Verbs on orphans.
+/// Subcommands for orphans.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the orphans, the newest first.
+    /// List orphans, newest first.
     List,
-    /// Make objects of orphans again. No object is replaced: a key that is taken gets `.recovered-ID` appended.
+    /// Recover orphans as objects. Never overwrites: if the key exists, `.recovered-ID` is appended.
     Recover {
         #[command(flatten)]
         which: Which,
-        /// Recover into this bucket instead of each object's own.
+        /// Recover into this bucket instead of the original one.
         #[arg(long)]
         bucket: Option<String>,
     },
@@ -30,7 +30,7 @@ pub(crate) enum Verb {
     Discard {
         #[command(flatten)]
         which: Which,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -39,7 +39,7 @@ pub(crate) enum Verb {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Which {
-    /// Their ids, as `photon storage orphan list` shows them.
+    /// Orphan IDs, as shown by `photon storage orphan list`.
     ids: Vec<String>,
     /// All orphans.
     #[arg(long)]

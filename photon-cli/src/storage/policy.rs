@@ -28,37 +28,37 @@ const EVERYBODY: &str = "PhotonEverybodyReads";
 /// Stdin, as a file's name.
 const STDIN: &str = "-";
 
-/// Verbs on policies of buckets.
+/// Subcommands for policies of buckets.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyVerb {
     /// Show the policy of a bucket.
     Show {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
     },
-    /// Give a bucket a policy, in place of the one that it has.
+    /// Set or replace a bucket's policy.
     Set {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
-        /// The policy, in JSON as AWS has it; - is stdin.
+        /// Policy file in AWS JSON format; - reads stdin.
         file: PathBuf,
     },
-    /// Delete the policy of a bucket. Only the access keys of its project may use it then.
+    /// Delete a bucket's policy, restricting access to its project's access keys.
     Delete {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
     },
-    /// Let everybody read objects, without an access key. What else the policy says stays.
+    /// Allow anonymous reads of objects. Other policy statements are kept.
     Public {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
-        /// Only objects whose keys begin with this, such as public/.
+        /// Only objects with this key prefix, e.g. public/.
         #[arg(long, default_value = "", hide_default_value = true, value_parser = parse_prefix)]
         prefix: String,
     },
-    /// Take back what `public` has allowed, and block public access, as in a new bucket.
+    /// Undo `public` and block public access, as in a new bucket.
     Private {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
     },
 }

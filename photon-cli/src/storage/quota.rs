@@ -7,24 +7,23 @@ use lightningstor_proto::v1::{Quota, SetBucketQuotaRequest};
 use super::size::parse_size;
 use crate::{connect::LightningStor, outcome::report};
 
-/// Verbs on quotas.
+/// Subcommands for quotas.
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuotaVerb {
-    /// Limit a bucket's size, its number of objects, or both, in place of its earlier quota. What it holds beyond that stays, but it
-    /// cannot grow.
+    /// Replace a bucket's quota on size, object count or both. A bucket over quota keeps its data but cannot grow.
     Set {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
-        /// Most bytes of all objects with their versions, such as 500GB, 100GiB or 1.5TiB.
+        /// Maximum total size of all object versions, e.g. 500GB, 100GiB or 1.5TiB.
         #[arg(long, value_parser = parse_size, required_unless_present = "objects")]
         size: Option<u64>,
-        /// Most objects; each version counts.
+        /// Maximum number of objects; each version counts.
         #[arg(long)]
         objects: Option<u64>,
     },
-    /// Let a bucket grow without a limit.
+    /// Remove a bucket's quota.
     Remove {
-        /// The bucket's name.
+        /// Bucket name.
         bucket: String,
     },
 }

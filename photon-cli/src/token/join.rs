@@ -18,10 +18,11 @@ use crate::{
 /// What a join token is good for.
 #[derive(Debug, Args)]
 pub(crate) struct Ticket {
-    /// The machine may hold the data of FlareDB and ChainFire, at once if fewer than three do, and else later. It gets the key of the cloud's CA then.
+    /// Allow the node to become a FlareDB and ChainFire voter: immediately if there are fewer than three, otherwise later. It then
+    /// receives the cloud's CA key.
     #[arg(long, requires = "join")]
     voter: bool,
-    /// How many machines the join token lets in.
+    /// Number of nodes that may join with the token.
     #[arg(long, requires = "join", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     uses: u32,
     /// Minutes until the join token expires.

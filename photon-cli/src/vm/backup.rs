@@ -18,7 +18,7 @@ use crate::{connect::PrismNet, dns::told::utc, outcome::report};
 
 #[derive(Debug, Args)]
 pub(super) struct Backups {
-    /// Where the backups are, as `photon vm backup target list` shows it.
+    /// Backup target, as shown by `photon vm backup target list`.
     #[arg(long, global = true, value_name = "NAME", default_value = "local")]
     target: String,
     #[command(subcommand)]
@@ -27,49 +27,49 @@ pub(super) struct Backups {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Back up all disks of an instance, also while it runs. Only changed data is sent.
+    /// Back up all disks of an instance, which may be running. Only changed data is sent.
     Create {
-        /// Its name or id.
+        /// Instance name or ID.
         instance: String,
     },
-    /// List the backups, also of deleted instances.
+    /// List backups, including those of deleted instances.
     List {
-        /// Only those of the instance that had this name or id.
+        /// Filter by the name or ID that the instance had.
         instance: Option<String>,
     },
     /// Create a new instance from a backup.
     Restore {
-        /// The backup's id.
+        /// Backup ID.
         backup: String,
-        /// For an instance without a boot disk: the kernel image that it boots.
+        /// Kernel image, for an instance without a boot disk.
         #[arg(long, value_name = "IMAGE")]
         kernel: Option<String>,
         #[command(flatten)]
         options: Box<launch::Options>,
     },
-    /// Delete a backup; on a terminal it asks first. All others stay complete.
+    /// Delete a backup. Other backups remain complete. Asks for confirmation on a terminal.
     Delete {
-        /// Its id.
+        /// Backup ID.
         backup: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Back up an instance regularly, beginning now.
+    /// Back up an instance periodically, starting now.
     Schedule {
-        /// Its name or id.
+        /// Instance name or ID.
         instance: String,
-        /// How often, such as 6h or 1d.
+        /// Backup interval, e.g. 6h or 1d.
         #[arg(long, value_name = "TIME", value_parser = span, required_unless_present = "off")]
         every: Option<Duration>,
-        /// How many scheduled backups are kept.
+        /// Number of scheduled backups to keep.
         #[arg(long, value_name = "NUMBER", default_value_t = 7)]
         keep: u32,
-        /// Remove the schedule. The backups stay.
+        /// Remove the schedule. Existing backups are kept.
         #[arg(long, conflicts_with = "every")]
         off: bool,
     },
-    /// Places in any S3 where backups can go: add, list, delete.
+    /// Manage backup targets in any S3 service.
     #[command(subcommand)]
     Target(Box<target::Verb>),
 }

@@ -34,12 +34,12 @@ const TYPED_AHEAD: usize = 64;
 /// What of the log is shown.
 #[derive(Debug, Args)]
 pub(super) struct Log {
-    /// The instance's name or id.
+    /// Instance name or ID.
     instance: String,
-    /// Show what it writes from now on as well, until you stop it.
+    /// Stream new output until interrupted.
     #[arg(long, short)]
     follow: bool,
-    /// Begin so much before the end, such as 4K. Default: at the beginning.
+    /// Start this far from the end, e.g. 4K. Default: the whole log.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     last: Option<u64>,
 }

@@ -25,18 +25,18 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// A program, and where it runs.
 #[derive(Debug, Args)]
 pub(super) struct Exec {
-    /// The instance's name or id.
+    /// Instance name or ID.
     instance: String,
-    /// How long the program may take, up to 1h.
+    /// Command timeout, up to 1h.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "60s")]
     patience: Duration,
-    /// How long to wait for the guest's agent, which starts when the guest does.
+    /// How long to wait for the guest agent, which starts at boot.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "60s")]
     wait: Duration,
-    /// Give the program what comes from stdin.
+    /// Pass stdin to the command.
     #[arg(long)]
     stdin: bool,
-    /// The program, and what it is given.
+    /// Command and arguments.
     #[arg(required = true, trailing_var_arg = true, value_name = "PROGRAM")]
     words: Vec<String>,
 }

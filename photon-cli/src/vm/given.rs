@@ -21,7 +21,7 @@ const STEM_CHARS_MAX: usize = 40;
 /// Under which condition something is changed.
 #[derive(Debug, Args)]
 pub(crate) struct Expected {
-    /// Only if it is still at this version, which `--output json` shows.
+    /// Only if the resource is still at this version, as shown by `--output json`.
     #[arg(long = "if-version", value_name = "VERSION", default_value_t = 0, hide_default_value = true)]
     pub(crate) version: u64,
 }

@@ -11,49 +11,49 @@ use serde::Serialize;
 use super::{Session, all, answer, called, instance, names::Names};
 use crate::outcome::report;
 
-/// Verbs on groups.
+/// Subcommands for groups.
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupVerb {
-    /// Create a group. `photon vm launch --group` puts new instances into it.
+    /// Create a placement group. Add instances with `photon vm launch --group`.
     Create(Create),
-    /// List the groups.
+    /// List groups.
     List,
-    /// Delete a group. No instance may be in it.
+    /// Delete a group that has no instances.
     Delete {
-        /// Its name or id.
+        /// Group name or ID.
         group: String,
     },
 }
 
-/// A group as it shall be.
+/// Specification of a group.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Group name.
     name: String,
-    /// How its instances are to each other.
+    /// Placement rule.
     #[arg(long, value_enum, default_value_t = Rule::Apart)]
     rule: Rule,
-    /// What counts as one place.
+    /// Failure domain that the rule applies to.
     #[arg(long, value_enum, default_value_t = Place::Machine)]
     place: Place,
-    /// Break the rule where there is no other way. Otherwise, an instance is not created then.
+    /// Make the rule best-effort. Otherwise, creating an instance fails if the rule cannot be met.
     #[arg(long)]
     soft: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Rule {
-    /// No two are at the same place.
+    /// Anti-affinity: no two instances share a failure domain.
     Apart,
-    /// All are at the same place.
+    /// Affinity: all instances share one failure domain.
     Together,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Place {
-    /// A machine.
+    /// A node.
     Machine,
-    /// All machines of a zone.
+    /// All nodes of a zone.
     Zone,
 }
 

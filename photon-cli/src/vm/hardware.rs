@@ -4,23 +4,23 @@ use clap::{Args, ValueEnum};
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
-/// What can be changed later too. That takes effect at the next start, and the CD at once.
+/// Mutable hardware settings. Changes apply at the next start; CD changes apply immediately.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Hardware")]
 pub(super) struct Devices {
-    /// An ISO image for the CD drive. An empty text ejects it.
+    /// An ISO image for the CD drive. An empty string ejects it.
     #[arg(long, value_name = "IMAGE")]
     pub(super) cdrom: Option<String>,
-    /// What is tried first at boot. Default: disk.
+    /// First boot device. Default: disk.
     #[arg(long, value_enum, ignore_case = true)]
     boot: Option<Boot>,
-    /// How disks are connected. Default: virtio, which is faster but needs a driver.
+    /// Disk bus. Default: virtio, which is faster but needs a driver.
     #[arg(long, value_enum, ignore_case = true)]
     disk_bus: Option<DiskBus>,
-    /// The model of its network cards. Default: virtio.
+    /// NIC model. Default: virtio.
     #[arg(long, value_enum, ignore_case = true)]
     nic: Option<Nic>,
-    /// A CPU model of QEMU, host, or auto. Default: auto, the features that all nodes share.
+    /// QEMU CPU model, host, or auto. Default: auto, the features common to all nodes.
     #[arg(long, value_name = "MODEL")]
     cpu_model: Option<String>,
 }
@@ -29,10 +29,10 @@ pub(super) struct Devices {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Hardware")]
 pub(super) struct Platform {
-    /// Default: bios.
+    /// Firmware type. Default: bios.
     #[arg(long, value_enum, ignore_case = true)]
     firmware: Option<Firmware>,
-    /// Give it a TPM 2.0. Needs UEFI.
+    /// Add a TPM 2.0. Requires UEFI.
     #[arg(long)]
     tpm: bool,
 }

@@ -27,17 +27,17 @@ use super::{
 };
 use crate::{image, outcome::report};
 
-/// What changes of an instance while it runs.
+/// Changes to an instance while it runs.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Its name or id.
+    /// Instance name or ID.
     instance: String,
     #[command(flatten)]
     naming: Naming,
-    /// Whether it is started elsewhere when its machine is lost. That counts from when it is started the next time.
+    /// Whether to restart the instance on another node if its node fails. Applies from the next start.
     #[arg(long, value_name = "true|false")]
     recovers: Option<bool>,
-    /// A tag in place of those that it has. Repeat the option for more; an empty text takes all away.
+    /// Tag; replaces the existing tags. Repeatable; an empty string clears the list.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
     tags: Vec<(String, String)>,
     #[command(flatten)]
@@ -50,15 +50,15 @@ pub(super) struct Update {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct Resize {
-    /// Its name or id.
+    /// Instance name or ID.
     instance: String,
-    /// Processors. It has them when it is started the next time.
+    /// Number of vCPUs. Applies at the next start.
     #[arg(long, value_name = "NUMBER", group = "what")]
     cpus: Option<u32>,
-    /// Memory, such as 2G. It has it when it is started the next time.
+    /// Memory, e.g. 2G. Applies at the next start.
     #[arg(long, value_name = "SIZE", value_parser = given::memory, group = "what")]
     memory: Option<u32>,
-    /// Size of the disk that it boots from, such as 40G. It cannot shrink. The instance has it at once.
+    /// Boot disk size, e.g. 40G. Cannot shrink. Applies immediately.
     #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "what")]
     disk: Option<u64>,
 }
@@ -66,9 +66,9 @@ pub(super) struct Resize {
 /// Which instance goes.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
-    /// Its name or id.
+    /// Instance name or ID.
     instance: String,
-    /// Do not ask.
+    /// Skip confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -21,26 +21,26 @@ const RFC_4716: &str = "---- BEGIN SSH2 PUBLIC KEY";
 /// What is in every file with a private key.
 const PRIVATE: &str = "PRIVATE KEY-----";
 
-/// Verbs on keys.
+/// Subcommands for keys.
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyVerb {
-    /// Import a public key. The private one stays with you.
+    /// Import a public key. The private key is not uploaded.
     Import(Import),
-    /// List the keys.
+    /// List keys.
     List,
     /// Delete a key. Instances that have it keep it.
     Delete {
-        /// Its name or id.
+        /// Key name or ID.
         key: String,
     },
 }
 
-/// A key as it shall be.
+/// Specification of a key.
 #[derive(Debug, Args)]
 pub(super) struct Import {
-    /// The file with the public key. Default: ~/.ssh/id_ed25519.pub, id_ecdsa.pub or id_rsa.pub.
+    /// Public key file. Default: ~/.ssh/id_ed25519.pub, id_ecdsa.pub or id_rsa.pub.
     file: Option<PathBuf>,
-    /// What it is called. Default: what stands behind the key in the file, which is usually you and your machine.
+    /// Key name. Default: the key's comment, usually your user and host name.
     #[arg(long)]
     name: Option<String>,
 }

@@ -26,21 +26,20 @@ const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const ATTEMPTS: u32 = 3;
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// An instance as it shall be.
+/// Specification of an instance.
 #[derive(Debug, Args)]
 pub(super) struct Launch {
-    /// What it is made of: the name or id of an image. Or volume: and the name of a volume, which it boots from. Or template: and the name of a
-    /// template, from which it goes on.
+    /// Image name or ID, volume:NAME to boot from a volume, or template:NAME to resume from a template.
     #[arg(value_name = "IMAGE", value_parser = given::source)]
     source: Source,
     #[command(flatten)]
     options: Options,
 }
 
-/// All but what it is made of.
+/// Launch options other than the source.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Its name, also in its networks: letters, digits and hyphens. Default: that of the image, with a number behind it.
+    /// Instance name, also used in its networks: letters, digits and hyphens. Default: the image name with a numeric suffix.
     name: Option<String>,
     #[command(flatten)]
     size: Size,
@@ -50,16 +49,16 @@ pub(super) struct Options {
     first_boot: FirstBoot,
     #[command(flatten)]
     place: Place,
-    /// A volume that it has besides: its name or id. Repeat the option for more.
+    /// Additional volume to attach (name or ID). Repeatable.
     #[arg(long = "volume", value_name = "VOLUME", value_delimiter = ',')]
     volumes: Vec<String>,
-    /// A tag. Repeat the option for more.
+    /// A tag. Repeatable.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
     tags: Vec<(String, String)>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Leave it switched off.
+    /// Create the instance without starting it.
     #[arg(long)]
     off: bool,
     #[command(flatten)]
@@ -73,13 +72,13 @@ pub(super) struct Options {
 /// How much it has.
 #[derive(Debug, Args)]
 struct Size {
-    /// Processors. Default: 1.
+    /// Number of vCPUs. Default: 1.
     #[arg(long, value_name = "NUMBER")]
     cpus: Option<u32>,
-    /// Memory, such as 512M or 2G. Default: what the image needs, or 1G.
+    /// Memory, e.g. 512M or 2G. Default: the image's minimum, or 1G.
     #[arg(long, value_name = "SIZE", value_parser = given::memory)]
     memory: Option<u32>,
-    /// Size of its disk, such as 20G. Default: that of the image. With an ISO image, this makes an empty disk.
+    /// Disk size, e.g. 20G. Default: the image size. With an ISO image, creates an empty disk.
     #[arg(long, value_name = "SIZE", value_parser = given::disk)]
     disk: Option<u64>,
 }
@@ -87,14 +86,14 @@ struct Size {
 /// Which networks it is in.
 #[derive(Debug, Args)]
 struct Wiring {
-    /// A network that it is in: its name or id; behind it, if you like, the address that it has there, and its security groups. Repeat the
-    /// option for more. Default: the project's network, or a new default network.
+    /// Network name or ID, optionally followed by an address and security groups. Repeatable. Default: the project's network, or a new
+    /// default network.
     #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = given::interface)]
     networks: Vec<InterfaceSpec>,
-    /// A port of `photon net` that it gets: its name or id. Repeat the option for more. It stays when the instance is deleted.
+    /// Existing `photon net` port to attach (name or ID). Repeatable. Kept when the instance is deleted.
     #[arg(long = "port", value_name = "PORT", value_delimiter = ',')]
     ports: Vec<String>,
-    /// Put it into no network.
+    /// Do not attach any network.
     #[arg(long, conflicts_with_all = ["networks", "ports"])]
     no_network: bool,
 }
@@ -102,11 +101,11 @@ struct Wiring {
 /// What cloud-init gets in the guest.
 #[derive(Debug, Args)]
 struct FirstBoot {
-    /// A key of `photon vm key` whose owner may log in: its name or id. Repeat the option for more. Default: in a cloud with default
-    /// networks, the key of `photon vm ssh`.
+    /// SSH key to authorize, from `photon vm key` (name or ID). Repeatable. Default: in a cloud with default networks, the key of
+    /// `photon vm ssh`.
     #[arg(long = "key", value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
-    /// A file with what cloud-init does when the instance boots for the first time.
+    /// File with cloud-init user data for the first boot.
     #[arg(long, value_name = "FILE")]
     user_data: Option<PathBuf>,
 }
@@ -114,16 +113,16 @@ struct FirstBoot {
 /// Where it is.
 #[derive(Debug, Args)]
 struct Place {
-    /// A group of `photon vm group`, which puts it near others or away from them: its name or id.
+    /// Placement group name or ID; see `photon vm group`.
     #[arg(long, value_name = "GROUP", default_value = "", hide_default_value = true)]
     group: String,
-    /// The machine that it is at. Default: one that has room.
+    /// Node to run on. Default: one with capacity.
     #[arg(long, value_name = "MACHINE", default_value = "", hide_default_value = true)]
     machine: String,
-    /// The zone that this machine is in.
+    /// Zone to run in.
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     zone: String,
-    /// Start it elsewhere when its machine is lost. Its disks are at two machines, if there are two.
+    /// Restart the instance on another node if its node fails. Its disks are mirrored on two nodes, if there are two.
     #[arg(long)]
     recovers: bool,
 }

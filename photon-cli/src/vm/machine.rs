@@ -15,29 +15,29 @@ use super::{
 };
 use crate::outcome::report;
 
-/// Verbs on machines.
+/// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MachineVerb {
-    /// List the machines, with what they have, how much of it instances have, and how processors are virtualized.
+    /// List nodes with their capacity, allocated resources and CPU accelerator.
     List,
-    /// Put no new instance at a machine. Those that are there stay.
+    /// Stop scheduling new instances on a node. Existing instances stay.
     Cordon {
-        /// Its name, as `photon vm machine list` shows it.
+        /// Node name, as shown by `photon vm machine list`.
         machine: String,
     },
-    /// Move all instances and detached volumes to other nodes, and put no new instance there.
+    /// Cordon a node and move all its instances and detached volumes to other nodes.
     Drain {
-        /// Its name.
+        /// Node name.
         machine: String,
     },
-    /// Put instances there again.
+    /// Resume scheduling instances on a node.
     Uncordon {
-        /// Its name.
+        /// Node name.
         machine: String,
     },
-    /// Forget a machine that is gone for good. No instance may be there.
+    /// Remove a permanently lost node. It must have no instances.
     Remove {
-        /// Its name.
+        /// Node name.
         machine: String,
     },
 }

@@ -19,24 +19,25 @@ use crate::outcome::report;
 pub(super) struct Move {
     #[command(flatten)]
     ends: WhichEnds,
-    /// The machine that it goes to, as `photon vm machine list` shows it. Default: one that has room. Its own machine: it stays after all.
+    /// Destination node, as shown by `photon vm machine list`. Default: one with capacity. Naming the current node keeps the instance
+    /// there.
     #[arg(default_value = "", hide_default_value = true)]
     machine: String,
-    /// How the guest gets there. Default: live where both nodes allow it; otherwise, and with --now or --patience, restart.
+    /// Migration mode. Default: live if both nodes support it; restart otherwise, or with --now or --patience.
     #[arg(long, value_enum, ignore_case = true)]
     mode: Option<Mode>,
-    /// End a move that is under way. The instance stays where it is.
+    /// Cancel a migration in progress. The instance stays on its node.
     #[arg(long, conflicts_with_all = ["machine", "mode"])]
     cancel: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Mode {
-    /// Copy its memory while it runs.
+    /// Copy memory while the instance runs.
     Live = MoveMode::Live as isize,
-    /// Pause it while its memory is copied.
+    /// Pause the instance while copying memory.
     Paused = MoveMode::Paused as isize,
-    /// Shut it down, and boot it there.
+    /// Shut the instance down and boot it on the destination.
     Restart = MoveMode::Restart as isize,
 }
 

@@ -26,7 +26,7 @@ const DRAWN_EVERY: Duration = Duration::from_millis(120);
 /// Whether to wait.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
-    /// Return at once, and not when it is done.
+    /// Do not wait for the operation to finish.
     #[arg(long)]
     pub(crate) no_wait: bool,
 }

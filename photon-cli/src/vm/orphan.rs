@@ -15,12 +15,12 @@ use uuid::Uuid;
 use super::{Session, answer};
 use crate::{backup::shown_time, failure::Misuse, outcome::report};
 
-/// Verbs on orphans.
+/// Subcommands for orphans.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// List the orphans of all nodes.
     List,
-    /// Make an orphan a volume where it lies. If it has a record, its instance moves there; otherwise it goes to --project.
+    /// Adopt an orphan as a volume on its current node. If it has a record, its instance moves there; otherwise it goes to --project.
     Adopt {
         #[command(flatten)]
         which: Which,
@@ -32,7 +32,7 @@ pub(crate) enum Verb {
     Discard {
         #[command(flatten)]
         which: Which,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -40,9 +40,9 @@ pub(crate) enum Verb {
 
 #[derive(Debug, Args)]
 pub(crate) struct Which {
-    /// Its id, as `photon vm orphan list` shows it.
+    /// Orphan ID, as shown by `photon vm orphan list`.
     id: Uuid,
-    /// The node that has it, if several do.
+    /// Node that holds the orphan, if several do.
     #[arg(long)]
     node: Option<String>,
 }

@@ -23,38 +23,38 @@ const STOP_EXAMPLES: &str = "Examples:
 /// Which instance is meant.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Its name or id.
+    /// Instance name or ID.
     pub(super) instance: String,
     #[command(flatten)]
     pub(super) wait: Wait,
 }
 
-/// The same for one that is to switch itself off first.
+/// An instance and its shutdown options.
 #[derive(Debug, Args)]
 pub(super) struct WhichEnds {
     #[command(flatten)]
     pub(super) which: Which,
-    /// Do not ask the guest, as if somebody had pulled the plug. What it has not written to its disks yet is lost.
+    /// Power off without a guest shutdown. Data not yet written to disk is lost.
     #[arg(long)]
     now: bool,
-    /// How long the guest may take to switch itself off before that is done for it. Default: 60s.
+    /// Graceful shutdown timeout before a forced power-off. Default: 60s.
     #[arg(long, value_name = "TIME", value_parser = span, conflicts_with = "now")]
     patience: Option<Duration>,
 }
 
-/// What is wanted.
+/// Power subcommands.
 #[derive(Debug, Subcommand)]
 pub(super) enum Order {
-    /// Start an instance that is off.
+    /// Start a stopped instance.
     Start(Which),
-    /// Have an instance switch itself off, and switch it off when its time is over.
+    /// Shut down an instance gracefully, forcing it off after the timeout.
     #[command(after_help = STOP_EXAMPLES)]
     Stop(WhichEnds),
-    /// The same, and start it again.
+    /// Shut down an instance as `stop` does, then start it.
     Restart(WhichEnds),
-    /// Stop an instance's processors. It keeps its memory, and goes on where it was with `resume`.
+    /// Pause an instance's vCPUs, keeping its memory. Continue with `resume`.
     Pause(Which),
-    /// Let an instance that is paused go on.
+    /// Resume a paused instance.
     Resume(Which),
 }
 

@@ -17,12 +17,12 @@ use super::{Session, answer};
 
 #[derive(Debug, Args)]
 pub(super) struct Screen {
-    /// The instance's name or id.
+    /// Instance name or ID.
     instance: String,
-    /// The port on 127.0.0.1. Default: a free one.
+    /// Port to listen on at 127.0.0.1. Default: any free port.
     #[arg(long)]
     port: Option<u16>,
-    /// Serve one client after the other until you stop it, and not just the first. Every user of this computer can connect.
+    /// Keep serving clients, one at a time, until interrupted. Any local user can connect.
     #[arg(long)]
     keep: bool,
 }

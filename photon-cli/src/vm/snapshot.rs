@@ -30,42 +30,42 @@ const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// What takes longer does not come about by waiting.
 const AT_MOST: Duration = Duration::from_secs(600);
 
-/// Verbs on snapshots.
+/// Subcommands for snapshots.
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotVerb {
-    /// Keep how all disks of an instance are now. It goes on meanwhile.
+    /// Snapshot all disks of an instance without stopping it.
     Create {
-        /// The instance's name or id.
+        /// Instance name or ID.
         instance: String,
-        /// The snapshot's name. Default: the instance's, with the time behind it.
+        /// Snapshot name. Default: the instance name and a timestamp.
         name: Option<String>,
-        /// Describe it.
+        /// Description.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         description: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// List the snapshots.
+    /// List snapshots.
     List {
-        /// Only those of this instance: its name or id.
+        /// Filter by instance name or ID.
         #[arg(default_value = "", hide_default_value = true)]
         instance: String,
     },
-    /// Take all disks of an instance back to how they were; on a terminal it asks first. The instance is off meanwhile.
+    /// Revert all disks of an instance to a snapshot. The instance is stopped during the restore. Asks for confirmation on a terminal.
     Restore {
-        /// The snapshot's name or id.
+        /// Snapshot name or ID.
         snapshot: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Delete a snapshot; on a terminal it asks first. The disks stay as they are.
+    /// Delete a snapshot. The disks are unchanged. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Snapshot name or ID.
         snapshot: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]

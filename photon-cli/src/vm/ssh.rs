@@ -33,16 +33,16 @@ const NO_OPENSSH: &str = "OpenSSH cannot be started; install its client, such as
 /// Who logs in where.
 #[derive(Debug, Args)]
 pub(super) struct Login {
-    /// The instance's name or id. Default user: the one that cloud-init has made, or root.
+    /// Instance name or ID. Default user: the one created by cloud-init, or root.
     #[arg(value_name = "[USER@]INSTANCE")]
     destination: String,
-    /// The port of its SSH server.
+    /// SSH port in the guest.
     #[arg(long, default_value_t = 22, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Wait so many seconds for a guest that is still booting.
+    /// Seconds to wait for a guest that is still booting.
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     wait_s: u16,
-    /// More options of ssh, and a command.
+    /// Additional ssh options and a remote command.
     #[arg(last = true, value_name = "ARGUMENT")]
     arguments: Vec<String>,
 }

@@ -27,18 +27,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// Where processors are emulated, large systems take minutes to boot.
 const AT_MOST: Duration = Duration::from_secs(1_800);
 
-/// Verbs on templates.
+/// Subcommands for templates.
 #[derive(Debug, Subcommand)]
 pub(super) enum TemplateVerb {
-    /// Boot an image once, and keep what it has in memory then. New instances go on from there.
+    /// Boot an image once and save its memory state. New instances resume from it.
     Create(Create),
-    /// List the templates.
+    /// List templates.
     List,
-    /// Delete a template; on a terminal it asks first. Instances that were made of it go on.
+    /// Delete a template. Instances created from it keep running. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Template name or ID.
         template: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -46,23 +46,23 @@ pub(super) enum TemplateVerb {
     },
 }
 
-/// A template as it shall be.
+/// Specification of a template.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Template name.
     name: String,
-    /// What it boots: the name or id of an image. It needs QEMU's agent, which is the package qemu-guest-agent in most systems.
+    /// Image name or ID. Must include the QEMU guest agent (qemu-guest-agent in most distributions).
     image: String,
-    /// Processors of its instances. Default: 1.
+    /// Number of vCPUs per instance. Default: 1.
     #[arg(long, value_name = "NUMBER")]
     cpus: Option<u32>,
-    /// Memory of its instances, such as 512M or 2G. Default: what the image needs, or 1G.
+    /// Memory per instance, e.g. 512M or 2G. Default: the image's minimum, or 1G.
     #[arg(long, value_name = "SIZE", value_parser = given::memory)]
     memory: Option<u32>,
-    /// What the system writes to its console when it is ready, such as "login:". Default: it is when its agent answers.
+    /// Console output that signals readiness, e.g. "login:". Default: ready when the guest agent responds.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     ready: String,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
     #[command(flatten)]

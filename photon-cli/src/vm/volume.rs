@@ -23,61 +23,61 @@ use super::{
 };
 use crate::{image, outcome::report};
 
-/// Verbs on volumes.
+/// Subcommands for volumes.
 #[derive(Debug, Subcommand)]
 pub(super) enum VolumeVerb {
-    /// Create a volume, empty or with what an image has.
+    /// Create a volume, empty or from an image.
     Create(Create),
-    /// List the volumes.
+    /// List volumes.
     List,
     /// Show a volume.
     Show {
-        /// Its name or id.
+        /// Volume name or ID.
         volume: String,
     },
-    /// Give a volume more room. An instance that has it sees that at once.
+    /// Grow a volume. An attached instance sees the new size immediately.
     Grow {
-        /// Its name or id.
+        /// Volume name or ID.
         volume: String,
-        /// Its size from now on, such as 40G. It cannot shrink.
+        /// New size, e.g. 40G. Cannot shrink.
         #[arg(value_parser = given::disk)]
         size: u64,
     },
-    /// Give a volume to an instance, also while that runs.
+    /// Attach a volume to an instance, which may be running.
     Attach {
-        /// The volume's name or id.
+        /// Volume name or ID.
         volume: String,
-        /// The instance's name or id.
+        /// Instance name or ID.
         instance: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Take a volume from the instance that has it. Unmount it there first.
+    /// Detach a volume. Unmount it in the guest first.
     Detach {
-        /// The volume's name or id.
+        /// Volume name or ID.
         volume: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Write a volume to a raw file, also while a guest uses it.
+    /// Export a volume to a raw file. The volume may be in use.
     Export {
-        /// Its name or id.
+        /// Volume name or ID.
         volume: String,
-        /// A new file, such as data.raw.
+        /// File to create, e.g. data.raw.
         file: PathBuf,
     },
     /// Move a detached volume to another node.
     Move {
-        /// Its name or id.
+        /// Volume name or ID.
         volume: String,
-        /// The node. Default: one that has capacity.
+        /// Destination node. Default: one with capacity.
         machine: Option<String>,
     },
-    /// Delete a volume with all that is on it; on a terminal it asks first. No instance may have it.
+    /// Delete a detached volume and its data. Asks for confirmation on a terminal.
     Delete {
-        /// Its name or id.
+        /// Volume name or ID.
         volume: String,
-        /// Do not ask.
+        /// Skip confirmation.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -85,21 +85,21 @@ pub(super) enum VolumeVerb {
     },
 }
 
-/// A volume as it shall be.
+/// Specification of a volume.
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name.
+    /// Volume name.
     name: String,
-    /// How much it holds, such as 100G. Default: as much as the image.
+    /// Volume size, e.g. 100G. Default: the image size.
     #[arg(long, value_name = "SIZE", value_parser = given::disk, required_unless_present = "image")]
     size: Option<u64>,
-    /// An image that it begins with: its name or id.
+    /// Source image name or ID.
     #[arg(long, value_name = "IMAGE", default_value = "", hide_default_value = true)]
     image: String,
-    /// A tag. Repeat the option for more.
+    /// A tag. Repeatable.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
     tags: Vec<(String, String)>,
-    /// Describe it.
+    /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
 }

@@ -55,17 +55,16 @@ use crate::{keeper::Keeper, place::Place, site::Site, starting::Wait};
 /// How to start the cloud.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Nodes of FlareDB and of ChainFire. Chosen when the cloud is made; later starts keep the number.
+    /// Number of FlareDB and ChainFire nodes. Set when the cloud is created; later starts keep it.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: Option<u16>,
-    /// Keep everything in this folder, instead of /var/lib/photon and /etc/photon or, if you are not root, ~/.local/share/photon.
+    /// Directory for all data and configuration. Default: /var/lib/photon and /etc/photon for root, otherwise ~/.local/share/photon.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Where other machines reach this one, so that they can join and clients can connect. While the cloud has one node, a later start may add
-    /// or change it.
+    /// Address advertised to joining nodes and clients. While the cloud has one node, a later start may add or change it.
     #[arg(long, value_name = "IP", conflicts_with = "nodes")]
     address: Option<IpAddr>,
-    /// Join the cloud where `photon token create --join` has printed this.
+    /// Join a cloud with the value printed by `photon token create --join`.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -74,16 +73,16 @@ pub struct Options {
         conflicts_with = "nodes"
     )]
     join: Option<JoinToken>,
-    /// What this machine is called in a cloud of several. Default: as its host is.
+    /// Node name in a multi-node cloud. Default: the host name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// One more host name or IP address for the certificates of this voter, and of nodes that join by it. It is remembered.
+    /// Additional host name or IP address for the certificates of this voter and of nodes that join through it. Persists across restarts.
     #[arg(long, value_name = "NAME", value_parser = address::tls_san, value_delimiter = ',', conflicts_with = "join")]
     tls_san: Vec<String>,
-    /// Another port for dns, s3, ec2, neutron or octavia, such as dns=53. It is remembered.
+    /// Override the port for dns, s3, ec2, neutron or octavia, e.g. dns=53. Persists across restarts.
     #[arg(long = "port", value_name = "API=PORT", value_parser = ports::parse, value_delimiter = ',')]
     ports: Vec<(ports::Api, u16)>,
-    /// Have systemd run the cloud, now and whenever the machine starts.
+    /// Run the cloud under systemd, now and at every boot.
     #[arg(long)]
     install: bool,
 }

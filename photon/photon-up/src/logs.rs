@@ -22,16 +22,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Which logs are shown.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// A service, such as flashdns. Default: all of this node.
+    /// Service name, e.g. flashdns. Default: all services on this node.
     #[arg(default_value = "", hide_default_value = true)]
     service: String,
-    /// Go on with new lines, until you stop it.
+    /// Stream new lines until interrupted.
     #[arg(long, short)]
     follow: bool,
-    /// Begin so many lines before the end.
+    /// Number of recent lines to show.
     #[arg(long, short = 'n', value_name = "N", default_value_t = 50)]
     lines: u32,
-    /// The folder that `photon up --data` is given.
+    /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
 }

@@ -37,10 +37,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Which node stops, and how.
 #[derive(Debug, Args)]
 pub struct Down {
-    /// The folder that `photon up --data` is given.
+    /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Leave the instances running, as for an upgrade. Those with --recovers need the node back within 8 seconds.
+    /// Leave instances running, e.g. for an upgrade. Those with --recovers need the node back within 8 seconds.
     #[arg(long)]
     keep_guests: bool,
 }

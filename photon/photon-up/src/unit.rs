@@ -14,15 +14,15 @@ use crate::{
     guests,
 };
 
-/// Something that systemd tells of a process.
+/// A process lifecycle event from systemd.
 #[derive(Clone, Debug, Args)]
 pub struct UnitEvent {
-    /// What is about to happen, or has happened.
+    /// Lifecycle event.
     #[arg(value_enum)]
     event: Event,
-    /// Where it is noted how the process has ended.
+    /// File that records how the process exited.
     file: PathBuf,
-    /// Where people reach the process.
+    /// Client endpoint of the process.
     #[arg(default_value = "")]
     endpoint: String,
 }
@@ -31,11 +31,11 @@ pub struct UnitEvent {
 enum Event {
     /// The process is about to start.
     Starts,
-    /// The process has ended.
+    /// The process has exited.
     Ended,
-    /// The host shuts down. FILE is the data folder of PlasmaVMC.
+    /// The host is shutting down. FILE is the PlasmaVMC data directory.
     StopGuests,
-    /// It does not after all.
+    /// The host shutdown was cancelled.
     ResumeGuests,
 }
 

@@ -44,36 +44,36 @@ impl Interceptor for Tokens {
     }
 }
 
-/// Where the nodes are, and the credentials.
+/// Endpoints and credentials.
 #[derive(Debug, Clone, Args)]
 #[group(skip)]
 pub(crate) struct Connect {
-    /// The context of `photon` that says what is not given here; by default the current one.
+    /// `photon` context that supplies omitted options. Default: the current context.
     #[arg(long, global = true, env = "PHOTON_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// The nodes to ask, e.g. https://db1:2379,https://db2:2379; one that is up is enough. Default: the context's, or else
+    /// Node endpoints, e.g. https://db1:2379,https://db2:2379; one reachable node is enough. Default: from the context, or
     /// http://127.0.0.1:2379.
     #[arg(long, global = true, value_delimiter = ',', env = "CHAINFIRE_ENDPOINTS", value_name = "URL")]
     endpoints: Vec<String>,
     /// The CA that signed the nodes' certificates (PEM).
     #[arg(long, global = true, env = "CHAINFIRE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// A client certificate (PEM), together with --key.
+    /// Client certificate (PEM); requires --key.
     #[arg(long, global = true, env = "CHAINFIRE_CERT", value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// The certificate's key (PEM).
+    /// Client private key (PEM).
     #[arg(long, global = true, env = "CHAINFIRE_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
-    /// A file with an operator's token, for the nodes' own port (`server.listen`).
+    /// Operator token file, for the nodes' `server.listen` port.
     #[arg(long, global = true, env = "CHAINFIRE_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// NAME:PASSWORD, where etcd's auth is enabled; better in the environment than on the command line.
+    /// NAME:PASSWORD, if etcd authentication is enabled. Prefer the environment variable.
     #[arg(long, global = true, env = "CHAINFIRE_USER", hide_env_values = true)]
     user: Option<Secret>,
-    /// Give up on a call after so many seconds (10).
+    /// Request timeout in seconds. Default: 10.
     #[arg(long, global = true, env = "CHAINFIRE_TIMEOUT_S", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     timeout_s: Option<u64>,
-    /// The same in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(long, global = true, env = "CHAINFIRE_TIMEOUT_MS", value_name = "MILLISECONDS", hide_short_help = true, value_parser = clap::value_parser!(u64).range(1..))]
     timeout_ms: Option<u64>,
 }

@@ -33,32 +33,32 @@ const EXAMPLES: &str = "Examples:
 
 Without a context: --endpoints https://db1:2380 --ca ca.crt --token-file ada.token";
 
-/// What is done. All but `generate` ask one node for the others.
+/// Key subcommands. All but `generate` discover the other nodes through one node.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum Verb {
-    /// Make a random key, in a file that only its owner may read, or on stdout.
+    /// Generate a random key and write it to stdout or to a file readable only by its owner.
     Generate {
-        /// The file; it must not be there yet.
+        /// Output file; must not exist.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// List the names of each node's keys. A node encrypts with its first one.
+    /// List each node's key names. A node encrypts with its first key.
     List,
-    /// Give a new key to all nodes, so that they can decrypt with it. The first step.
+    /// Install a new decryption key on all nodes (rotation step 1).
     Add {
-        /// The file that holds the key.
+        /// Key file.
         file: PathBuf,
     },
-    /// Have all nodes encrypt with a key that they all have. The second step.
+    /// Switch all nodes to encrypt with a key that they all have (rotation step 2).
     Use(Named),
-    /// Remove a key that no node encrypts with any more. The last step.
+    /// Remove a key that no node uses for encryption (rotation step 3).
     Remove(Named),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Named {
-    /// The key's name, as `list` shows it.
+    /// Key name, as shown by `list`.
     id: String,
 }
 

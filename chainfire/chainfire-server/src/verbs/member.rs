@@ -14,22 +14,22 @@ use serde::Serialize;
 
 use super::{Options, members};
 
-/// What is done with a member.
+/// Member subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the members, as `chainfire members` does.
+    /// List members, as `chainfire members` does.
     List,
-    /// Add a node and print its id, for `node.id` in its configuration. Start it then; it votes once it has the data.
+    /// Add a node and print the ID to set as its `node.id`. Then start it; it becomes a voter once it has caught up.
     Add {
-        /// The `node.endpoint` in its configuration, e.g. https://db4:2380.
+        /// The new node's `node.endpoint`, e.g. https://db4:2380.
         url: String,
-        /// Give it the data but no vote, until `etcdctl member promote`.
+        /// Keep it a non-voting learner until `etcdctl member promote`.
         #[arg(long)]
         learner: bool,
     },
-    /// Remove a node, whether it runs or not. Never use its id again.
+    /// Remove a node, running or not. Never reuse its ID.
     Remove {
-        /// Its name or its `node.id`.
+        /// Member name or `node.id`.
         member: String,
     },
 }

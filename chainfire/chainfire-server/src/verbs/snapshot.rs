@@ -21,22 +21,22 @@ use crate::{
     snapshot_file::{FileError, Summary, summarize},
 };
 
-/// What can be done with snapshots.
+/// Snapshot subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Save everything, as of one moment, into a file. The file appears once it is complete.
+    /// Save a point-in-time snapshot. The file appears only when complete.
     Save {
-        /// The file to write; it is replaced if it is there.
+        /// Output file; overwritten if it exists.
         file: PathBuf,
     },
-    /// Check a file and show what is in it.
+    /// Verify a snapshot and summarize its contents.
     #[command(alias = "verify")]
     Status {
-        /// The file.
+        /// Snapshot file.
         file: PathBuf,
     },
-    /// Make the data folder of a new cluster's node from a snapshot. Run it once for each first member, with the same file
-    /// and the same members, before you start the nodes.
+    /// Create a node's data directory for a new cluster from a snapshot. Before starting the nodes, run it once per initial member, with
+    /// the same file and member list.
     Restore {
         #[command(flatten)]
         args: restore::Args,

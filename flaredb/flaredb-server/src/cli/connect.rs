@@ -14,36 +14,36 @@ use super::failure::Misuse;
 /// Where a node listens that was told nothing.
 const DEFAULT: &str = "http://127.0.0.1:7401";
 
-/// Where the cluster is, and the credentials.
+/// Endpoints and credentials.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct Options {
-    /// The context of `photon` that says what is not given here; by default the current one.
+    /// `photon` context that supplies omitted options. Default: the current context.
     #[arg(long, global = true, env = "PHOTON_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// The nodes to ask, e.g. https://db1:7001,https://db2:7001; one that is up is enough. Default: the context's, or else
+    /// Node endpoints, e.g. https://db1:7001,https://db2:7001; one reachable node is enough. Default: from the context, or
     /// http://127.0.0.1:7401.
     #[arg(long, global = true, value_delimiter = ',', env = "FLAREDB_ENDPOINTS", value_name = "URL")]
     endpoints: Vec<String>,
     /// The CA that signed the nodes' certificates (PEM).
     #[arg(long, global = true, env = "FLAREDB_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// A client certificate (PEM), together with --key.
+    /// Client certificate (PEM); requires --key.
     #[arg(long, global = true, env = "FLAREDB_CERT", value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// The certificate's key (PEM).
+    /// Client private key (PEM).
     #[arg(id = "key_file", long = "key", global = true, env = "FLAREDB_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
-    /// A file with an operator's token.
+    /// Operator token file.
     #[arg(long, global = true, env = "FLAREDB_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// The token itself, pct_...; better in the environment than on the command line, where others on this machine see it.
+    /// Token (pct_...). Prefer the environment variable: other local users can see the command line.
     #[arg(long, global = true, env = "FLAREDB_TOKEN", hide_env_values = true, hide_short_help = true)]
     token: Option<Secret>,
-    /// Give up on a request after so many seconds (10).
+    /// Request timeout in seconds. Default: 10.
     #[arg(long, global = true, env = "FLAREDB_TIMEOUT_S", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     timeout_s: Option<u64>,
-    /// The same in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(
         long,
         global = true,

@@ -26,11 +26,11 @@ const ATTEMPTS: u32 = 5;
 /// Read one record.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// The namespace.
+    /// Namespace name.
     namespace: String,
-    /// The key. Write bytes that are no text as base64:...
+    /// Key. For binary data, use base64:...
     key: String,
-    /// Print only the value, as it is.
+    /// Print only the raw value.
     #[arg(long)]
     raw: bool,
 }
@@ -38,13 +38,13 @@ pub(crate) struct Get {
 /// Write one record.
 #[derive(Debug, Args)]
 pub(crate) struct Put {
-    /// The namespace.
+    /// Namespace name.
     namespace: String,
-    /// The key. Write bytes that are no text as base64:...
+    /// Key. For binary data, use base64:...
     key: String,
-    /// The value; - reads it from stdin. Write bytes that are no text as base64:...
+    /// Value; - reads stdin. For binary data, use base64:...
     value: String,
-    /// Only if the record is at this version; 0: only if there is none.
+    /// Only if the record is at this version; 0: only if it does not exist.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
 }
@@ -52,24 +52,24 @@ pub(crate) struct Put {
 /// Delete one record.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// The namespace.
+    /// Namespace name.
     namespace: String,
-    /// The key. Write bytes that are no text as base64:...
+    /// Key. For binary data, use base64:...
     key: String,
     /// Only if the record is at this version.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
 }
 
-/// Read a range of records, in the order of their keys.
+/// Read a range of records in key order.
 #[derive(Debug, Args)]
 pub(crate) struct Scan {
-    /// The namespace.
+    /// Namespace name.
     namespace: String,
-    /// Only keys that begin with this. Write bytes that are no text as base64:...
+    /// Filter by key prefix. For binary data, use base64:...
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Print at most so many records.
+    /// Maximum number of records to print.
     #[arg(long, default_value_t = 1_000)]
     limit: usize,
     /// Print keys and versions only.

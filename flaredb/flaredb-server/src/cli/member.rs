@@ -20,34 +20,34 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Between two words about how far it is.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// What to do with members.
+/// Member subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the members.
+    /// List members.
     List,
-    /// Add a node that runs already, wait until it has the data, and give it a vote.
+    /// Add a running node, wait for it to catch up, and promote it to voter.
     Add {
-        /// Its `node.id`.
+        /// The new node's `node.id`.
         id: u64,
-        /// Its `node.endpoint`.
+        /// The new node's `node.endpoint`.
         endpoint: String,
-        /// Give it the data but no vote.
+        /// Add it as a non-voting learner.
         #[arg(long)]
         learner: bool,
     },
-    /// Give a learner a vote.
+    /// Promote a learner to voter.
     Promote {
-        /// The node.
+        /// Node ID.
         id: u64,
     },
-    /// Remove a node, whether it runs or not. Never use its id again.
+    /// Remove a node, running or not. Never reuse its ID.
     Remove {
-        /// The node.
+        /// Node ID.
         id: u64,
     },
-    /// Hand leadership to another node.
+    /// Transfer leadership to another node.
     TransferLeader {
-        /// The node; default: the voter that has most of the data.
+        /// Target node. Default: the most up-to-date voter.
         id: Option<u64>,
     },
 }

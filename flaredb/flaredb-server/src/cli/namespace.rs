@@ -13,45 +13,45 @@ use super::{
 };
 use crate::status::mode_name;
 
-/// What to do with namespaces.
+/// Namespace subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Create a namespace.
     Create {
-        /// Its name: lower-case letters, digits and hyphens.
+        /// Namespace name: lower-case letters, digits and hyphens.
         name: String,
-        /// Strong: writes compare versions, reads are up to date. Eventual: the last writer wins, any node answers reads.
+        /// Consistency mode. Strong: writes compare versions, reads are up to date. Eventual: last writer wins, any node serves reads.
         #[arg(long, value_enum, default_value = "strong")]
         mode: Mode,
-        /// What every key must begin with.
+        /// Required prefix for all keys.
         #[arg(long, default_value = "")]
         key_prefix: String,
-        /// Largest number of records; 0: no limit.
+        /// Maximum number of records; 0: unlimited.
         #[arg(long, default_value_t = 0)]
         keys_max: u64,
-        /// Largest size of all keys and values in bytes; 0: no limit.
+        /// Maximum total size of keys and values in bytes; 0: unlimited.
         #[arg(long, default_value_t = 0)]
         bytes_max: u64,
     },
-    /// List the namespaces that you may read.
+    /// List namespaces that you may read.
     List,
     /// Show one namespace.
     #[command(alias = "show")]
     Describe {
-        /// Its name.
+        /// Namespace name.
         name: String,
     },
-    /// Delete a namespace with everything in it.
+    /// Delete a namespace and all its records.
     Delete {
-        /// Its name.
+        /// Namespace name.
         name: String,
-        /// Do not ask. Needed where there is no terminal.
+        /// Skip confirmation. Required without a terminal.
         #[arg(long)]
         yes: bool,
     },
 }
 
-/// A namespace's mode, for ever.
+/// A namespace's immutable consistency mode.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Mode {
     /// Linearizable.

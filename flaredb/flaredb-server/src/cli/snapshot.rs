@@ -31,24 +31,24 @@ use super::{
     output::{self, Row},
 };
 
-/// What to do with a snapshot.
+/// Snapshot subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Save everything, as of one moment, into a file.
+    /// Save a point-in-time snapshot to a file.
     Save {
-        /// The file; replaced when it is there.
+        /// Output file; overwritten if it exists.
         file: PathBuf,
     },
     /// Check that a file is a complete snapshot.
     #[command(alias = "status")]
     Verify {
-        /// The file.
+        /// Snapshot file.
         file: PathBuf,
     },
-    /// Write a snapshot into a running cluster that has no namespaces yet. Records keep their versions; new changes get much
-    /// higher ones, so that services notice the restore and read their records again.
+    /// Restore a snapshot into a running cluster with no namespaces. Records keep their versions; new writes get much higher ones, so
+    /// services detect the restore and reload their records.
     Restore {
-        /// The file.
+        /// Snapshot file.
         file: PathBuf,
     },
 }

@@ -11,18 +11,18 @@ use super::{
     output::{self, Row},
 };
 
-/// Print changes as they happen, until you press Ctrl-C.
+/// Stream changes until interrupted with Ctrl-C.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
-    /// The namespace.
+    /// Namespace name.
     namespace: String,
-    /// Only keys that begin with this. Write bytes that are no text as base64:...
+    /// Filter by key prefix. For binary data, use base64:...
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Begin with this revision, as far as history goes back; 0: begin now.
+    /// Start at this revision, within the retained history; 0: start now.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     from: u64,
-    /// End after so many changes; 0: never.
+    /// Exit after this many changes; 0: never.
     #[arg(long, default_value_t = 0)]
     count: u64,
 }

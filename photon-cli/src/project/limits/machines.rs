@@ -22,40 +22,40 @@ const KINDS: [(&str, &str); 11] = [
     ("templates", "templates"),
 ];
 
-/// What PlasmaVMC limits.
+/// PlasmaVMC quotas.
 #[derive(Debug, Args)]
 pub(super) struct OfMachines {
-    /// Most virtual machines.
+    /// Maximum number of instances.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     instances: Option<u64>,
-    /// Most processors of all virtual machines together.
+    /// Maximum number of vCPUs across all instances.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     cpus: Option<u64>,
-    /// Most memory of all virtual machines together, such as 64G.
+    /// Maximum total instance memory, e.g. 64G.
     #[arg(long, value_name = "SIZE", value_parser = given::memory, group = "limits")]
     memory: Option<u32>,
-    /// Most volumes.
+    /// Maximum number of volumes.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     volumes: Option<u64>,
-    /// Most room of all volumes together, such as 10T.
+    /// Maximum total volume size, e.g. 10T.
     #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "limits")]
     volume_space: Option<u64>,
-    /// Most snapshots.
+    /// Maximum number of snapshots.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     snapshots: Option<u64>,
-    /// Most images.
+    /// Maximum number of images.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     images: Option<u64>,
-    /// Most room of all images together, such as 500G.
+    /// Maximum total image size, e.g. 500G.
     #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "limits")]
     image_space: Option<u64>,
-    /// Most keys of `photon vm key`.
+    /// Maximum number of SSH keys (`photon vm key`).
     #[arg(long, value_name = "NUMBER", group = "limits")]
     key_pairs: Option<u64>,
-    /// Most groups of `photon vm group`.
+    /// Maximum number of placement groups (`photon vm group`).
     #[arg(long, value_name = "NUMBER", group = "limits")]
     instance_groups: Option<u64>,
-    /// Most templates of `photon vm template`.
+    /// Maximum number of templates (`photon vm template`).
     #[arg(long, value_name = "NUMBER", group = "limits")]
     templates: Option<u64>,
 }

@@ -15,31 +15,31 @@ const KINDS: [(&str, &str); 8] = [
     ("floatingip", "floating IPs"),
 ];
 
-/// What PrismNET limits.
+/// PrismNET quotas.
 #[derive(Debug, Args)]
 pub(super) struct OfNetworks {
-    /// Most networks.
+    /// Maximum number of networks.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     networks: Option<u64>,
-    /// Most subnets of networks.
+    /// Maximum number of subnets.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     subnets: Option<u64>,
-    /// Most ports of all networks together.
+    /// Maximum number of ports across all networks.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     ports: Option<u64>,
-    /// Most security groups.
+    /// Maximum number of security groups.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     security_groups: Option<u64>,
-    /// Most rules of all security groups together.
+    /// Maximum number of rules across all security groups.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     security_group_rules: Option<u64>,
-    /// Most address groups.
+    /// Maximum number of address groups.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     address_groups: Option<u64>,
-    /// Most routers.
+    /// Maximum number of routers.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     routers: Option<u64>,
-    /// Most floating IPs.
+    /// Maximum number of floating IPs.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     floating_ips: Option<u64>,
 }

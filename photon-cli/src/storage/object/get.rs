@@ -31,13 +31,13 @@ const STDOUT: &str = "-";
 /// An object, and where it goes.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// The object or, with --recursive, the folder that it is about.
+    /// Source object or, with --recursive, folder.
     #[arg(value_name = "BUCKET/KEY")]
     from: String,
-    /// Where to: a file or a folder; - is stdout.
+    /// Destination file or directory; - writes to stdout.
     #[arg(default_value = ".", value_name = "FILE")]
     to: PathBuf,
-    /// Fetch everything below the name.
+    /// Download all objects under the path.
     #[arg(long, short)]
     recursive: bool,
 }

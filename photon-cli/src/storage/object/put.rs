@@ -36,13 +36,13 @@ const PARTS_OF_ONE_SIZE: u64 = 1_000;
 /// Files, and where they go.
 #[derive(Debug, Args)]
 pub(crate) struct Put {
-    /// The files; - is stdin.
+    /// Files to upload; - reads stdin.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Where to: BUCKET, BUCKET/FOLDER/ or, for a single file, BUCKET/KEY.
+    /// Destination: BUCKET, BUCKET/FOLDER/ or, for a single file, BUCKET/KEY.
     #[arg(value_name = "BUCKET/KEY")]
     to: String,
-    /// Store folders with all that is in them.
+    /// Upload directories recursively.
     #[arg(long, short)]
     recursive: bool,
 }

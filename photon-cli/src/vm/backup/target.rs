@@ -16,22 +16,22 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
-    /// Add a target for all projects, or replace one. Only for operators.
+    /// Add a target for all projects, or replace one. Operators only.
     #[command(alias = "create")]
     Add {
-        /// Its name.
+        /// Target name.
         name: String,
-        /// A bucket that exists, and a path in it.
+        /// Existing bucket and a path in it.
         #[arg(value_name = "s3://BUCKET/PATH")]
         location: String,
         #[command(flatten)]
         s3: S3Options,
     },
-    /// List the targets.
+    /// List targets.
     List,
-    /// Forget a target. Its backups stay where they are. Only for operators.
+    /// Remove a target without deleting its backups. Operators only.
     Delete {
-        /// Its name.
+        /// Target name.
         name: String,
     },
 }
