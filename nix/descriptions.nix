@@ -7,8 +7,8 @@ let
   shared = lib.filter (section: mentions (lib.toUpper service) section || !mentions names section) (
     split "\n#+ " (builtins.readFile ../docs/reference/configuration.md)
   );
-  pages = lib.filter (name: builtins.match "${service}.*[.]md" name != null) (lib.attrNames (builtins.readDir ../docs));
-  texts = map (name: builtins.readFile (../docs + "/${name}")) pages ++ shared;
+  pages = lib.filter (name: builtins.match "${service}.*[.]md" name != null) (lib.attrNames (builtins.readDir ../docs/guides));
+  texts = map (name: builtins.readFile (../docs/guides + "/${name}")) pages ++ shared;
 
   # Links lead nowhere from NixOS's manual.
   unlinked =
