@@ -3,7 +3,6 @@
 
 mod addresses;
 mod balancers;
-mod caller;
 mod certificates;
 mod failure;
 mod listeners;
@@ -18,18 +17,19 @@ mod trial;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
-use photon_projects::Projects;
+use photon_projects::{Projects, tenancy};
 use photon_records::Listed;
 use tonic::Status;
 use uuid::Uuid;
 
-use self::caller::Caller;
 use crate::{
     editor::{Change, EditError, Editor, Stored},
     machines::Machines,
     metadata::keys::{self, Kind},
     spec::{Invalid, quoted},
 };
+
+type Caller = tenancy::Caller<tenancy::Balancing>;
 
 /// What every call works with.
 #[derive(Debug, Clone)]
@@ -47,22 +47,11 @@ struct Place {
 }
 
 impl Api {
-    /// The id of the project that a request is about.
-    async fn project(&self, caller: &Caller, named: &str) -> Result<String, Status> {
-        if named.is_empty() {
-            return Ok(caller.project().to_owned());
-        }
-        let found = self.projects.find(named).await.map_err(EditError::from)?;
-        let seen = found.filter(|project| caller.sees(&project.id)).map(|project| project.id);
-        seen.ok_or_else(|| Status::not_found(format!("there is no project {}", quoted(named))))
-    }
-
     /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
     async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.project(caller, project).await?;
+        let own = self.projects.resolve(caller, project).await?;
         let id = self.editor.id(kind, &own, named).await?;
-        if project.is_empty()
-            && caller.sees_all()
+        if caller.spans_projects(project)
             && named.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.home(kind, id).await.map_err(EditError::from)?
         {
@@ -117,10 +106,7 @@ impl Api {
         page: (u32, &str),
         is_wanted: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
-        let project = match project.is_empty() && caller.sees_all() {
-            true => None,
-            false => Some(self.project(caller, project).await?),
-        };
+        let project = self.projects.scope(caller, project).await?;
         let prefix = keys::all(kind, project.as_deref());
         let read = |found: &Record| {
             let stored = Stored::<E>::read(found)?;

@@ -33,6 +33,8 @@ use photon_records::{CommitError, Desk, PageError};
 use uuid::Uuid;
 
 use self::draft::Draft;
+pub(crate) use photon_projects::tenancy::Author;
+
 pub(crate) use self::{
     addresses::AddressError,
     balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
@@ -56,14 +58,6 @@ use crate::{
     metadata::{FlareDbMetadataStore, keys::Kind},
     spec::{Invalid, quoted},
 };
-
-/// Who makes a change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Author {
-    pub(crate) name: String,
-    /// Operators may do with the machines what members of projects may not.
-    pub(crate) is_operator: bool,
-}
 
 /// A load balancer, a listener or a pool, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

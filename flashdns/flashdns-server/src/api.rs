@@ -15,6 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
+use photon_projects::tenancy::{Caller, Dns};
 use photon_runtime::{Action, Principal, Resource, authorize, principal};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tonic::{Request, Status};
@@ -83,7 +84,7 @@ fn reader<T>(request: &Request<T>) -> Result<(), Status> {
 
 /// Lets the caller write, and says who it is for the log.
 fn writer<T>(request: &Request<T>, comment: &str) -> Result<Author, Status> {
-    let actor = actor(allow(request, Action::Write)?);
+    let actor = allow(request, Action::Write)?.author().name;
     if comment.len() > COMMENT_BYTES_MAX {
         let found = comment.len();
         return Err(status::invalid("comment", format!("{found} bytes"), "at most 1,024 bytes"));
@@ -91,17 +92,8 @@ fn writer<T>(request: &Request<T>, comment: &str) -> Result<Author, Status> {
     Ok(Author { actor, comment: comment.to_owned(), at_unix_ms: clock::unix_ms() })
 }
 
-fn allow<T>(request: &Request<T>, action: Action) -> Result<&Principal, Status> {
-    let principal = principal(request)?;
-    authorize(principal, action, &Resource::Dns)?;
-    Ok(principal)
-}
-
-fn actor(principal: &Principal) -> String {
-    match principal {
-        Principal::Service { service, node } => format!("service {service}/{node}"),
-        Principal::Operator { name, .. } | Principal::Member { name, .. } => name.clone(),
-    }
+fn allow<T>(request: &Request<T>, action: Action) -> Result<Caller<Dns>, Status> {
+    Caller::admit(request, action)
 }
 
 fn zone_name(name: &str) -> Result<ZoneName, Status> {

@@ -143,7 +143,7 @@ impl AccessKeys for Api {
             sealed_secret: sealed.map_err(|error| Status::internal(error.to_string()))?,
             comment,
             created_unix_ms: clock::unix_ms(),
-            reader: is_read_only.then(|| caller.name()),
+            reader: is_read_only.then(|| caller.principal().to_string()),
             is_viewers: kind == Kind::ViewersKey,
         };
         let key = keys::access_key(&id);
@@ -196,7 +196,7 @@ impl AccessKeys for Api {
         if !caller.sees(&record.project) {
             return Err(missing());
         }
-        if record.reader != Some(caller.name()) {
+        if record.reader != Some(caller.principal().to_string()) {
             caller.allow(Action::Write, &record.project)?;
         }
         let change = Change {

@@ -5,6 +5,8 @@
 //! revoked ends everywhere within seconds. [`keystone`] is the login of OpenStack's clients, for these projects and tokens, and
 //! [`openstack`] is what the APIs have in common that they speak then.
 //!
+//! [`tenancy`] decides for all services which projects a caller sees.
+//!
 //! # Invariants
 //! - There is always the project [`DEFAULT_PROJECT`], also where there is no FlareDB. It has no record.
 //! - Ids and account numbers never change and are never used again. Names may change.
@@ -25,6 +27,7 @@ pub mod openstack;
 mod project;
 mod records;
 mod store;
+pub mod tenancy;
 
 pub use self::{
     copy::Projects,

@@ -2,7 +2,6 @@
 //! it is carried out; no rule stands here.
 
 mod backups;
-mod caller;
 mod consoles;
 mod copies;
 pub(crate) mod ec2;
@@ -25,12 +24,11 @@ mod volumes;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError};
-use photon_projects::Projects;
+use photon_projects::{Projects, tenancy};
 use photon_records::Listed;
 use tonic::Status;
 use uuid::Uuid;
 
-use self::caller::Caller;
 pub(crate) use self::{ec2::Spot, errands::Errands, peers::Peers, remains::clear};
 use crate::{
     backups::Targets,
@@ -42,6 +40,8 @@ use crate::{
     spec::quoted,
     status::Guests,
 };
+
+type Caller = tenancy::Caller<tenancy::Computing>;
 
 /// What every call works with.
 #[derive(Clone)]
@@ -67,22 +67,11 @@ struct Place {
 }
 
 impl Api {
-    /// The id of the project that a request is about.
-    async fn project(&self, caller: &Caller, named: &str) -> Result<String, Status> {
-        if named.is_empty() {
-            return Ok(caller.project().to_owned());
-        }
-        let found = self.projects.find(named).await.map_err(EditError::from)?;
-        let seen = found.filter(|project| caller.sees(&project.id)).map(|project| project.id);
-        seen.ok_or_else(|| Status::not_found(format!("there is no project {}", quoted(named))))
-    }
-
     /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
     async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.project(caller, project).await?;
+        let own = self.projects.resolve(caller, project).await?;
         let id = self.editor.id(kind, &own, named).await?;
-        if project.is_empty()
-            && caller.sees_all()
+        if caller.spans_projects(project)
             && named.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.home(id).await.map_err(EditError::from)?
         {
@@ -110,10 +99,7 @@ impl Api {
         page: (u32, &str),
         is_wanted: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
-        let scope = match project.is_empty() && caller.sees_all() {
-            true => None,
-            false => Some(self.project(caller, project).await?),
-        };
+        let scope = self.projects.scope(caller, project).await?;
         self.page(&keys::all(kind, scope.as_deref()), page, |stored| is_wanted(&stored.record)).await
     }
 

@@ -37,6 +37,8 @@ use plasmavmc_placement::Refusals;
 use uuid::Uuid;
 
 use self::draft::Draft;
+pub(crate) use photon_projects::tenancy::Author;
+
 pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, PutVolume, ReleaseVolume},
     copies::{CountCopy, PlaceCopy},
@@ -67,12 +69,6 @@ use crate::{
     metadata::{FlareDbMetadataStore, keys::Kind},
     spec::{Invalid, quoted},
 };
-
-/// Who makes a change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Author {
-    pub(crate) name: String,
-}
 
 /// Something in a project, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

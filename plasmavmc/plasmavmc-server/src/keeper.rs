@@ -124,7 +124,7 @@ impl Keeper {
             images: images.clone(),
         };
         let tools = Tools {
-            author: Author { name: format!("machine {machine}") },
+            author: Author { is_operator: false, name: format!("machine {machine}") },
             machine,
             hypervisor,
             volumes,

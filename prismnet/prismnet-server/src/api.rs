@@ -2,7 +2,6 @@
 //! it is carried out; no rule stands here.
 
 mod address_groups;
-mod caller;
 mod explanations;
 mod failure;
 mod floating_ips;
@@ -24,12 +23,11 @@ mod tunnels;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
-use photon_projects::Projects;
+use photon_projects::{Projects, tenancy};
 use photon_records::{Listed, Machines};
 use tonic::Status;
 use uuid::Uuid;
 
-use self::caller::Caller;
 pub(crate) use self::peers::Peers;
 use crate::{
     editor::{Change, EditError, Editor, Stored},
@@ -40,6 +38,8 @@ use crate::{
     },
     spec::{Invalid, quoted},
 };
+
+type Caller = tenancy::Caller<tenancy::Networking>;
 
 /// What every call works with.
 #[derive(Debug, Clone)]
@@ -64,22 +64,11 @@ struct Place {
 }
 
 impl Api {
-    /// The id of the project that a request is about.
-    async fn project(&self, caller: &Caller, named: &str) -> Result<String, Status> {
-        if named.is_empty() {
-            return Ok(caller.project().to_owned());
-        }
-        let found = self.projects.find(named).await.map_err(EditError::from)?;
-        let seen = found.filter(|project| caller.sees(&project.id)).map(|project| project.id);
-        seen.ok_or_else(|| Status::not_found(format!("there is no project {}", quoted(named))))
-    }
-
     /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
     async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.project(caller, project).await?;
+        let own = self.projects.resolve(caller, project).await?;
         let id = self.editor.id(kind, &own, named).await?;
-        if project.is_empty()
-            && caller.sees_all()
+        if caller.spans_projects(project)
             && named.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.home(id).await.map_err(EditError::from)?
         {
@@ -112,16 +101,8 @@ impl Api {
         page: (u32, &str),
         is_wanted: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
-        let scope = self.scope(caller, project).await?;
+        let scope = self.projects.scope(caller, project).await?;
         self.page(&keys::all(kind, scope.as_deref()), page, |stored| is_wanted(&stored.record)).await
-    }
-
-    /// The project that a list is about; `None`: all of them.
-    async fn scope(&self, caller: &Caller, project: &str) -> Result<Option<String>, Status> {
-        match project.is_empty() && caller.sees_all() {
-            true => Ok(None),
-            false => self.project(caller, project).await.map(Some),
-        }
     }
 
     /// A page of the objects under a prefix that are wanted.

@@ -33,6 +33,8 @@ use prismnet_fabric::Mac;
 use uuid::Uuid;
 
 use self::draft::Draft;
+pub(crate) use photon_projects::tenancy::Author;
+
 pub(crate) use self::{
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
@@ -55,14 +57,6 @@ use crate::{
     },
     spec::{Invalid, quoted},
 };
-
-/// Who makes a change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Author {
-    pub(crate) name: String,
-    /// Operators may do with the machines what members of projects may not.
-    pub(crate) is_operator: bool,
-}
 
 /// Something in a project, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use photon_records::unix_ms;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller::Caller};
+use super::{Api, Caller};
 use crate::{
     editor::EditError,
     metadata::{

@@ -13,7 +13,7 @@ use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Listed, Place, caller::Caller, certificates::Given, given, wire};
+use super::{Api, Caller, Listed, Place, certificates::Given, given, wire};
 use crate::{
     editor::{CreateBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
     metadata::{
@@ -97,7 +97,7 @@ impl LoadBalancers for Api {
     ) -> Result<Response<LoadBalancer>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateLoadBalancerRequest { project, spec, no_wait } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateBalancer { spec: &spec };
         let edited = self.editor.edit(&project, &caller.author(), &change).await;
         // Wipes their private keys.

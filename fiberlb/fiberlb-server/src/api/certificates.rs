@@ -11,7 +11,7 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroize as _;
 
-use super::{Api, Listed, Place, caller::Caller, given, wire::signed};
+use super::{Api, Caller, Listed, Place, given, wire::signed};
 use crate::{
     acme::{NOBODY_ORDERS, Standing},
     certificates::Facts,
@@ -70,7 +70,7 @@ impl Certificates for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateCertificateRequest { project, spec } = request.into_inner();
         let spec = spec.map(Given);
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateCertificate { spec: &spec.0 };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(shown(Stored { project, id, version, record })))

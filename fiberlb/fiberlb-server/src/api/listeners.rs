@@ -9,7 +9,7 @@ use metadata_store::Version;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Listed, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Listed, Place, given, wire};
 use crate::{
     editor::{CreateListener, DeleteListener, Stored, UpdateListener},
     metadata::{keys::Kind, records::ListenerRecord},

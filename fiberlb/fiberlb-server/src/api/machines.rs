@@ -11,7 +11,7 @@ use photon_records::Progress;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller::Caller, wire};
+use super::{Api, Caller, wire};
 use crate::{
     editor::EditError,
     metadata::{

@@ -8,7 +8,7 @@ use metadata_store::{Record, Version};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Listed, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Listed, Place, given, wire};
 use crate::{
     editor::{CreateMember, DeleteMember, UpdateMember, member_of},
     metadata::{

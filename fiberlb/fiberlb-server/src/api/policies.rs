@@ -10,9 +10,7 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, Place,
-    caller::Caller,
-    given,
+    Api, Caller, Place, given,
     wire::{notes, signed},
 };
 use crate::{

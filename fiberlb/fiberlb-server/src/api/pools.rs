@@ -8,7 +8,7 @@ use metadata_store::Version;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Listed, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Listed, Place, given, wire};
 use crate::{
     editor::{CreatePool, DeletePool, Stored, UpdatePool},
     metadata::{keys::Kind, records::PoolRecord},

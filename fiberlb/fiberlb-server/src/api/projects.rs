@@ -8,7 +8,7 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, caller::Caller, wire};
+use super::{Api, Caller, wire};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
     holdings::{HINDRANCES, Held},
@@ -32,7 +32,7 @@ fn is_id(text: &str) -> bool {
 impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let project = self.project(&caller, &request.into_inner().project).await?;
+        let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
         let held = self.editor.held(&project).await.map_err(EditError::from)?;
         Ok(self.held(project, &held))
     }
@@ -50,7 +50,7 @@ impl Projects for Api {
             members_max,
             certificates_max,
         } = request.into_inner();
-        let project = self.project(&caller, &project).await?;
+        let project = self.projects.resolve(&caller, &project).await?;
         let limits = [
             (Kind::Balancer, load_balancers_max),
             (Kind::Listener, listeners_max),

@@ -9,7 +9,7 @@ use metadata_store::Version;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller};
+use super::{Api, Caller, Place};
 use crate::{
     editor::{DeleteBalancer, DeleteCertificate, DeleteListener, Founded},
     metadata::records::MachineRecord,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use flashdns_proto::v1::{self, owned_names_server::OwnedNames};
 use metadata_store::{MetadataStore as _, Version, encode};
+use photon_projects::tenancy::{Caller, Dns};
 use photon_runtime::{Action, Resource, authorize, principal};
 use tonic::{Code, Request, Response, Status};
 
-use super::{Api, actor, record_sets::change, status};
+use super::{Api, record_sets::change, status};
 use crate::{
     clock,
     editor::ZoneName,
@@ -33,12 +34,15 @@ struct Location {
 
 /// Authorizes whoever may write the records of the owning service.
 fn author<T>(request: &Request<T>, owner: &str) -> Result<Author, Status> {
-    let caller = principal(request)?;
-    authorize(caller, Action::Write, &Resource::Namespace(owner))?;
+    let caller = Caller::<Dns>::admit_to(request, Action::Write, &Resource::Namespace(owner))?;
     if !OWNERS.contains(&owner) {
         return Err(status::invalid("owner", owner, "fiberlb or prismnet"));
     }
-    Ok(Author { actor: actor(caller), comment: format!("owned by {owner}"), at_unix_ms: clock::unix_ms() })
+    Ok(Author {
+        actor: caller.author().name,
+        comment: format!("owned by {owner}"),
+        at_unix_ms: clock::unix_ms(),
+    })
 }
 
 impl Api {

@@ -3,43 +3,11 @@
 //! What a caller may not read is not there: it is neither found nor listed nor counted.
 
 use metadata_store::{MetadataStore as _, Record, StoreError, Token};
-use photon_runtime::{Action, Principal, Resource, authorize};
-use tonic::{Request, Status};
+use photon_projects::tenancy;
 
-use crate::metadata::{FlareDbMetadataStore, records::DEFAULT_PROJECT};
+use crate::metadata::FlareDbMetadataStore;
 
-/// Who calls, once they are let in.
-#[derive(Debug, Clone)]
-pub(super) struct Caller(Principal);
-
-impl Caller {
-    /// Authorizes a caller in their own project, which for operators is the first one.
-    pub(super) fn admit<T>(request: &Request<T>, action: Action) -> Result<Self, Status> {
-        let caller = Self(photon_runtime::principal(request)?.clone());
-        caller.allow(action, caller.project())?;
-        Ok(caller)
-    }
-
-    /// Who it is, as records name them.
-    pub(super) fn name(&self) -> String {
-        self.0.to_string()
-    }
-
-    /// The id of the project that is meant where none is named.
-    pub(super) fn project(&self) -> &str {
-        self.0.project().unwrap_or(DEFAULT_PROJECT)
-    }
-
-    /// Lets the caller do something in a project.
-    pub(super) fn allow(&self, action: Action, project: &str) -> Result<(), Status> {
-        Ok(authorize(&self.0, action, &Resource::Storage(project))?)
-    }
-
-    /// Whether what belongs to a project is there for the caller.
-    pub(super) fn sees(&self, project: &str) -> bool {
-        self.allow(Action::Read, project).is_ok()
-    }
-}
+pub(super) type Caller = tenancy::Caller<tenancy::Storage>;
 
 /// Reads the records of a page that are there for the caller. With them comes where the next page begins; nothing, if there
 /// is none.

@@ -4,7 +4,7 @@ use photon_runtime::Action;
 use plasmavmc_proto::v1::{self, backups_server::Backups};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     backups::{LOCAL, Manifest},
     editor::ScheduleBackups,
@@ -14,11 +14,7 @@ use crate::{
 impl Api {
     /// Where the backups are that a caller may know of: in one project's folder, or anywhere.
     async fn backup_scope(&self, caller: &Caller, project: &str) -> Result<String, Status> {
-        Ok(if project.is_empty() && caller.sees_all() {
-            String::new()
-        } else {
-            format!("{}/", self.project(caller, project).await?)
-        })
+        Ok(self.projects.scope(caller, project).await?.map(|id| id + "/").unwrap_or_default())
     }
 
     /// Reads the backup that a new instance is restored from, and fills the request's defaults from it.

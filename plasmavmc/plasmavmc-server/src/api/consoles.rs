@@ -19,8 +19,7 @@ use tokio::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Api,
-    caller::Caller,
+    Api, Caller,
     peers::{Papers, Seat},
 };
 use crate::{

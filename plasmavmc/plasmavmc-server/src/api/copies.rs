@@ -8,7 +8,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, caller::Caller};
+use super::{Api, Caller};
 use crate::{
     copies::{Writer, hex},
     keeper::Keeper,
@@ -33,7 +33,7 @@ impl copies_server::Copies for Api {
         &self,
         request: Request<Streaming<ReceiveVolumeRequest>>,
     ) -> Result<Response<ReceiveVolumeResponse>, Status> {
-        Caller::admit_machine(&request)?;
+        Caller::admit_peer(&request)?;
         let mut messages = request.into_inner();
         let first = messages.message().await?.unwrap_or_default();
         self.own_node()?
@@ -47,7 +47,7 @@ impl copies_server::Copies for Api {
         &self,
         request: Request<Streaming<ReceiveGuestRequest>>,
     ) -> Result<Response<Self::ReceiveGuestStream>, Status> {
-        Caller::admit_machine(&request)?;
+        Caller::admit_peer(&request)?;
         let mut messages = request.into_inner();
         let first = messages.message().await?.unwrap_or_default();
         let load =
@@ -59,7 +59,7 @@ impl copies_server::Copies for Api {
         &self,
         request: Request<OpenCopyRequest>,
     ) -> Result<Response<OpenCopyResponse>, Status> {
-        Caller::admit_machine(&request)?;
+        Caller::admit_peer(&request)?;
         let request = request.into_inner();
         if request.key.len() != KEY_BYTES {
             return Err(Status::invalid_argument(format!("key: it has to have {KEY_BYTES} bytes")));
@@ -83,7 +83,7 @@ impl copies_server::Copies for Api {
         &self,
         request: Request<CloseCopyRequest>,
     ) -> Result<Response<CloseCopyResponse>, Status> {
-        Caller::admit_machine(&request)?;
+        Caller::admit_peer(&request)?;
         let volume = id("volume_id", &request.get_ref().volume_id)?;
         self.own_node()?.copies().close(volume).await?;
         Ok(Response::new(CloseCopyResponse {}))

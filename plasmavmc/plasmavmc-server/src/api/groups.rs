@@ -1,14 +1,14 @@
 //! Groups: which instances are near each other, or away from each other.
 
 use photon_records::Listed;
-use photon_runtime::Action;
+use photon_runtime::{Action, MemberRole};
 use plasmavmc_proto::v1::{
     CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, Group, ListGroupsRequest,
     ListGroupsResponse, ResolvePortsRequest, ResolvePortsResponse, groups_server::Groups,
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     editor::{CreateGroup, DeleteGroup, EditError, Stored},
     metadata::{
@@ -22,7 +22,7 @@ impl Groups for Api {
     async fn create_group(&self, request: Request<CreateGroupRequest>) -> Result<Response<Group>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let project = self.project(&caller, &request.project).await?;
+        let project = self.projects.resolve(&caller, &request.project).await?;
         let change = CreateGroup { request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::group(Stored { project, id, version, record })))

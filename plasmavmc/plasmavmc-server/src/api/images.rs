@@ -3,7 +3,7 @@
 use futures::{FutureExt as _, StreamExt as _, future::join_all};
 use metadata_store::{Record, StoreError, Version};
 use photon_records::Listed;
-use photon_runtime::Action;
+use photon_runtime::{Action, Resource};
 use plasmavmc_proto::v1::{
     DeleteImageRequest, DeleteImageResponse, GetImageRequest, Image, ImageSpec, ImportImageRequest,
     ListImagesRequest, ListImagesResponse, images_server::Images, import_image_request::Step,
@@ -11,7 +11,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller, failure::may_have_happened, remains, wire};
+use super::{Api, Caller, Place, failure::may_have_happened, remains, wire};
 use crate::{
     editor::{Author, CreateImage, DeleteImage, EditError, Stored},
     holdings::{Held, Quota, gib},
@@ -207,9 +207,9 @@ impl Images for Api {
         let mut steps = request.into_inner();
         let spec = first(&mut steps).await?;
         if spec.is_public {
-            caller.ensure_gives_to_all()?;
+            caller.require(Action::Write, &Resource::Cluster)?;
         }
-        let project = self.project(&caller, &spec.project).await?;
+        let project = self.projects.resolve(&caller, &spec.project).await?;
         let allowance = self.ensure_is_wanted(&project, &spec).await?;
         let import = self.clone().import((project, caller.author()), (spec, allowance), steps);
         let stored = self.errands.run("image import", import.boxed()).await?;

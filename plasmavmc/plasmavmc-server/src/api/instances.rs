@@ -13,7 +13,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller, failure::may_have_happened, wire};
+use super::{Api, Caller, Place, failure::may_have_happened, wire};
 use crate::{
     backups::Manifest,
     editor::{
@@ -150,7 +150,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let mut request = request.into_inner();
-        let project = self.project(&caller, &request.project).await?;
+        let project = self.projects.resolve(&caller, &request.project).await?;
         let backup = self.backup_to_restore(&caller, &mut request).await?;
         // Whoever gives up while ports are made leaves none behind.
         let creation = self.clone().create((project, caller.author()), request, backup);

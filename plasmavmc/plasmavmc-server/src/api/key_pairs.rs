@@ -13,7 +13,7 @@ use plasmavmc_proto::v1::{
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     editor::{CreateKeyPair, DeleteKeyPair, Stored},
     metadata::{keys::Kind, records::KeyPairRecord},
@@ -27,7 +27,7 @@ impl KeyPairs for Api {
     ) -> Result<Response<KeyPair>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let project = self.project(&caller, &request.project).await?;
+        let project = self.projects.resolve(&caller, &request.project).await?;
         let change = CreateKeyPair { request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(shown(Stored { project, id, version, record })))

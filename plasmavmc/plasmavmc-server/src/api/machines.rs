@@ -11,7 +11,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, caller::Caller, wire};
+use super::{Api, Caller, wire};
 use crate::{
     deletions,
     editor::{AdoptVolume, CordonMachine, DiscardVolume, EditError, RemoveMachine},
@@ -78,7 +78,7 @@ impl Machines for Api {
         let id = volume_id(&id)?;
         let project = match self.editor.home(id).await.map_err(EditError::from)? {
             Some(home) => home,
-            None => self.project(&caller, &project).await?,
+            None => self.projects.resolve(&caller, &project).await?,
         };
         self.editor
             .edit(&project, &caller.author(), &AdoptVolume { id, machine: &machine, name: &name })

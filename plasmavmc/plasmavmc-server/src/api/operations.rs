@@ -16,7 +16,7 @@ use plasmavmc_proto::v1::{
 use tokio::{sync::watch, time::timeout};
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller::Caller, wire};
+use super::{Api, Caller, wire};
 use crate::{
     editor::{DeleteInstance, EditError, MoveInstance, PowerOrder, SetPower, Stored},
     metadata::{keys::Kind, records::InstanceRecord},

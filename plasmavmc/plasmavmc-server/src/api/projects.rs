@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, caller::Caller};
+use super::{Api, Caller};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
     holdings::{Held, Quota},
@@ -36,7 +36,7 @@ fn is_id(text: &str) -> bool {
 impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let project = self.project(&caller, &request.into_inner().project).await?;
+        let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
         let held = self.editor.held(&project).await.map_err(EditError::from)?;
         Ok(self.held(project, &held))
     }
@@ -47,7 +47,7 @@ impl Projects for Api {
     ) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Admin)?;
         let LimitProjectRequest { project, limits } = request.into_inner();
-        let project = self.project(&caller, &project).await?;
+        let project = self.projects.resolve(&caller, &project).await?;
         let change = LimitProject { limits: &limits };
         let (held, _) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(self.held(project, &held))

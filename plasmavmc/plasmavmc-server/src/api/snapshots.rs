@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     editor::{CreateSnapshot, DeleteSnapshot, Stored},
     metadata::{keys::Kind, records::SnapshotRecord},

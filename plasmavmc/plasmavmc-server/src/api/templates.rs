@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     editor::{CreateTemplate, DeleteTemplate, Stored},
     metadata::{keys::Kind, records::TemplateRecord},
@@ -23,7 +23,7 @@ impl Templates for Api {
     ) -> Result<Response<Template>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let project = self.project(&caller, &request.project).await?;
+        let project = self.projects.resolve(&caller, &request.project).await?;
         let change = CreateTemplate { request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::template(Stored { project, id, version, record })))

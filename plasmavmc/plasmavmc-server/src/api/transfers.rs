@@ -16,8 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::{
-    Api,
-    caller::Caller,
+    Api, Caller,
     peers::{Papers, Peer, Seat},
 };
 use crate::{

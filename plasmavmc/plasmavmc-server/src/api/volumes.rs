@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, wire};
+use super::{Api, Caller, Place, wire};
 use crate::{
     editor::{CreateVolume, DeleteVolume, Stored, UpdateVolume},
     metadata::{keys::Kind, records::VolumeRecord},
@@ -20,7 +20,7 @@ impl Volumes for Api {
     async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Result<Response<Volume>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let project = self.project(&caller, &request.project).await?;
+        let project = self.projects.resolve(&caller, &request.project).await?;
         let change = CreateVolume { request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::volume(Stored { project, id, version, record })))

@@ -95,7 +95,7 @@ impl Cloud {
 }
 
 fn author() -> Author {
-    Author { name: "ada".to_owned() }
+    Author { is_operator: false, name: "ada".to_owned() }
 }
 
 async fn edit<C: Change>(editor: &Editor, project: &str, change: &C) -> Result<C::Made, EditError> {

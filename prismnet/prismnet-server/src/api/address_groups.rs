@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreateAddressGroup, DeleteAddressGroup, Stored, UpdateAddressGroup},
     metadata::{keys::Kind, records::AddressGroupRecord},
@@ -24,7 +24,7 @@ impl AddressGroups for Api {
     ) -> Result<Response<AddressGroup>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateAddressGroupRequest { project, spec } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateAddressGroup { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::address_group(Stored { project, id, version, record })))

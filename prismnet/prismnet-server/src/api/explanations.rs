@@ -12,7 +12,7 @@ use tokio::task::block_in_place;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller};
+use super::{Api, Caller, Place};
 use crate::{
     editor::{EditError, Stored},
     metadata::{
@@ -81,7 +81,7 @@ impl Explanations for Api {
     async fn why(&self, request: Request<WhyRequest>) -> Result<Response<WhyResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let WhyRequest { project, from, to, protocol, port } = request.into_inner();
-        let scope = self.project(&caller, &project).await?;
+        let scope = self.projects.resolve(&caller, &project).await?;
         let question = self.question(&caller, &project, (&from, &to, protocol, port)).await?;
         let sight = self.sight(&caller, scope).await?;
         Ok(Response::new(response(sight.why(&question)?)))

@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreateFloatingIp, DeleteFloatingIp, Stored, UpdateFloatingIp},
     metadata::{keys::Kind, records::FloatingIpRecord},
@@ -46,8 +46,10 @@ impl FloatingIps for Api {
     ) -> Result<Response<FloatingIp>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateFloatingIpRequest { project, spec } = request.into_inner();
-        let (project, spec) =
-            (self.project(&caller, &project).await?, self.with_checked_name(&caller, given(spec)?).await?);
+        let (project, spec) = (
+            self.projects.resolve(&caller, &project).await?,
+            self.with_checked_name(&caller, given(spec)?).await?,
+        );
         let change = CreateFloatingIp { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))

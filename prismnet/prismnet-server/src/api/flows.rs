@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, caller::Caller, peers, wire};
+use super::{Api, Caller, peers, wire};
 use crate::{
     editor::EditError,
     flows::{Happening, Line},
@@ -39,7 +39,7 @@ impl Api {
         let (token, caller) = (peers::token(&request), Caller::admit(&request, Action::Read)?);
         let request = request.into_inner();
         let wanted = Wanted {
-            project: self.scope(&caller, &request.project).await?,
+            project: self.projects.scope(&caller, &request.project).await?,
             port: match request.port.as_str() {
                 "" => None,
                 named => Some(self.find(&caller, &request.project, Kind::Port, named).await?.id),

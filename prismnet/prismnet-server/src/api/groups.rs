@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{
         AddRules, CreateGroup, CreateUsualGroup, DeleteGroup, DeleteRule, EditError, Stored, UpdateGroup,
@@ -44,9 +44,9 @@ impl Api {
         project: &str,
         named: &str,
     ) -> Result<(Uuid, Stored<RuleRecord>), Status> {
-        let own = self.project(caller, project).await?;
+        let own = self.projects.resolve(caller, project).await?;
         let id = self.editor.id(Kind::Rule, &own, named).await?;
-        let is_anywhere = project.is_empty() && caller.sees_all();
+        let is_anywhere = caller.spans_projects(project);
         Ok(self.editor.rule((!is_anywhere).then_some(own.as_str()), id).await?)
     }
 
@@ -74,7 +74,7 @@ impl Api {
         caller: &Caller,
         project: &str,
     ) -> Result<SecurityGroup, Status> {
-        let project = self.project(caller, project).await?;
+        let project = self.projects.resolve(caller, project).await?;
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &CreateUsualGroup).await?;
         Ok(wire::group(Stored { project, id, version, record }))
     }
@@ -88,7 +88,7 @@ impl SecurityGroups for Api {
     ) -> Result<Response<SecurityGroup>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateSecurityGroupRequest { project, spec, rules, without_egress } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateGroup { spec: &spec, rules: &rules, without_egress };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::group(Stored { project, id, version, record })))
@@ -171,7 +171,7 @@ impl SecurityGroups for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListRulesRequest { project, security_group, page_size, page_token } = request.into_inner();
         let prefix = match security_group.as_str() {
-            "" => keys::all(Kind::Rule, self.scope(&caller, &project).await?.as_deref()),
+            "" => keys::all(Kind::Rule, self.projects.scope(&caller, &project).await?.as_deref()),
             named => {
                 let Place { project, id } = self.find(&caller, &project, Kind::Group, named).await?;
                 // A group without rules is another answer than none.

@@ -2,7 +2,7 @@
 
 use futures::stream::BoxStream;
 use metadata_store::{Commit, MetadataStore as _, Version, Write, encode};
-use photon_runtime::Action;
+use photon_runtime::{Action, MemberRole};
 use prismnet_proto::{
     hosts::alias_interface,
     v1::{self, hosts_server::Hosts},
@@ -10,7 +10,7 @@ use prismnet_proto::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller};
+use super::{Api, Caller, Place};
 use crate::{
     devices::probe,
     editor::{CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
@@ -110,7 +110,7 @@ impl Hosts for Api {
         request: Request<v1::EnsureDefaultNetworkRequest>,
     ) -> Result<Response<v1::EnsureDefaultNetworkResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        self.project(&caller, &request.get_ref().project).await?;
+        self.projects.resolve(&caller, &request.get_ref().project).await?;
         if !self.editor.defaults().await.map_err(EditError::from)?.default_networks {
             return Err(Status::failed_precondition("this cloud has no default networks"));
         }
@@ -134,7 +134,7 @@ impl Hosts for Api {
         &self,
         request: Request<v1::ResolveMembersRequest>,
     ) -> Result<Response<v1::ResolveMembersResponse>, Status> {
-        let caller = Caller::admit_balancer(&request, &request.get_ref().project)?;
+        let caller = Caller::admit_balancer(&request, &request.get_ref().project, MemberRole::Editor)?;
         Ok(Response::new(v1::ResolveMembersResponse {
             members: self.resolve_all(&caller, &request.get_ref().members).await?,
         }))
@@ -142,7 +142,7 @@ impl Hosts for Api {
 
     async fn create_vip(&self, request: Request<v1::CreateVipRequest>) -> Result<Response<v1::Vip>, Status> {
         let wanted = request.get_ref();
-        let caller = Caller::admit_balancer(&request, &wanted.project)?;
+        let caller = Caller::admit_balancer(&request, &wanted.project, MemberRole::Editor)?;
         let port = match self.vip(&wanted.project, &wanted.load_balancer_id).await? {
             (_, Some(port)) => port,
             (id, None) => self.new_vip(&caller, id, wanted).await?,
@@ -166,7 +166,7 @@ impl Hosts for Api {
         request: Request<v1::DeleteVipRequest>,
     ) -> Result<Response<v1::DeleteVipResponse>, Status> {
         let v1::DeleteVipRequest { project, load_balancer_id } = request.get_ref();
-        let caller = Caller::admit_balancer(&request, project)?;
+        let caller = Caller::admit_balancer(&request, project, MemberRole::Editor)?;
         if let (id, Some(_port)) = self.vip(project, load_balancer_id).await? {
             self.editor
                 .edit(project, &caller.author(), &DeletePort { id, expected: Version::ABSENT })

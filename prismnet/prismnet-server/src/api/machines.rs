@@ -14,7 +14,7 @@ use prismnet_proto::v1::{
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller::Caller, wire};
+use super::{Api, Caller, wire};
 use crate::{
     editor::EditError,
     metadata::{
@@ -119,7 +119,7 @@ impl Machines for Api {
         &self,
         request: Request<HearMachineRequest>,
     ) -> Result<Response<HearMachineResponse>, Status> {
-        Caller::admit_machine(&request)?;
+        Caller::admit_peer(&request)?;
         let HearMachineRequest { version, wait_ms } = request.into_inner();
         let witness = self.witness.as_ref();
         let missing = || Status::failed_precondition("this process drives no machine");

@@ -10,7 +10,7 @@ use prismnet_proto::v1::{MemberQuery, ResolvedMember};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller, explanations::traffic};
+use super::{Api, Caller, Place, explanations::traffic};
 use crate::{
     editor::{AttachHosts, EditError, Stored},
     metadata::{

@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreateNetwork, DeleteNetwork, EditError, Stored, UpdateNetwork},
     metadata::{keys::Kind, records::NetworkRecord},
@@ -32,7 +32,7 @@ impl Networks for Api {
     ) -> Result<Response<Network>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateNetworkRequest { project, spec, subnets } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateNetwork { spec: &spec, subnets: &subnets };
         let ((id, record, subnets), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let subnets: Vec<_> = subnets.into_iter().map(|(id, _)| id).collect();

@@ -6,7 +6,7 @@ use photon_records::Listed;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller};
+use super::{Api, Caller, Place};
 use crate::{
     editor::{EditError, Stored},
     metadata::{

@@ -2,7 +2,7 @@
 
 use metadata_store::Version;
 use photon_records::Listed;
-use photon_runtime::Action;
+use photon_runtime::{Action, Resource};
 use prismnet_proto::v1::{
     Binding, CreatePortRequest, DeletePortRequest, DeletePortResponse, GetPortRequest, GetPortStatusRequest,
     GetPortStatusResponse, ListPortsRequest, ListPortsResponse, PlugPortRequest, Port, UnplugPortRequest,
@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreatePort, DeletePort, EditError, PlugPort, Stored, UpdatePort},
     metadata::{
@@ -62,7 +62,7 @@ impl Ports for Api {
         let spec = given(spec)?;
         let binding = match &binding {
             Some(wanted) => {
-                caller.ensure_plugs()?;
+                caller.require(Action::Write, &Resource::Plugs)?;
                 Some(self.binding(wanted).await?)
             }
             None => None,
@@ -121,7 +121,7 @@ impl Ports for Api {
     }
 
     async fn plug_port(&self, request: Request<PlugPortRequest>) -> Result<Response<Port>, Status> {
-        let caller = Caller::admit_to_plugs(&request)?;
+        let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let PlugPortRequest { project, port, binding } = request.into_inner();
         let missing =
             || EditError::from(Invalid::new("binding", "nothing", "where the port is to be plugged in"));
@@ -130,7 +130,7 @@ impl Ports for Api {
     }
 
     async fn unplug_port(&self, request: Request<UnplugPortRequest>) -> Result<Response<Port>, Status> {
-        let caller = Caller::admit_to_plugs(&request)?;
+        let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let UnplugPortRequest { project, port } = request.into_inner();
         self.plug(&caller, (&project, &port), None).await
     }

@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Place, caller::Caller, given, open::optional, wire};
+use super::{Api, Caller, Place, given, open::optional, wire};
 use crate::{
     editor::{ConnectSubnet, CreateRouter, DeleteRouter, DisconnectSubnet, EditError, Stored, UpdateRouter},
     metadata::{
@@ -51,7 +51,7 @@ impl Routers for Api {
     async fn create_router(&self, request: Request<CreateRouterRequest>) -> Result<Response<Router>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateRouterRequest { project, spec, subnets } = request.into_inner();
-        let (project, spec) = (self.project(&caller, &project).await?, given(spec)?);
+        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
         let change = CreateRouter { spec: &spec, subnets: &subnets };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(self.router(Stored { project, id, version, record }).await?))

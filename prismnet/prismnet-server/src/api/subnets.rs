@@ -9,7 +9,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Place, caller::Caller, given, wire};
+use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreateSubnet, DeleteSubnet, Stored, UpdateSubnet},
     metadata::{

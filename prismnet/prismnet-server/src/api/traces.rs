@@ -4,7 +4,7 @@ use photon_runtime::{Action, Token, errors::chain};
 use prismnet_proto::v1::{self, Arrival, TraceRequest, TraceResponse};
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller::Caller, explanations::step, peers};
+use super::{Api, Caller, explanations::step, peers};
 use crate::{
     editor::EditError,
     keeper::{Untried, Way},
@@ -17,7 +17,7 @@ impl Api {
     pub(super) async fn traced(&self, request: Request<TraceRequest>) -> Result<TraceResponse, Status> {
         let (token, caller) = (peers::token(&request), Caller::admit_operator(&request, Action::Read)?);
         let mut request = request.into_inner();
-        let scope = self.project(&caller, &request.project).await?;
+        let scope = self.projects.resolve(&caller, &request.project).await?;
         let ends = (request.from.as_str(), request.to.as_str(), request.protocol, request.port);
         let question = self.question(&caller, &request.project, ends).await?;
         let sight = self.sight(&caller, scope).await?;

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Api, caller::Caller};
+use super::{Api, Caller};
 use crate::{metadata::keys::Kind, why::Traffic};
 
 const PER_PROJECT_MAX: usize = 256;

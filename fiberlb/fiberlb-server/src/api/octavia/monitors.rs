@@ -21,7 +21,7 @@ use super::{
     wanted,
 };
 use crate::{
-    api::{Place, caller::Caller},
+    api::{Caller, Place},
     editor::UpdatePool,
     metadata::{keys::Kind, records::PoolRecord},
 };

@@ -14,7 +14,7 @@ use super::{
     visit::{Answer, Visit},
 };
 use crate::{
-    api::{Place, caller::Caller},
+    api::{Caller, Place},
     metadata::{
         keys::{self, Kind},
         records::{ListenerRecord, PoolRecord},
@@ -66,7 +66,7 @@ impl Octavia {
     /// The project in which something is created that belongs to nothing else.
     pub(super) async fn home(&self, visit: &Visit, caller: &Caller, named: &str) -> Result<String, Fault> {
         let named = if named.is_empty() { visit.project() } else { named };
-        Ok(self.api.project(caller, named).await?)
+        Ok(self.api.projects.resolve(caller, named).await?)
     }
 
     pub(super) async fn site(&self, project: &str, balancer: Uuid) -> Result<Site, Fault> {

@@ -8,7 +8,7 @@ use photon_projects::{keystone::Refusal, openstack};
 use photon_runtime::Action;
 
 use super::{Octavia, fault::Fault};
-use crate::api::caller::Caller;
+use crate::api::Caller;
 
 /// A request of somebody who has logged in.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::{
     xml::Xml,
 };
 use crate::{
-    api::{caller::Caller, ec2::lists::Resource as _},
+    api::{Caller, ec2::lists::Resource as _},
     editor::Stored,
     metadata::{keys::Kind, records::InstanceRecord},
 };

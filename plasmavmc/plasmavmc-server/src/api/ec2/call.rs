@@ -13,7 +13,7 @@ use super::{
     fault::{Code, Fault},
     form::Form,
 };
-use crate::api::{Api, caller::Caller};
+use crate::api::{Api, Caller};
 
 /// An action of somebody who is known.
 pub(super) struct Call {

@@ -66,7 +66,7 @@ async fn image_for_everybody_is_seen_by_all_and_deleted_by_its_own() {
     let editor = Editor::new(node.store.clone(), Hosts::follow(&node.store, Arc::new(|_| false)));
     for (name, is_public) in [("alpine", true), ("own", false), ("own-2", false)] {
         let create = CreateImage { id: Uuid::now_v7(), record: ImageRecord { is_public, ..image(name) } };
-        editor.edit("other", &Author { name: "max".to_owned() }, &create).await.unwrap();
+        editor.edit("other", &Author { is_operator: false, name: "max".to_owned() }, &create).await.unwrap();
     }
     for page_size in [1, 2, 3, 4, 0] {
         let (mut names, mut page_token) = (Vec::new(), String::new());

@@ -177,7 +177,7 @@ impl Node {
     /// Another process changes something of the first project.
     pub(super) async fn edit<C: Change>(&self, change: &C) -> C::Made {
         let editor = Editor::new(self.store.clone(), Hosts::follow(&self.store, Arc::new(|_| false)));
-        let author = Author { name: MACHINE.to_owned() };
+        let author = Author { is_operator: false, name: MACHINE.to_owned() };
         editor.edit("default", &author, change).await.unwrap().0
     }
 

@@ -34,7 +34,8 @@ impl Site {
         let editor = Editor::new(store.clone(), Hosts::follow(&store, Arc::new(|_| false)));
         let volumes = Volumes::new(folder.path()).unwrap();
         let files = Files { machine: "host-1".into(), editor, volumes };
-        let site = Self { files, author: Author { name: "ada".to_owned() }, _folder: folder };
+        let site =
+            Self { files, author: Author { is_operator: false, name: "ada".to_owned() }, _folder: folder };
         let value = encode(&HostRecord {
             capacity: Resources { disk_gib: 100, ..Resources::default() },
             ..HostRecord::default()

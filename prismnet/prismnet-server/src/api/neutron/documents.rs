@@ -12,7 +12,7 @@ use photon_runtime::Action;
 use serde_json::{Value, json};
 
 use super::{ALL, fault::Fault, filters, visit::Visit};
-use crate::api::caller::Caller;
+use crate::api::Caller;
 
 const VERSION: &str = "v2.0";
 /// When the list of extensions was last another one.

@@ -17,7 +17,7 @@ use super::{
     rules,
     shown::{Common, common},
 };
-use crate::api::caller::Caller;
+use crate::api::Caller;
 
 /// The group of ports for which none is named. Each project has one.
 const USUAL: &str = "default";

@@ -15,7 +15,7 @@ use prismnet_proto::v1::{
 use serde_json::{Value, json};
 
 use super::{Neutron, fault::Fault, filters, shown::ZONE, visit::Visit};
-use crate::{api::caller::Caller, status::MachineRecords};
+use crate::{api::Caller, status::MachineRecords};
 
 /// An agent is called as its machine, which has no other id.
 fn shown(machine: &Machine, living: &MachineRecords) -> Value {
