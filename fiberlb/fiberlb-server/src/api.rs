@@ -26,7 +26,7 @@ use crate::{
     editor::{Change, EditError, Editor, Stored},
     machines::Machines,
     metadata::keys::{self, Kind},
-    spec::{Invalid, quoted},
+    spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Balancing>;

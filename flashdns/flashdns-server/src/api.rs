@@ -16,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
 use photon_projects::tenancy::{Caller, Dns};
-use photon_runtime::{Action, Principal, Resource, authorize, principal};
+use photon_runtime::Action;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tonic::{Request, Status};
 

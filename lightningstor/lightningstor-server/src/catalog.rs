@@ -168,10 +168,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        metadata::{
-            NAMESPACE,
-            records::{Account, DEFAULT_PROJECT},
-        },
+        metadata::{NAMESPACE, records::Account},
         site::wait_for,
     };
 
@@ -186,7 +183,7 @@ mod tests {
     /// Writes an access key whose record has this version.
     async fn write(catalog: &Catalog, id: &str, secret: &str, before: Version) -> Version {
         let record = AccessKeyRecord {
-            project: DEFAULT_PROJECT.to_owned(),
+            project: photon_projects::DEFAULT_PROJECT.to_owned(),
             account: Account::default(),
             sealed_secret: catalog.seal(id, secret).unwrap(),
             comment: String::new(),

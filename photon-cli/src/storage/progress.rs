@@ -49,7 +49,12 @@ impl Progress {
     }
 
     fn words(&self) -> String {
-        let all = self.0.length().map(|all| format!(" of {}", HumanBytes(all))).unwrap_or_default();
+        let all = self
+            .0
+            .length()
+            .filter(|all| *all > 0)
+            .map(|all| format!(" of {}", HumanBytes(all)))
+            .unwrap_or_default();
         format!("{}{all} {}", HumanBytes(self.0.position()), self.0.message()).trim_end().to_owned()
     }
 

@@ -4,7 +4,7 @@
 
 use std::marker::PhantomData;
 
-use photon_runtime::{Action, MemberRole, Principal, Resource, authorize, chain, principal};
+use photon_runtime::{Action, MemberRole, Principal, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Status};
 
 use crate::{DEFAULT_PROJECT, Projects};

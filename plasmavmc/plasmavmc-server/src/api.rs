@@ -37,7 +37,6 @@ use crate::{
     keeper::Keeper,
     metadata::keys::{self, Kind},
     networks::Networks,
-    spec::quoted,
     status::Guests,
 };
 

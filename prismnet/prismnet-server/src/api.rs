@@ -36,7 +36,7 @@ use crate::{
         keys::{self, Kind},
         records::MachineRecord,
     },
-    spec::{Invalid, quoted},
+    spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Networking>;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flashdns_proto::v1::{self, owned_names_server::OwnedNames};
 use metadata_store::{MetadataStore as _, Version, encode};
 use photon_projects::tenancy::{Caller, Dns};
-use photon_runtime::{Action, Resource, authorize, principal};
+use photon_runtime::{Action, Resource};
 use tonic::{Code, Request, Response, Status};
 
 use super::{Api, record_sets::change, status};

@@ -2,7 +2,7 @@
 
 use lightningstor_extents::DataId;
 use metadata_store::Entity;
-pub(crate) use photon_projects::{DEFAULT_ACCOUNT, DEFAULT_PROJECT};
+pub(crate) use photon_projects::DEFAULT_ACCOUNT;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -39,7 +39,7 @@ impl From<&str> for Owner {
     /// Tests know two numbers: that of the first project, and that of any other one.
     fn from(project: &str) -> Self {
         let other = || Account("200000000002".to_owned());
-        let account = if project == DEFAULT_PROJECT { Account::default() } else { other() };
+        let account = if project == photon_projects::DEFAULT_PROJECT { Account::default() } else { other() };
         Self { project: project.to_owned(), account }
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::{TryStreamExt as _, future::join_all, stream};
 use metadata_store::{MetadataStore as _, Write};
+use photon_projects::DEFAULT_PROJECT;
 use proptest::prelude::*;
 
 use super::{Condition, History, ObjectError, Objects, WantedObject, WantedPart};
@@ -23,7 +24,7 @@ use crate::{
     metadata::{
         head::{Details, Head, Listed, VersionId},
         keys,
-        records::{BucketRecord, DEFAULT_PROJECT, UploadRecord, Versioning},
+        records::{BucketRecord, UploadRecord, Versioning},
     },
     placement::Code,
     quotas::Quota,

@@ -4,10 +4,11 @@ use std::net::Ipv4Addr;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
 
 use super::*;
-use crate::{metadata::records::DEFAULT_PROJECT, placement::Code, site::Site};
+use crate::{placement::Code, site::Site};
 
 mod copies;
 mod documents;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
+use photon_projects::DEFAULT_PROJECT;
 use photon_records::BackupHolds;
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ use crate::{
     disks::Peers,
     metadata::{
         head::{Details, Head, Listed, Stored, VersionId},
-        records::{DEFAULT_PROJECT, DiskRecord, DiskState, ShareRecord},
+        records::{DiskRecord, DiskState, ShareRecord},
     },
     objects::Condition,
     placement::Code,

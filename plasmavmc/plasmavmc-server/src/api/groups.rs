@@ -58,7 +58,7 @@ impl Groups for Api {
     ) -> Result<Response<ResolvePortsResponse>, Status> {
         let ResolvePortsRequest { project, instance, group } = request.get_ref();
         let (caller, mut found) =
-            (Caller::admit_balancer(&request, project)?, ResolvePortsResponse::default());
+            (Caller::admit_balancer(&request, project, MemberRole::Viewer)?, ResolvePortsResponse::default());
         let instances = if group.is_empty() {
             vec![self.find(&caller, "", Kind::Instance, instance).await?.id]
         } else {

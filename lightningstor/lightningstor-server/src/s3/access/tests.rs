@@ -2,12 +2,13 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use lightningstor_policy::Policy;
+use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
 use s3s::path::S3Path;
 
 use super::{Access, Asked, Wanted, actions::Needed};
 use crate::{
-    metadata::records::{BucketRecord, DEFAULT_PROJECT, PublicAccess},
+    metadata::records::{BucketRecord, PublicAccess},
     objects::ObjectError,
     placement::Code,
     s3::identity::Identity,

@@ -51,7 +51,7 @@ process() { ip netns pids "$1" | grep -xFf <(pgrep -f "$2"); }
 is_alone() { eventually of web '.destination == "" and .state == "RUNNING"' && eventually fails process "$(other)" "guest=$id"; }
 
 connect
-for n in {1..10}; do
+for _ in {1..10}; do
     to=$(other)
     photon vm move web --mode live
     [[ $(of web .machine) == "$to" ]]
