@@ -26,6 +26,7 @@ const IMPORT_EXAMPLES: &str = "Examples:
   photon image import debian-13-genericcloud-amd64.qcow2 --name debian
   photon image import alpine.raw.xz
   photon image import https://example.org/alpine.qcow2
+  ssh builder cat alpine.qcow2 | photon image import - --name alpine
   photon image import appliance.ova
   photon image import vmlinuz --initrd initrd.img --kernel-arguments console=ttyS0 --name tiny";
 

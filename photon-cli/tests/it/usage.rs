@@ -243,44 +243,43 @@ fn help_shows_examples() {
         Usage: photon [OPTIONS] <COMMAND>
 
         Commands:
-          up           Start the whole cloud on this machine, and keep it running
-          down         Shut this node's instances down, and stop its services
+          up           Start and supervise all cloud services on this host
+          down         Shut down this node's instances and stop its services
           logs         Show the logs of this node's services
-          uninstall    Stop this node, and remove the units of `photon up --install`. Data and configuration
-                       stay
-          login        Work with a cloud from this computer: paste the line that `photon token create
-                       --login` has printed
+          uninstall    Stop this node and remove the systemd units of `photon up --install`. Keeps data and
+                       configuration
+          login        Log in to a cloud: paste the command printed by `photon token create --login`
           doctor       Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
-                       say how to fix each finding
-          status       Show every process of the cloud: its role, its health and, if it is not ready, why
-          cluster      Show ChainFire's members, and the services that are registered
+                       suggest fixes
+          status       Show the role, health and readiness problems of every cloud process
+          cluster      Show ChainFire members and registered services
           dns          Manage DNS zones and records
-          storage      Manage buckets, objects, access keys and disks of the object storage
-          lb           Manage load balancers: where they listen, and who answers
-          net          Manage networks: who is in them, and who may send what to whom
-          vm           Manage virtual machines: launch, look into, stop and delete them
-          image        Manage images, which virtual machines are made of
-          project      Manage projects: each has its own buckets, load balancers, networks and machines
-          node         List, drain, remove and promote the machines of the cloud
+          storage      Manage object storage: buckets, objects, access keys and disks
+          lb           Manage load balancers, listeners, pools and members
+          net          Manage networks, subnets, routers and security groups
+          vm           Manage instances (virtual machines): launch, inspect, stop and delete
+          image        Manage instance images
+          project      Manage projects, each with its own buckets, load balancers, networks and instances
+          node         List, drain, remove and promote nodes
           backup       Back up the cloud's metadata and keys, now or on a schedule
-          restore      Take the cloud back to a backup, or rebuild it on a new host
-          token        Manage the tokens of people who work in projects, and of new machines
-          migrate      Move services' records from ChainFire to FlareDB while they work
-          context      Say where the cloud is and who you are there, once for all commands
-          pki          Make certificates and tokens, with a certificate authority of the cloud's own
-          completions  Print the completion script of a shell, e.g. `photon completions bash >
+          restore      Restore the cloud from a backup, or rebuild it on a new host
+          token        Manage user tokens and node join tokens
+          migrate      Migrate service records from ChainFire to FlareDB online
+          context      Manage contexts: saved endpoints and credentials
+          pki          Issue certificates and tokens with the cloud's own certificate authority
+          completions  Print a shell completion script, e.g. `photon completions bash >
                        /etc/bash_completion.d/photon`
-          man          Write the manual pages into a folder, e.g. `photon man /usr/local/share/man/man1`
+          man          Write man pages to a directory, e.g. `photon man /usr/local/share/man/man1`
           help         Print this message or the help of the given subcommand(s)
 
         Options:
               --context <NAME>
-                  The context to use; by default the current one
+                  Context to use. Default: the current context
 
                   [env: PHOTON_CONTEXT=]
 
           -o, --output <OUTPUT>
-                  Print a table for people, or JSON for programs
+                  Output format: table or JSON
 
                   Possible values:
                   - table: Aligned columns under a header
@@ -290,7 +289,7 @@ fn help_shows_examples() {
                   [default: table]
 
               --timeout-s <TIMEOUT_S>
-                  Give up on a call after so many seconds
+                  Request timeout in seconds
 
                   [default: 10]
 
@@ -308,25 +307,25 @@ fn help_shows_examples() {
           photon --output json dns record list example.org"#]]
     .assert_eq(&help(&["--help"]));
     expect![[r#"
-        Make certificates and tokens, with a certificate authority of the cloud's own
+        Issue certificates and tokens with the cloud's own certificate authority
 
         Usage: photon pki [OPTIONS] <COMMAND>
 
         Commands:
-          init         Make a certificate authority, e.g. `photon pki init --dir pki --cluster photon`
+          init         Create a certificate authority, e.g. `photon pki init --dir pki --cluster photon`
           issue        Issue a certificate, e.g. `photon pki issue --dir pki --service flaredb --node 1
                        --address db1.example.org`
-          token        Make a person's token, e.g. `photon pki token --dir pki --name ada --role viewer`
-          sealing-key  Make a key that services seal stored secrets under. It seals from now on; those
-                       before it go on opening
-          revoke       Revoke a person's token. It ends on each machine that gets the new tokens.toml
+          token        Create a user token, e.g. `photon pki token --dir pki --name ada --role viewer`
+          sealing-key  Create the key that services use to encrypt stored secrets from now on. Older keys
+                       still decrypt
+          revoke       Revoke a user token. Takes effect on each node that receives the new tokens.toml
           help         Print this message or the help of the given subcommand(s)
 
         Options:
-              --context <NAME>         The context to use; by default the current one [env: PHOTON_CONTEXT=]
-          -o, --output <OUTPUT>        Print a table for people, or JSON for programs [env: PHOTON_OUTPUT=]
-                                       [default: table] [possible values: table, json]
-              --timeout-s <TIMEOUT_S>  Give up on a call after so many seconds [default: 10]
+              --context <NAME>         Context to use. Default: the current context [env: PHOTON_CONTEXT=]
+          -o, --output <OUTPUT>        Output format: table or JSON [env: PHOTON_OUTPUT=] [default: table]
+                                       [possible values: table, json]
+              --timeout-s <TIMEOUT_S>  Request timeout in seconds [default: 10]
           -h, --help                   Print help (see more with '--help')
 
         Examples:

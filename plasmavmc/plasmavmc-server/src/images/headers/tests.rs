@@ -105,7 +105,7 @@ fn disk_may_have_anything_on_it_but_another_format() {
         (&iso, Some(Kind::Raw), Ok(Kind::Raw)),
         (&kernel, None, Ok(Kind::Kernel)),
         (&kernel, Some(Kind::Iso), other(Kind::Kernel, Kind::Iso)),
-        (&archive, None, Err(Refusal::Archive("tar, as OVA is"))),
+        (&archive, None, Err(Refusal::Archive("tar"))),
         (&archive, Some(Kind::Raw), Ok(Kind::Raw)),
         (&fixed, Some(Kind::Vhd), Ok(Kind::Vhd)),
         (&qcow2(&[]), Some(Kind::Raw), other(Kind::Qcow2, Kind::Raw)),

@@ -232,7 +232,7 @@ mod tests {
             ("UserData=%00", "InvalidParameterValue: UserData: \"a text\""),
             ("InstanceInitiatedShutdownBehavior=terminate", "InvalidParameterValue: InstanceInitiated"),
             (
-                "TagSpecification.1.ResourceType=volume",
+                "TagSpecification.1.ResourceType=snapshot",
                 "InvalidParameterValue: TagSpecification.1.ResourceType",
             ),
             ("IamInstanceProfile.Name=admin", "UnsupportedOperation: The parameter IamInstanceProfile.Name"),

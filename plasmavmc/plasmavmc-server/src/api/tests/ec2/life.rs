@@ -113,7 +113,7 @@ async fn volumes_come_and_go_while_an_instance_runs() {
     let listed = "Action=DescribeVolumes&Filter.1.Name=tag:team&Filter.1.Value.1=shop";
     let found = site.call("PKvic", listed).await;
     assert_eq!(all(&found, "status"), ["in-use", "attached"]);
-    assert_eq!((text(&found, "device"), text(&found, "size")), ("/dev/vdb".to_owned(), "3".to_owned()));
+    assert_eq!((text(&found, "device"), text(&found, "size")), ("/dev/sdf".to_owned(), "3".to_owned()));
     assert_eq!(site.refused("PKeve", &format!("Action=DeleteVolume&VolumeId={volume}")).await, "VolumeInUse");
     let detached = site.call("PKeve", &format!("Action=DetachVolume&{of}")).await;
     assert_eq!(text(&detached, "status"), "detached");
