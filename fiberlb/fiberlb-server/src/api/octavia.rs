@@ -1,6 +1,6 @@
 //! Octavia's v2 REST API, so that `openstack loadbalancer`, Terraform and others work with FiberLB unchanged.
 //!
-//! It is a translation: a request becomes what a call of the gRPC API would be and goes the same way, through [`super::caller`], the
+//! It is a translation: a request becomes what a call of the gRPC API would be and goes the same way, through [`super::Caller`], the
 //! [`Editor`](crate::editor::Editor) and [`crate::spec`]. So no rule stands twice. What comes back is shown as Octavia shows it.
 //!
 //! To let in what the data plane has learned, begin in `words`: it has everything that Octavia knows and FiberLB does not do yet. How a
