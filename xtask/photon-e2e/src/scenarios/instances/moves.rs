@@ -1,5 +1,5 @@
-//! An instance goes to other machines, because its owner wants it and because its machine is emptied. It remembers all that is on its disks, and runs at
-//! one machine at a time.
+//! Cold migration: an instance moves to a named node and to a scheduled one, keeps its data, and never has two QEMU processes. `systems/moves.sh`
+//! covers live migration and `drain`.
 
 use std::path::PathBuf;
 
@@ -34,8 +34,10 @@ async fn travel(run: Run, files: [PathBuf; 2]) -> Result<()> {
     town.remembers().await?;
 
     town.write().await?;
-    site.nets.photon("vm machine drain node-2")?;
+    site.nets.photon("vm machine cordon node-2")?;
+    site.nets.photon(&format!("vm move {NAME} --mode restart"))?;
     ensure!(town.home().await? == 0, "it did not leave its machine");
+    town.boots_again().await?;
     town.remembers().await?;
     sentry.ensure_never_twice()?;
 

@@ -30,6 +30,6 @@ mount -o remount,size=128m n1/plasmavmc/volumes
 eventually of web '.state == "RUNNING"'
 eventually inside web 'test -e /written'
 
-inside web 'mkdir -p /sbin; ln -sf /bin/hwclock /sbin; date -s 2001-01-01'
+inside web 'date -s 2001-01-01'
 photon vm pause web && photon vm resume web
 eventually inside web 'test "$(date +%Y)" != 2001'

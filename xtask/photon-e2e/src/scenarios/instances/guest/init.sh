@@ -84,7 +84,9 @@ while read -r line; do echo "heard $line"; done < /dev/console &
 # The agent by which PlasmaVMC runs programs here.
 for port in /sys/class/virtio-ports/*; do
     [ "$(cat "$port/name")" = org.qemu.guest_agent.0 ] || continue
-    mkdir -p /var/run
+    # The agent sets the time only where it finds /sbin/hwclock.
+    mkdir -p /var/run /sbin
+    ln -sf /bin/busybox /sbin/hwclock
     /programs/qemu-ga -d -m virtio-serial -p "/dev/${port##*/}" -t /run -f /run/agent.pid
 done 2> /dev/null
 
