@@ -14,6 +14,7 @@ use qapi_qmp::query_chardev;
 use qapi_spec::Command;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use super::{
     Activity,
@@ -83,8 +84,9 @@ impl Guest {
     pub(crate) async fn freeze(&self) -> Result<(), Trouble> {
         if self.activity().await? == Activity::Running && self.ask_agent(guest_ping {}).await.is_ok() {
             self.folder().set_mark(FROZEN, true)?;
-            // Without it, the disks are as after a power cut.
-            drop(self.ask_agent(guest_fsfreeze_freeze {}).await);
+            if let Err(error) = self.ask_agent(guest_fsfreeze_freeze {}).await {
+                warn!(guest = ?self.folder(), %error, "cannot freeze file systems; the copy is crash-consistent");
+            }
         }
         Ok(())
     }
@@ -101,7 +103,11 @@ impl Guest {
     /// Corrects the guest's clock after a pause, if it has an agent.
     pub(crate) async fn set_clock(&self) {
         let time = i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).ok();
-        drop(timeout(CLOCK_TIMEOUT, self.ask_agent(guest_set_time { time })).await);
+        match timeout(CLOCK_TIMEOUT, self.ask_agent(guest_set_time { time })).await {
+            Ok(Ok(_) | Err(Trouble::NoAgent)) => {}
+            Ok(Err(error)) => warn!(guest = ?self.folder(), %error, "cannot set the guest's clock"),
+            Err(_elapsed) => warn!(guest = ?self.folder(), "the guest agent did not confirm the new time"),
+        }
     }
 
     async fn ask_agent<C: Command>(&self, command: C) -> Result<C::Ok, Trouble> {
