@@ -28,7 +28,7 @@ mod acme;
 mod addresses;
 mod api;
 #[cfg(test)]
-#[path = "../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod certificates;
 mod checks;

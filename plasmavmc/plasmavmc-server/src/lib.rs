@@ -17,7 +17,7 @@
 mod api;
 mod backups;
 #[cfg(test)]
-#[path = "../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod config;
 mod copies;

@@ -9,7 +9,7 @@ mod audits;
 mod auth;
 #[path = "../../../../flaredb/flaredb-node/tests/support/authority.rs"]
 mod authority;
-#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod callers;
 mod cloud;
@@ -23,10 +23,10 @@ mod http;
 mod kv;
 mod leases;
 mod members;
-#[path = "../../../../photon/photon-runtime/tests/support/monitoring.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
 mod monitoring;
 mod nodes;
-#[path = "../../../../photon/photon-runtime/tests/support/program.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
 mod program;
 mod secrets;
 mod sessions;

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod disk;
 mod forgetting;

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a helper that fails is a test that fails")]
 
-#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod catching_up;
 mod cluster;

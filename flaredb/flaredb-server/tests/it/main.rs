@@ -7,7 +7,7 @@ mod altered;
 mod audits;
 #[path = "../../../flaredb-node/tests/support/authority.rs"]
 mod authority;
-#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod checks;
 mod cloud;
@@ -21,11 +21,11 @@ mod forgetting;
 mod full_disk;
 mod kills;
 mod logs;
-#[path = "../../../../photon/photon-runtime/tests/support/monitoring.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
 mod monitoring;
 mod namespaces;
 mod overload;
-#[path = "../../../../photon/photon-runtime/tests/support/program.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
 mod program;
 mod records;
 mod restart;

@@ -8,16 +8,16 @@
 )]
 
 mod access;
-#[path = "../../../../photon/photon-runtime/tests/support/budget.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
 mod budget;
 mod changes;
 mod dns;
 mod files;
 mod lifecycle;
-#[path = "../../../../photon/photon-runtime/tests/support/monitoring.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
 mod monitoring;
 mod node;
-#[path = "../../../../photon/photon-runtime/tests/support/program.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
 mod program;
 mod restart;
 mod transport;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::{Config, LightningStor, S3Config, site::wait_for};
 
-#[path = "../../../../photon/photon-runtime/tests/support/monitoring.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
 mod monitoring;
 
 const PATIENCE: Duration = Duration::from_secs(60);

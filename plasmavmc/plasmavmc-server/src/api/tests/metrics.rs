@@ -2,7 +2,7 @@
 
 use super::*;
 
-#[path = "../../../../../photon/photon-runtime/tests/support/monitoring.rs"]
+#[path = "../../../../../common/photon-runtime/tests/support/monitoring.rs"]
 mod monitoring;
 
 #[tokio::test(flavor = "multi_thread")]

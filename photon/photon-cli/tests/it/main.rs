@@ -9,7 +9,7 @@ mod net;
 mod openapi;
 mod photon;
 mod pki;
-#[path = "../../../photon/photon-runtime/tests/support/program.rs"]
+#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
 mod program;
 mod projects;
 mod secrets;

@@ -6,7 +6,7 @@ use std::{env, fs, path::Path};
 use photon_runtime::openapi;
 
 /// Tests run in the folder of their package.
-const FOLDER: &str = "../docs/openapi";
+const FOLDER: &str = "../../docs/openapi";
 
 /// Each service with its descriptors.
 const SERVICES: [(&str, &[u8]); 8] = [
