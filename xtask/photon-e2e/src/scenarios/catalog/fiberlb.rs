@@ -1,0 +1,36 @@
+//! Scenarios of FiberLB.
+
+use super::{Backend, Scenario, Tier};
+
+pub(super) const SCENARIOS: &[Scenario] = scenarios! {
+    Gate Flaredb     5 balancing::member_that_dies_gets_no_requests_until_it_is_back_over_flaredb "curl",
+    Gate Flaredb    11 balancing::load_is_balanced_while_the_database_and_the_api_restart "curl",
+    Gate Flaredb     7 balancing::load_balancers_belong_to_their_project "curl",
+    Gate Embedded   12 balancing::hosts_have_certificates_that_change_under_their_clients "curl openssl",
+    Gate Embedded    4 balancing::clients_and_servers_speak_http2_and_grpc "curl openssl" timed,
+    Gate Flaredb     6 balancing::no_client_notices_that_the_program_is_replaced "curl",
+    Full Embedded  600 balancing::large_and_compressed_messages_of_autobahn_end_the_same "curl python3",
+    Full Embedded    4 balancing::member_that_dies_gets_no_requests_until_it_is_back "curl",
+    Full Embedded   14 balancing::no_request_fails_while_members_change_200_times "curl",
+    Full Embedded    6 balancing::wrong_load_balancers_are_refused_and_change_nothing "curl",
+    Full Embedded    7 balancing::certificate_comes_from_a_ca_and_is_renewed_under_its_clients "root ip curl caddy openssl",
+    Full Embedded   11 balancing::requests_go_by_rules_and_clients_back_to_their_server "curl",
+    Full Embedded    6 balancing::streams_and_datagrams_pass_as_they_are "curl dig",
+    Full Embedded    3 balancing::no_client_notices_that_the_program_is_replaced_with_its_records "curl",
+    Full Embedded   42 balancing::guide_to_load_balancers_works_as_it_is_typed "root ip curl dig python3 openssl",
+    Full Embedded    8 balancing::members_get_nothing_that_two_servers_read_differently "curl python3 haproxy nginx",
+    Full Embedded   39 balancing::octavias_cookbook_works_as_it_is_typed "curl python3 openssl",
+    Full Embedded    5 balancing::flows_stay_with_their_members_when_another_one_is_removed "curl",
+    Full Flaredb    19 balancing::routers_spread_clients_over_machines "root ip curl bird" timed,
+    Full Flaredb    13 balancing::address_of_a_dead_machine_is_served_within_a_second "root ip nft curl" timed exclusive,
+    Full Flaredb    11 balancing::kernel_balances_packets_without_the_process "root ip curl" timed exclusive,
+    Full Flaredb   900 balancing::tests_of_octavia_pass "root ip curl python3 openssl",
+    Full Flaredb   120 balancing::no_client_notices_a_thousand_changes_in_a_minute "curl openssl wrk" timed exclusive,
+    Full Flaredb   120 balancing::no_client_notices_a_minute_without_the_database_and_new_processes "curl openssl wrk" exclusive,
+    Full Embedded  600 balancing::cases_of_autobahn_end_the_same_through_a_load_balancer "curl python3",
+    Full Embedded   30 balancing::slow_clients_take_little_memory_and_nothing_from_others "root ip curl slowhttptest" exclusive,
+    Full Embedded   30 balancing::idle_connections_take_16_kib_each "curl",
+    Full Embedded   30 balancing::idle_connections_of_http2_take_24_kib_each "curl",
+    Full Embedded   30 balancing::members_that_fail_are_found_in_time_and_no_request_is_lost "curl" timed exclusive,
+    Full Flaredb   120 balancing::ten_thousand_members_are_in_force_within_a_second "curl" timed exclusive,
+};

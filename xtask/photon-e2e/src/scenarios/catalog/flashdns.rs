@@ -1,0 +1,14 @@
+//! Scenarios of FlashDNS.
+
+use super::{Backend, Scenario, Tier};
+
+pub(super) const SCENARIOS: &[Scenario] = scenarios! {
+    Gate Embedded    8 differential::answers_agree_with_nsd_and_knot_where_those_agree "nsd knotd",
+    Gate Embedded    1 prefixes::flashdns_serves_from_the_embedded_backend "dig",
+    Gate Chainfire   3 prefixes::flashdns_serves_from_the_chainfire_backend "dig etcd",
+    Gate Flaredb     2 prefixes::flashdns_serves_from_the_flaredb_backend "dig",
+    Gate Embedded    2 typed::records_are_published_as_they_are_typed "dig",
+    Gate Embedded    5 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
+    Full Flaredb    32 edits::every_change_is_answered_within_100_ms_of_the_command "dig" timed,
+    Full Embedded    2 typed::import_outlasts_the_time_out "dig",
+};

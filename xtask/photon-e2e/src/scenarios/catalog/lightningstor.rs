@@ -1,0 +1,35 @@
+//! Scenarios of LightningSTOR.
+
+use super::{Backend, Scenario, Tier};
+
+pub(super) const SCENARIOS: &[Scenario] = scenarios! {
+    Gate Flaredb    16 objects::boto3_does_its_daily_work_over_flaredb "python3",
+    Gate Embedded    2 objects::bucket_policies_decide_who_gets_in "python3",
+    Gate Flaredb     9 objects::projects_know_nothing_of_each_other "",
+    Gate Embedded    3 objects::what_cannot_be_done_is_refused_and_leaves_nothing "root ip",
+    Gate Flaredb    23 objects::acknowledged_objects_survive_kills "python3",
+    Full Flaredb   600 objects::acknowledged_objects_survive_twenty_kills "python3",
+    Full Flaredb   120 objects::requests_stay_quick_when_two_of_eight_machines_die "python3" timed,
+    Full Flaredb   900 objects::bucket_of_a_million_keys_is_listed_in_milliseconds "" timed,
+    Full Flaredb   600 objects::uploads_and_downloads_of_256_mib_take_little_memory "",
+    Full Embedded  900 objects::room_of_ten_times_2_gib_comes_back "",
+    Full Embedded   11 objects::boto3_does_its_daily_work "python3",
+    Full Embedded    2 objects::buckets_are_hosts_under_a_domain "python3",
+    Full Embedded   33 objects::tools_for_s3_get_back_what_they_store "root python3 rclone restic s3cmd s3fs",
+    Full Embedded    2 objects::aws_sdk_for_javascript_does_its_daily_work "python3 npm",
+    Full Embedded    2 objects::forms_of_web_pages_upload_as_their_policies_say "python3",
+    Full Flaredb    16 objects::no_commit_to_a_table_of_delta_lake_is_lost "python3",
+    Full Flaredb    12 objects::of_64_writers_of_one_key_one_wins "",
+    Full Flaredb     4 objects::two_processes_use_up_one_quota_and_no_more "",
+    Full Embedded   33 objects::buckets_are_imported_and_go_on_after_an_interruption "python3",
+    Full Flaredb    61 objects::two_of_eight_machines_die_for_good "python3" timed,
+    Full Embedded  900 objects::tests_of_object_store_pass "python3",
+    Full Flaredb   120 objects::of_64_writers_of_one_key_one_wins_a_thousand_times "",
+    Full Flaredb   600 objects::bucket_of_a_hundred_thousand_keys_is_listed "",
+    Full Flaredb   120 objects::many_uploads_and_downloads_take_little_memory "",
+    Full Embedded  120 objects::silent_client_is_given_up_after_a_minute "root ip",
+    Full Embedded  120 objects::room_of_what_was_replaced_comes_back "",
+    Full Embedded  600 power_cuts::acknowledged_objects_survive_power_cuts "qemu-system-x86_64 busybox e2fsck" exclusive,
+    Full Embedded  600 signatures::hundred_thousand_requests_that_botocore_signs_are_accepted "python3",
+    Full Embedded    5 signatures::requests_that_botocore_signs_are_accepted "python3",
+};

@@ -1,0 +1,21 @@
+//! Scenarios of PlasmaVMC.
+
+use super::{Backend, Scenario, Tier};
+
+pub(super) const SCENARIOS: &[Scenario] = scenarios! {
+    Gate Flaredb    41 instances::instance_lives_from_image_to_deletion "root ip curl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
+    Gate Flaredb     7 instances::what_cannot_be_is_refused_and_leaves_nothing "root ip qemu-system-x86_64 busybox qemu-img",
+    Gate Flaredb   137 instances::lost_machines_guests_run_elsewhere_and_never_twice "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
+    Gate Flaredb    40 systems::backups_restore_here_and_in_a_new_cloud "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy curl socat",
+    Full Flaredb   300 systems::guest_migrates_ten_times_and_outlives_failed_moves "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat" exclusive,
+    Full Flaredb    90 systems::guest_installs_itself_from_an_iso_and_shows_its_screen "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy xorriso gvnccapture /usr/lib/ISOLINUX",
+    Full Flaredb    90 systems::states_are_true_after_panics_full_disks_and_held_volumes "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy",
+    Full Flaredb   120 systems::opentofu_applies_plans_and_destroys_the_example "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy ssh",
+    Full Flaredb   900 systems::debian_boots_by_bios_and_uefi_and_as_a_clone "root ip jq nft qemu-system-x86_64 qemu-img ssh mcopy mmdebstrap sfdisk mkfs.ext4 swtpm /usr/share/OVMF" exclusive,
+    Full Flaredb    46 instances::guests_move_and_remember "root ip qemu-system-x86_64 busybox qemu-img",
+    Full Flaredb   120 instances::guide_to_instances_works_as_it_is_typed "root ip qemu-system-x86_64 busybox qemu-img syslinux mcopy ping",
+    Full Flaredb   120 instances::clones_answer_quickly_and_share_no_secret "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
+    Full Flaredb   120 instances::boto3_and_awscli_run_instances "root ip python3 qemu-system-x86_64 busybox qemu-img syslinux mcopy",
+    Full Flaredb   120 instances::guests_go_on_while_their_process_is_killed "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
+    Full Flaredb   900 instances::guests_go_on_while_their_process_is_killed_fifty_times "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
+};
