@@ -24,7 +24,7 @@ use futures::FutureExt as _;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 pub use self::snapshot::{CacheLimits, Snapshot};
-use self::snapshot::{Draft, Full};
+use self::snapshot::{Full, SnapshotBuilder};
 use crate::{Follow, MetadataStore, Page, Update, Version, error::chain};
 
 /// Updates that are swapped in together when several are there at once.
@@ -67,7 +67,7 @@ impl Cache {
         });
         let follow = Follow::new(store, prefix.into());
         let mut task = JoinSet::new();
-        task.spawn(Keeper::new(follow, limits, Arc::clone(&shared)).run());
+        task.spawn(Updater::new(follow, limits, Arc::clone(&shared)).run());
         Cache { shared, _task: task }
     }
 
@@ -122,22 +122,22 @@ impl Shared {
 }
 
 /// Keeps the copy.
-struct Keeper {
+struct Updater {
     follow: Follow,
     limits: CacheLimits,
     shared: Arc<Shared>,
     /// A list that is not complete.
-    listing: Draft,
+    listing: SnapshotBuilder,
     /// What the next snapshot is made of.
-    draft: Draft,
+    draft: SnapshotBuilder,
     /// Whether the draft is of a later time than the snapshot.
     is_due: bool,
 }
 
-impl Keeper {
-    fn new(follow: Follow, limits: CacheLimits, shared: Arc<Shared>) -> Keeper {
-        let draft = || Draft::new(limits);
-        Keeper { follow, limits, shared, listing: draft(), draft: draft(), is_due: false }
+impl Updater {
+    fn new(follow: Follow, limits: CacheLimits, shared: Arc<Shared>) -> Updater {
+        let draft = || SnapshotBuilder::new(limits);
+        Updater { follow, limits, shared, listing: draft(), draft: draft(), is_due: false }
     }
 
     async fn run(mut self) {
@@ -176,7 +176,7 @@ impl Keeper {
     fn list(&mut self, page: Page) -> Result<(), Full> {
         self.listing.list(page.records, page.revision)?;
         if page.next.is_none() {
-            self.draft = std::mem::replace(&mut self.listing, Draft::new(self.limits));
+            self.draft = std::mem::replace(&mut self.listing, SnapshotBuilder::new(self.limits));
             self.is_due = true;
         }
         Ok(())
@@ -190,7 +190,7 @@ impl Keeper {
 
     /// Until the follower goes on.
     fn give_up(&mut self, problem: &(dyn Error + 'static)) {
-        self.listing = Draft::new(self.limits);
+        self.listing = SnapshotBuilder::new(self.limits);
         let problem = chain(problem);
         let prefix = self.follow.prefix();
         match self.shared.snapshot.load().version() {

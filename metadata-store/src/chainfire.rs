@@ -244,7 +244,7 @@ impl MetadataStore for ChainFireStore {
         let (is_here, newest) = (answer.succeeded, newest(answer.header.as_ref()));
         let found = match answer.responses.into_iter().next().and_then(|answer| answer.response) {
             Some(Response::ResponseRange(mut read)) => read.kvs.pop(),
-            _ => return Err(StoreError::unavailable("the answer to a read holds none")),
+            _ => return Err(StoreError::unavailable("the response to a read is empty")),
         };
         match found {
             Some(gate) if !is_here => Err(gate::moved(&self.namespace, &gate)),

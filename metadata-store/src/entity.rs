@@ -28,7 +28,7 @@ pub trait Entity: Serialize + DeserializeOwned {
     /// When it cannot be done, as for every schema unless overridden.
     fn upgrade(from: u32, record: Value) -> Result<Value, UpgradeError> {
         drop(record);
-        Err(UpgradeError(format!("no way from schema {from} of {}", Self::KIND)))
+        Err(UpgradeError(format!("no migration from schema {from} of {}", Self::KIND)))
     }
 }
 
@@ -75,7 +75,7 @@ pub fn encode<E: Entity>(record: &E) -> Result<Bytes, StoreError> {
     let bytes = serde_json::to_vec(&outgoing);
     bytes
         .map(Bytes::from)
-        .map_err(|error| StoreError::invalid("value", error.to_string(), "what JSON can hold"))
+        .map_err(|error| StoreError::invalid("value", error.to_string(), "a value that JSON can represent"))
 }
 
 /// The record in the value of `key`.

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, path::PathBuf};
 
-use crate::{ConfigIssue, IdempotencyId, Place, Record, Version};
+use crate::{ConfigIssue, IdempotencyId, Location, Record, Version};
 
 /// What stands behind an error.
 pub type Cause = Box<dyn Error + Send + Sync>;
@@ -76,7 +76,7 @@ pub enum StoreError {
         /// Whose records.
         service: String,
         /// Where they are.
-        to: Place,
+        to: Location,
     },
     /// The caller may not do this.
     #[error("denied: {what}")]
@@ -125,9 +125,9 @@ impl StoreError {
 
 fn too_old_words(requested: Version, oldest: Version) -> String {
     if requested < oldest || oldest == Version::ABSENT {
-        return format!("revision {requested} is behind the retained history, which starts at {oldest}");
+        return format!("revision {requested} is older than the retained history, which starts at {oldest}");
     }
-    format!("revision {requested} is not of this history, in which {oldest} comes next")
+    format!("revision {requested} does not belong to this history, which continues at {oldest}")
 }
 
 fn bound(bytes_max: usize) -> String {

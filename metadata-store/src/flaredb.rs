@@ -17,8 +17,8 @@ use futures::StreamExt as _;
 use tokio::task::JoinSet;
 
 use crate::{
-    Backend, Commit, ConfigIssue, Credentials, Event, IdempotencyId, MetadataStore, Namespace, OpenError,
-    Page, Place, Record, Revision, Scan, StoreError, Token, Version, Watch, check, fold, wire,
+    Backend, Commit, ConfigIssue, Credentials, Event, IdempotencyId, Location, MetadataStore, Namespace,
+    OpenError, Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, fold, wire,
 };
 
 /// A service's metadata in a FlareDB cluster. Clones share the connections.
@@ -84,7 +84,7 @@ impl FlareDbStore {
     /// The same store, which also calls the nodes that are registered in this ChainFire later.
     pub(crate) fn following(self, chainfire: chainfire_client::Client) -> Self {
         let mut task = JoinSet::new();
-        task.spawn(crate::find::follow(chainfire.following_members(), self.client.clone()));
+        task.spawn(crate::discovery::follow(chainfire.following_members(), self.client.clone()));
         Self { _following: Arc::new(task), ..self }
     }
 
@@ -188,7 +188,7 @@ fn read_failed(error: Error) -> StoreError {
             StoreError::Denied { what: message }
         }
         Error::Moved { namespace: service, endpoints, .. } => {
-            StoreError::Moved { service, to: Place { backend: Backend::Chainfire, endpoints } }
+            StoreError::Moved { service, to: Location { backend: Backend::Chainfire, endpoints } }
         }
         Error::WrongMode { namespace, mode } => {
             StoreError::invalid("namespace", format!("{namespace}, which is {mode}"), "a strong one")
@@ -228,7 +228,7 @@ impl MetadataStore for FlareDbStore {
                 let whole = &Scan { delimiter: None, limit: SCAN_RECORDS_MAX, ..scan.clone() };
                 let read = |token: Option<Token>| async move {
                     let page = self.read_page(whole, token.as_ref()).await?;
-                    page.ok_or_else(|| StoreError::unavailable("a page that folds nothing was not answered"))
+                    page.ok_or_else(|| StoreError::unavailable("an ungrouped scan page got no response"))
                 };
                 fold::page(scan, token, read).await
             }

@@ -42,7 +42,7 @@ pub enum Lost {
     #[error("the watch ended")]
     Ended,
     /// The watch said nothing for so long that it is taken for dead.
-    #[error("the watch fell silent")]
+    #[error("the watch timed out")]
     Silent,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Start at [`MetadataStore`]; [`open()`] makes one from a service's `[metadata]` section. A service names its
 //! [`Namespace`], writes typed records ([`Entity`]) by atomic [`Commit`]s, and follows them by a [`Cache`], or by
-//! [`Follow`] into a copy of its own. It holds a [`LateStore`], so that it starts without its database.
+//! [`Follow`] into a copy of its own. It holds a [`LazyStore`], so that it starts without its database.
 //!
 //! # The contract
 //! - Keys are paths inside the namespace's prefix; a key outside it is refused before it leaves the process.
@@ -26,20 +26,20 @@ mod check;
 mod commit;
 mod config;
 pub mod conformance;
+mod discovery;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod entity;
 mod error;
-mod find;
 mod flaredb;
 mod fold;
 mod follow;
-mod late;
+mod lazy;
+mod location;
 pub mod migrate;
 mod moving;
 mod namespace;
 mod open;
-mod place;
 mod planted;
 mod record;
 mod rewrite;
@@ -60,12 +60,16 @@ pub use entity::{Entity, UpgradeError, decode, encode};
 pub use error::{Cause, Conflict, Found, OpenError, StoreError};
 pub use flaredb::FlareDbStore;
 pub use follow::{Follow, Lost, Update};
-pub use late::LateStore;
+pub use lazy::LazyStore;
+pub use location::Location;
 pub use namespace::{Namespace, SERVICES};
 pub use open::{Credentials, open, open_shared};
-pub use place::Place;
 pub use record::{Event, Page, Record, Revision, Version};
 pub use rewrite::rewrite;
 pub use scan::Scan;
 pub use store::{MetadataStore, Watch};
 pub use token::{MalformedToken, Token};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{LazyStore as LateStore, Location as Place};

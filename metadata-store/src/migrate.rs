@@ -24,21 +24,21 @@
 //! One thing is left to who runs a move: records that have gone back are not to be moved again while the service still asks
 //! what became of a commit to FlareDB. The ids of commits go with the records, and it would be told of a conflict with itself.
 
-mod back;
-mod carry;
 mod digest;
 mod error;
+mod forward;
 mod lock;
 #[cfg(test)]
 mod model;
-mod pace;
+mod monitor;
 mod phase;
 mod plan;
-mod pulse;
 mod recovery;
+mod reverse;
 mod source;
 mod steps;
 mod target;
+mod throttle;
 mod verify;
 
 use std::{sync::Arc, time::Duration};
@@ -51,15 +51,15 @@ use tokio::time::sleep;
 pub use self::{
     digest::Digest,
     error::MigrateError,
+    monitor::Report,
     phase::Phase,
     plan::{Keys, Plan},
-    pulse::Report,
     steps::{Moment, Step},
     verify::{Difference, Verified},
 };
 use self::{
     lock::Lock,
-    pulse::Pulse,
+    monitor::Monitor,
     source::{Closed, Source},
     steps::Observer,
     target::Target,
@@ -75,7 +75,7 @@ pub struct Migration {
     source: Source,
     target: Target,
     observer: Observer,
-    pulse: Arc<Pulse>,
+    pulse: Arc<Monitor>,
 }
 
 impl Migration {
@@ -148,14 +148,14 @@ impl Migration {
     /// When somebody else does it, or something is in the way that does not pass by itself. The service then goes on where it
     /// was.
     pub async fn run(&self) -> Result<Phase, MigrateError> {
-        let mut wanted = Wanted::InFlareDb;
+        let mut wanted = Goal::InFlareDb;
         let done = self.work(&mut wanted).await;
         let has_failed = !matches!(done, Ok(_) | Err(MigrateError::Locked { .. }));
-        if has_failed && wanted == Wanted::InFlareDb {
-            wanted = Wanted::WhereTheyAre;
+        if has_failed && wanted == Goal::InFlareDb {
+            wanted = Goal::WhereTheyAre;
             // ChainFire may be closed already.
             if let Err(error) = self.work(&mut wanted).await {
-                tracing::error!(%error, "it is not certain that the service goes on");
+                tracing::error!(%error, "the service may not have resumed");
             }
         }
         done
@@ -193,7 +193,7 @@ impl Migration {
             phase => return Err(MigrateError::NotNow { verb: "rolled back", phase }),
         }
         loop {
-            let locked = match self.work(&mut Wanted::InChainFire).await {
+            let locked = match self.work(&mut Goal::InChainFire).await {
                 Ok(phase @ Phase::Completed) => {
                     return Err(MigrateError::NotNow { verb: "rolled back", phase });
                 }
@@ -221,7 +221,7 @@ impl Migration {
             phase => return Err(MigrateError::NotNow { verb: "completed", phase }),
         }
         loop {
-            match self.work(&mut Wanted::WhereTheyAre).await {
+            match self.work(&mut Goal::WhereTheyAre).await {
                 Err(MigrateError::Locked { .. }) => {}
                 done => return done,
             }
@@ -229,11 +229,11 @@ impl Migration {
     }
 
     /// Does what is left to do. Where the lock was lost, to a cluster that was away or to sleep, it is taken again.
-    async fn work(&self, wanted: &mut Wanted) -> Result<Phase, MigrateError> {
+    async fn work(&self, wanted: &mut Goal) -> Result<Phase, MigrateError> {
         loop {
             match self.hold_lock(wanted).await {
                 Err(error) if error.is_passing() || matches!(error, MigrateError::LockLost) => {
-                    tracing::warn!(%error, "the move is gone on with as soon as it can be");
+                    tracing::warn!(%error, "the migration will continue as soon as possible");
                     sleep(PAUSE).await;
                 }
                 done => return done,
@@ -241,7 +241,7 @@ impl Migration {
         }
     }
 
-    async fn hold_lock(&self, wanted: &mut Wanted) -> Result<Phase, MigrateError> {
+    async fn hold_lock(&self, wanted: &mut Goal) -> Result<Phase, MigrateError> {
         let lock = self.take(Step::Lock, Lock::take(&self.source)).await?;
         let done = tokio::select! {
             lost = lock.until_lost() => Err(lost),
@@ -249,18 +249,18 @@ impl Migration {
             done = self.go_on(&lock, wanted) => done,
         };
         if let Err(error) = self.take(Step::Unlock, lock.release()).await {
-            tracing::warn!(%error, "the lock of a move was not given back; it ends by itself");
+            tracing::warn!(%error, "could not release the migration lock; it will expire");
         }
         done
     }
 
-    async fn go_on(&self, lock: &Lock, wanted: &mut Wanted) -> Result<Phase, MigrateError> {
+    async fn go_on(&self, lock: &Lock, wanted: &mut Goal) -> Result<Phase, MigrateError> {
         loop {
             match Box::pin(self.step(lock, wanted)).await {
                 Ok(Some(phase)) => return Ok(phase),
                 Ok(None) => {}
                 Err(error) if error.is_passing() => {
-                    tracing::warn!(%error, "a step of the move could not be done yet");
+                    tracing::warn!(%error, "a migration step failed, and will be retried");
                     sleep(PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -269,22 +269,21 @@ impl Migration {
     }
 
     /// Does what comes next; the phase, if there is nothing more to do.
-    async fn step(&self, lock: &Lock, wanted: &mut Wanted) -> Result<Option<Phase>, MigrateError> {
+    async fn step(&self, lock: &Lock, wanted: &mut Goal) -> Result<Option<Phase>, MigrateError> {
         let seen = self.look().await?;
         let (phase, opened_at) = (seen.phase, seen.opened_at);
         tracing::info!(service = self.source.namespace.name, %phase, "moving records");
         // Records that have been there go back only if somebody wants it, and then they stay.
-        if *wanted == Wanted::InFlareDb && matches!(phase, Phase::Moved | Phase::Returning | Phase::Completed)
-        {
-            *wanted = Wanted::WhereTheyAre;
+        if *wanted == Goal::InFlareDb && matches!(phase, Phase::Moved | Phase::Returning | Phase::Completed) {
+            *wanted = Goal::WhereTheyAre;
         }
         match (phase, &seen.closed) {
-            (Phase::Moved | Phase::Completed, _) if *wanted == Wanted::Served => Ok(Some(phase)),
-            (Phase::Untouched | Phase::Copying, _) if *wanted != Wanted::InFlareDb => Ok(Some(phase)),
-            (Phase::Closed, _) if *wanted != Wanted::InFlareDb => {
+            (Phase::Moved | Phase::Completed, _) if *wanted == Goal::Served => Ok(Some(phase)),
+            (Phase::Untouched | Phase::Copying, _) if *wanted != Goal::InFlareDb => Ok(Some(phase)),
+            (Phase::Closed, _) if *wanted != Goal::InFlareDb => {
                 self.take_back(lock, opened_at).await.map(|()| None)
             }
-            (Phase::Moved, _) if *wanted == Wanted::InChainFire => {
+            (Phase::Moved, _) if *wanted == Goal::InChainFire => {
                 self.take(Step::Leave, self.target.leave()).await.map(|()| None)
             }
             (Phase::Returning, Some(closed)) if closed.way_back.is_none() => {
@@ -331,7 +330,7 @@ pub struct Status {
 
 /// Where records are to be in the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum Goal {
     InFlareDb,
     InChainFire,
     /// Where the service works with them, or did last.

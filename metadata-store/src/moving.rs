@@ -20,9 +20,9 @@ use tokio::{
 };
 
 use crate::{
-    Backend, ChainFireStore, Commit, Credentials, FlareDbStore, IdempotencyId, MetadataStore, Namespace,
-    OpenError, Page, Place, Record, Revision, Scan, StoreError, Token, Version, Watch, chainfire, flaredb,
-    migrate::Migration,
+    Backend, ChainFireStore, Commit, Credentials, FlareDbStore, IdempotencyId, Location, MetadataStore,
+    Namespace, OpenError, Page, Record, Revision, Scan, StoreError, Token, Version, Watch, chainfire,
+    flaredb, migrate::Migration,
 };
 
 #[cfg(test)]
@@ -37,7 +37,7 @@ const DOUBTS_MAX: usize = 1_024;
 
 /// A cluster, and the service's records there.
 pub(crate) struct Home {
-    pub(crate) place: Place,
+    pub(crate) place: Location,
     pub(crate) store: Arc<dyn MetadataStore>,
     pub(crate) credentials: Credentials,
 }
@@ -109,7 +109,7 @@ impl MovingStore {
     }
 
     /// Goes where the records are said to be, unless another operation has gone already.
-    async fn follow(&self, from: &Arc<Home>, to: Place) -> Result<(), StoreError> {
+    async fn follow(&self, from: &Arc<Home>, to: Location) -> Result<(), StoreError> {
         if to.backend == from.place.backend {
             return Err(StoreError::unavailable(format!("{} says that the records are in {to}", from.place)));
         }
@@ -140,7 +140,7 @@ impl MovingStore {
         });
     }
 
-    async fn home_at(&self, place: Place) -> Result<Arc<Home>, StoreError> {
+    async fn home_at(&self, place: Location) -> Result<Arc<Home>, StoreError> {
         // Held while one is opened, for all who want to go there.
         let mut known = self.0.known.lock().await;
         if let Some(home) = known.iter().find(|home| home.place.backend == place.backend) {
@@ -230,7 +230,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A store at a place. Only the first one may make the namespace.
 pub(crate) async fn open_at(
-    place: &Place,
+    place: &Location,
     namespace: Namespace,
     timeout: Duration,
     credentials: Credentials,

@@ -5,8 +5,8 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 #[cfg(feature = "embedded")]
 use crate::EmbeddedStore;
 use crate::{
-    Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, MetadataConfig, MetadataStore, Namespace,
-    OpenError, Place, chainfire, find,
+    Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, Location, MetadataConfig, MetadataStore,
+    Namespace, OpenError, chainfire, discovery,
     moving::{Home, MovingStore, open_at},
 };
 
@@ -92,7 +92,7 @@ pub async fn open(
         return embedded(config, namespace, timeout).await;
     }
     if config.registry.is_empty() {
-        let place = Place { backend: config.backend, endpoints: config.endpoints.clone() };
+        let place = Location { backend: config.backend, endpoints: config.endpoints.clone() };
         let store = open_at(&place, namespace, timeout, credentials.clone(), config.create_namespace).await?;
         return Ok(Arc::new(MovingStore::new(
             Home { place, store, credentials },
@@ -102,13 +102,14 @@ pub async fn open(
         )));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
-    let left = find::records(&chainfire, namespace).await?;
-    let place = Place { backend: Backend::Flaredb, endpoints: find::flaredb(chainfire.clone()).await? };
+    let left = discovery::records(&chainfire, namespace).await?;
+    let place =
+        Location { backend: Backend::Flaredb, endpoints: discovery::flaredb(chainfire.clone()).await? };
     // A service that has records begins nowhere without them.
     let create = config.create_namespace && left == 0;
     let store =
         FlareDbStore::open(place.endpoints.clone(), timeout, credentials.clone(), namespace, create).await;
-    let store = store.map_err(|error| if left > 0 { find::unmoved(error, left) } else { error })?;
+    let store = store.map_err(|error| if left > 0 { discovery::unmoved(error, left) } else { error })?;
     let store = Arc::new(store.following(chainfire));
     Ok(Arc::new(MovingStore::new(Home { place, store, credentials }, namespace, timeout, others)))
 }
@@ -135,7 +136,7 @@ pub async fn open_shared(
         return Ok(Arc::new(open(config.endpoints.clone()).await?));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
-    Ok(Arc::new(open(find::flaredb(chainfire.clone()).await?).await?.following(chainfire)))
+    Ok(Arc::new(open(discovery::flaredb(chainfire.clone()).await?).await?.following(chainfire)))
 }
 
 #[cfg(feature = "embedded")]

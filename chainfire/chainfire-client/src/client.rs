@@ -208,7 +208,7 @@ impl Client {
 
 fn header(endpoint: &str, token: &str) -> Result<MetadataValue<Ascii>, Error> {
     let mut value = MetadataValue::try_from(token)
-        .map_err(|_malformed| Error::protocol(endpoint, "a token that no header can carry"))?;
+        .map_err(|_malformed| Error::protocol(endpoint, "a token that is not a valid header value"))?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -36,7 +36,7 @@ pub enum Error {
         message: String,
     },
     /// History does not reach back so far: read anew.
-    #[error("revision {requested} is forgotten; read anew")]
+    #[error("revision {requested} is compacted; read again")]
     TooOld {
         /// The revision that was asked for.
         requested: i64,
@@ -68,7 +68,7 @@ pub enum Error {
         source: NodeError,
     },
     /// The server answered what etcd's API does not allow.
-    #[error("the answer is none of etcd's v3 API")]
+    #[error("the response does not conform to the etcd v3 API")]
     Protocol {
         /// What was answered.
         source: NodeError,

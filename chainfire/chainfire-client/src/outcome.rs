@@ -170,7 +170,7 @@ mod tests {
         assert!(refused_watch(old).is_some_and(|status| needs_token(&status)));
         assert!(matches!(refused(old), Some(Outcome::Refused(Error::Denied { .. }))));
         assert!(matches!(
-            refused("9 watches are under way already; try again in a moment"),
+            refused("9 watches are already in progress; try again in a moment"),
             Some(Outcome::Busy)
         ));
         for reason in [

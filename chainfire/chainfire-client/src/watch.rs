@@ -193,7 +193,7 @@ impl Watching {
     fn ask(&mut self) -> Result<(), Error> {
         let Some(open) = &mut self.open else { return Ok(()) };
         if open.unanswered >= QUESTIONS_MAX {
-            return self.lost(&Status::unavailable("the stream is silent"));
+            return self.lost(&Status::unavailable("the stream timed out"));
         }
         open.unanswered += 1;
         let question = RequestUnion::ProgressRequest(WatchProgressRequest {});

@@ -71,7 +71,7 @@ pub enum ConfigError {
         period: Duration,
     },
     /// Nobody could send to this address.
-    #[error("address {0} cannot be told to others; give one with an IP address and a port")]
+    #[error("address {0} cannot be advertised; give one with an IP address and a port")]
     Address(std::net::SocketAddr),
 }
 

@@ -300,7 +300,7 @@ impl Node {
     fn tell(&self, event: Event) {
         if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
             self.metrics.dropped.inc();
-            tracing::warn!(?event, "nobody reads the events of gossip fast enough");
+            tracing::warn!(?event, "gossip events are not consumed fast enough");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! cannot be replayed, and lives of a node that survive a restart with a wrong clock. It has no clock, no socket and no
 //! randomness of its own: the server's driver ([`Node`]) and the simulation in the tests run the same code.
 //!
-//! What gossip says about the end of a node is hearsay, a *hint*. A [`Judge`], run by whoever may write the registry,
+//! What gossip says about the end of a node is hearsay, a *hint*. A [`FailureConfirmer`], run by whoever may write the registry,
 //! turns hints into verdicts: it has the node asked over a second way, and never takes more than a share of a service
 //! away ([`exhausted`]).
 //!
@@ -52,6 +52,7 @@
 mod budget;
 mod codec;
 mod config;
+mod confirmation;
 mod damping;
 mod driver;
 mod event;
@@ -59,7 +60,6 @@ mod frame;
 mod gossip;
 mod health;
 mod identity;
-mod judge;
 mod keyring;
 mod link;
 mod metadata;
@@ -75,15 +75,19 @@ mod wire;
 pub use crate::{
     budget::{Census, DOWN_PERCENT_MAX, exhausted},
     config::{Config, ConfigError},
+    confirmation::{FailureConfirmer, Question, Rules, Step, Verdict},
     driver::{Handle, KeyError, Members, Node, Sockets, Stopped},
     event::Event,
     frame::PACKET_BYTES_MAX,
     gossip::{Gossip, Start},
     identity::{Identity, NodeId},
-    judge::{Judge, Question, Rules, Step, Verdict},
     keyring::{KEYS_MAX, Key, KeyId, Keyring, KeyringError},
     metadata::{METADATA_BYTES_MAX, Metadata, MetadataError},
     metrics::{Metrics, Values},
     outbox::{Outbox, Packet, Path},
     roster::{Member, Status},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::FailureConfirmer as Judge;

@@ -36,7 +36,7 @@ pub enum MetadataError {
         value: String,
     },
     /// A list that is too long.
-    #[error("{count} {what}, at most {max} can be told")]
+    #[error("{count} {what}, at most {max} can be advertised")]
     TooMany {
         /// Of what.
         what: &'static str,

@@ -2,7 +2,7 @@
 
 mod callers;
 mod leader;
-mod leap;
+mod revision_bump;
 
 use std::{
     ops::Deref,

@@ -1,21 +1,21 @@
 //! The command line of `chainfire`: the server itself, and what must be done while it does not run.
 //!
 //! An operator's verbs against a running cluster are `etcdctl`'s, which speaks the same API; ours are for what it does not
-//! know ([`crate::verbs`]).
+//! know ([`crate::operator`]).
 
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use photon_runtime::operator::{Shell, usage};
 
-use crate::{Agent, ChainFire, verbs};
+use crate::{Agent, ChainFire, operator};
 
 /// ChainFire: a replicated configuration and coordination store compatible with the etcd v3 API.
 #[derive(Debug, Parser)]
 #[command(name = "chainfire", version, propagate_version = true, after_help = EXAMPLES)]
 struct Cli {
     #[command(flatten)]
-    options: verbs::Options,
+    options: operator::Options,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -40,12 +40,12 @@ enum Verb {
     Agent(photon_runtime::ServeArgs),
     /// Save and restore etcd-compatible snapshots.
     #[command(subcommand)]
-    Snapshot(verbs::Snapshot),
+    Snapshot(operator::Snapshot),
     /// List cluster members and gossip nodes.
     Members,
     /// List, add and remove members of the cluster.
     #[command(subcommand)]
-    Member(verbs::Member),
+    Member(operator::Member),
     /// Show each member's role, progress and errors. Exits with 5 if any has a problem.
     Status,
     /// List registered services, or the instances of one.
@@ -55,7 +55,7 @@ enum Verb {
     },
     /// Manage gossip encryption keys.
     #[command(subcommand)]
-    Gossip(verbs::Gossip),
+    Gossip(operator::Gossip),
     /// Print a shell completion script, e.g. `chainfire completions bash > /etc/bash_completion.d/chainfire`.
     Completions {
         /// Target shell.
@@ -78,14 +78,14 @@ pub fn main() -> ExitCode {
     match verb {
         Verb::Serve(args) => photon_runtime::run_with::<ChainFire>(args),
         Verb::Agent(args) => photon_runtime::run_with::<Agent>(args),
-        Verb::Members => verbs::members(&options),
-        Verb::Member(verb) => verbs::member(verb, &options),
-        Verb::Status => verbs::status(&options),
-        Verb::Services { name } => verbs::services(name.as_deref(), &options),
-        Verb::Gossip(verb) => verbs::gossip(verb, &options),
-        Verb::Snapshot(verb) => verbs::snapshot(verb, &options),
-        Verb::Completions { shell } => verbs::completions(shell, Cli::command()),
-        Verb::Man { folder } => verbs::manual(&folder, Cli::command()),
+        Verb::Members => operator::members(&options),
+        Verb::Member(verb) => operator::member(verb, &options),
+        Verb::Status => operator::status(&options),
+        Verb::Services { name } => operator::services(name.as_deref(), &options),
+        Verb::Gossip(verb) => operator::gossip(verb, &options),
+        Verb::Snapshot(verb) => operator::snapshot(verb, &options),
+        Verb::Completions { shell } => operator::completions(shell, Cli::command()),
+        Verb::Man { folder } => operator::manual(&folder, Cli::command()),
     }
 }
 

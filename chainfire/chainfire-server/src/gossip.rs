@@ -3,8 +3,8 @@
 
 mod config;
 mod keys;
-mod lives;
 mod service;
+mod transitions;
 
 use std::{
     net::SocketAddr,
@@ -28,7 +28,7 @@ pub(crate) use self::{
 };
 use self::{
     keys::{KeyFile, Keys},
-    lives::Lives,
+    transitions::Transitions,
 };
 
 /// Largest message that is read: a key is the largest that there is.
@@ -45,7 +45,7 @@ pub(crate) struct Gossip {
     metadata: Metadata,
     handle: Handle,
     keys: Keys,
-    lives: RwLock<Lives>,
+    lives: RwLock<Transitions>,
     started_ms: u64,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Gossip {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
     /// The machine has no name that can be used.
-    #[error("the machine's name cannot be read; set gossip.name")]
+    #[error("the node's name cannot be read; set gossip.name")]
     Nameless(#[source] std::io::Error),
     /// The port cannot be had.
     #[error("gossip.listen: {address} cannot be bound")]
@@ -74,12 +74,12 @@ pub(crate) enum StartError {
     #[error("[gossip]")]
     Timing(#[from] TimingError),
     /// The system has no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("the system's random number generator failed")]
     Entropy(#[source] std::io::Error),
 }
 
 impl Gossip {
-    /// Binds the port, begins to speak, and goes on until the process ends. Events go to `court` as well.
+    /// Binds the port, begins to speak, and goes on until the process ends. Events go to `detector` as well.
     ///
     /// # Errors
     /// [`StartError`], and nothing runs.
@@ -112,11 +112,11 @@ impl Gossip {
         tracing::info!(name, %address, id = %id_of(&name), "gossip is spoken here");
         let keys = Keys::new(file, handle.clone());
         let gossip = Arc::new(Self { name, metadata, handle, keys, lives: RwLock::default(), started_ms });
-        let (tell, court) = mpsc::channel(EVENTS_MAX);
+        let (tell, detector) = mpsc::channel(EVENTS_MAX);
         let condition = context.health.condition("gossip");
         condition.ok_with("it knows no other node yet");
         context.tasks.spawn("gossip events", Arc::clone(&gossip).follow(events, tell, condition));
-        Ok((gossip, court))
+        Ok((gossip, detector))
     }
 
     /// The members now, and whenever they change.
@@ -135,7 +135,7 @@ impl Gossip {
             let members = self.members();
             self.lives.write().unwrap_or_else(PoisonError::into_inner).observe(&members, now_ms());
             let there = members.iter().filter(|member| member.is_active()).count();
-            condition.ok_with(format!("{there} of {} other nodes are there", members.len()));
+            condition.ok_with(format!("{there} of {} other nodes are alive", members.len()));
             self.log(event);
             // Where there is no court, nobody listens.
             let _nobody = tell.send(event).await;
@@ -158,7 +158,7 @@ impl Gossip {
         }
     }
 
-    fn lives(&self) -> RwLockReadGuard<'_, Lives> {
+    fn lives(&self) -> RwLockReadGuard<'_, Transitions> {
         self.lives.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use crate::{
     commands::{StoreCommands, command},
     config::{Config, RequestLimits},
-    keeper::Keeper,
+    lease_expiry::LeaseExpiry,
     recent::Recent,
     tokens::Tokens,
 };
@@ -71,7 +71,7 @@ pub(crate) struct Node {
     /// Where tasks are started.
     pub(crate) tasks: Tasks,
     /// Keeps leases alive, while this node leads.
-    pub(crate) keeper: Keeper,
+    pub(crate) lease_expiry: LeaseExpiry,
     /// What a client's request may be.
     pub(crate) requests: RequestLimits,
     /// Which users' tokens are good.
@@ -173,7 +173,7 @@ impl Node {
             connector: Peers::new(dial()),
             is_secure: context.tls.is_some(),
             tasks: context.tasks.clone(),
-            keeper: Keeper::new(),
+            lease_expiry: LeaseExpiry::new(),
             requests: config.client.request_limits(),
             tokens: Tokens::new(config.client.token_lifetime()),
             passwords: Admission::new("passwords", PASSWORDS_MAX),

@@ -99,10 +99,10 @@ pub enum RestoreError {
     #[error(transparent)]
     File(#[from] FileError),
     /// There is something in the folder already.
-    #[error("{} has something in it already; a snapshot is restored into a new folder", .0.display())]
+    #[error("{} is not empty; a snapshot is restored into a new folder", .0.display())]
     Occupied(PathBuf),
     /// The folder cannot be looked at.
-    #[error("{} cannot be looked at", path.display())]
+    #[error("cannot inspect {}", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -111,7 +111,7 @@ pub enum RestoreError {
         source: std::io::Error,
     },
     /// The node is not among the members.
-    #[error("node {0} is none of the members; give --member {0}=URL as well")]
+    #[error("node {0} is not a member; give --member {0}=URL as well")]
     NotAMember(u64),
     /// The folder cannot be made this node's.
     #[error(transparent)]

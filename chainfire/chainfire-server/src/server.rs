@@ -14,7 +14,7 @@ use chainfire_proto::{
     v3lockpb::lock_server::LockServer,
 };
 use flaredb_node::{
-    Beside, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::Answers, peers_only, until,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::Answers, peers_only, until,
 };
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started, Tls, config::check_address,
@@ -25,10 +25,9 @@ use crate::{
     agent,
     api::{Api, From},
     config::Config,
-    contact,
-    court::{self, Court},
+    failure_detector::{self, FailureDetector},
     gossip::{self, Gossip},
-    http, keeper,
+    http, leader_check, lease_expiry,
     node::Node,
     tokens,
 };
@@ -105,10 +104,10 @@ async fn gossip(
     context: &Context,
 ) -> Result<Arc<Gossip>, StartError> {
     let (gossip, events) = Gossip::start(&config.gossip, listen, ChainFire::NAME, context).await?;
-    let metrics = court::Metrics::default();
+    let metrics = failure_detector::Metrics::default();
     context.metrics.register(|registry| metrics.register(registry));
-    let court = Court::new(Arc::clone(node), Arc::clone(&gossip), metrics);
-    context.tasks.spawn("court", until(context.tasks.shutdown(), court.sit(events)));
+    let detector = FailureDetector::new(Arc::clone(node), Arc::clone(&gossip), metrics);
+    context.tasks.spawn("failure detector", until(context.tasks.shutdown(), detector.sit(events)));
     Ok(gossip)
 }
 
@@ -160,7 +159,7 @@ fn register(node: &Arc<Node>, context: &Context) {
 
 /// Starts what goes on beside the requests, and what ends the node after them.
 fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
-    let beside = Beside { host: &node.host, hosted: &node.hosted, context, serving: &node.stop };
+    let beside = BackgroundTasks { host: &node.host, hosted: &node.hosted, context, serving: &node.stop };
     beside.start(&config.cluster);
     beside.audit(config.storage.audits());
     let introduce = until(context.tasks.shutdown(), Arc::clone(node).introduce());
@@ -171,10 +170,10 @@ fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
     );
     context.tasks.spawn_critical("compaction", free);
     let election_max = Duration::from_millis(config.raft.election_timeout_max_ms);
-    let follow = until(context.tasks.shutdown(), contact::follow(Arc::clone(node), election_max));
+    let follow = until(context.tasks.shutdown(), leader_check::follow(Arc::clone(node), election_max));
     context.tasks.spawn_critical("contact", follow);
     let api = Api { node: Arc::clone(node), from: From::Peers };
-    let keep = until(context.tasks.shutdown(), keeper::keep(api.clone()));
+    let keep = until(context.tasks.shutdown(), lease_expiry::keep(api.clone()));
     context.tasks.spawn_critical("leases", keep);
     let replace = until(context.tasks.shutdown(), tokens::replace_keys(api));
     context.tasks.spawn_critical("keys of tokens", replace);

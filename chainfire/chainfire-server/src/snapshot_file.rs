@@ -39,7 +39,7 @@ pub enum FileError {
     )]
     NoHash,
     /// It is something else.
-    #[error("this is no snapshot of etcd's or ChainFire's: it does not begin as their databases do")]
+    #[error("this is not an etcd or ChainFire snapshot: its header is invalid")]
     Foreign,
     /// Whoever made it made it wrong.
     #[error("the snapshot is damaged at page {page}: {what}")]

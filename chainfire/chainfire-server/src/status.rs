@@ -68,8 +68,8 @@ pub(crate) fn removed() -> Status {
 
 /// The store answered what it never answers to that.
 pub(crate) fn unexpected(what: &str) -> Status {
-    tracing::error!(what, "the store gave an answer of another kind");
-    Status::internal("the store gave an answer of another kind")
+    tracing::error!(what, "the store returned an unexpected response type");
+    Status::internal("the store returned an unexpected response type")
 }
 
 /// What came of a command, unless it was refused.

@@ -155,7 +155,7 @@ pub(crate) async fn replace_keys(api: Api) {
         }
         let key = Request::TokenKey(TokenKey { token_key: new_key() });
         if let Err(status) = api.propose(Caller::default(), key).await {
-            tracing::warn!(%status, "the key of tokens was not replaced; it is tried again");
+            tracing::warn!(%status, "could not rotate the token key; retrying");
             sleep(PAUSE).await;
         }
     }

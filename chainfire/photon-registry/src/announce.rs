@@ -118,7 +118,7 @@ impl Announcer {
             }
             // What was not said is said with the next lease.
             if let Err(error) = registration.update(self.instance.clone()).await {
-                tracing::warn!(error = %chain(&error), "the registry was not told how the process is");
+                tracing::warn!(error = %chain(&error), "could not report the process's health to the registry");
             }
         }
     }

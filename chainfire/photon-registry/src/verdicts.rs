@@ -43,7 +43,7 @@ impl Verdicts {
                     }
                     // Once is enough for the log.
                     Err(error) if is_heard => {
-                        tracing::warn!(error = %chain(error), "which machines are dead is not known any more");
+                        tracing::warn!(error = %chain(error), "the list of failed nodes is out of date");
                     }
                     Err(_) => {}
                 }

@@ -18,7 +18,7 @@ use tower::{Service, ServiceExt as _, service_fn};
 
 use crate::{
     Certificate, CredentialsError, Tls,
-    gathered::{BUFFER_BYTES, Gathered},
+    coalescing::{BUFFER_BYTES, CoalescingStream},
 };
 
 const HTTP2: &[u8] = b"h2";
@@ -72,7 +72,7 @@ impl Handshake {
         }
         // rustls asks the kernel for 4 KiB at a time.
         let stream = self.secure(name, BufReader::with_capacity(BUFFER_BYTES, stream)).await?;
-        Ok(TokioIo::new(Box::new(Gathered::new(stream))))
+        Ok(TokioIo::new(Box::new(CoalescingStream::new(stream))))
     }
 
     async fn secure<S: Stream>(self, name: ServerName<'static>, stream: S) -> Result<TlsStream<S>, BoxError> {

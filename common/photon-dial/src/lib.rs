@@ -15,20 +15,20 @@
 mod attempts;
 mod backoff;
 mod certificate;
+mod coalescing;
+mod diagnosis;
 mod dialer;
 mod endpoint;
-mod gathered;
 mod pool;
 mod retries;
-mod trouble;
-mod words;
+mod status;
 
 pub use attempts::{Attempts, CallError, Next, NodeError, Outcome, Safety, Verdict};
 pub use backoff::pause;
 pub use certificate::{Certificate, CredentialsError};
+pub use diagnosis::CLOSED;
 pub use dialer::{BadSetting, Dialer, Tls};
 pub use endpoint::{Endpoint, Handshake};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
-pub use trouble::CLOSED;
-pub use words::{is_local, message_of, was_not_sent, words, words_of};
+pub use status::{is_local, message_of, was_not_sent, words, words_of};

@@ -117,7 +117,7 @@ impl Editor {
     async fn changeable(&self, named: &str) -> Result<(String, Version, ProjectRecord), EditError> {
         let id = self.project(named).await?.id;
         if id == DEFAULT_PROJECT {
-            let accepted = "any other project; this one is always there, by this name";
+            let accepted = "any other project; the default project always exists under this name";
             return Err(EditError::Invalid { field: "project", found: id, accepted });
         }
         let found = self.read::<ProjectRecord>(&records::project(&id)).await?;

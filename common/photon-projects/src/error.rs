@@ -16,7 +16,7 @@ pub enum EditError {
         accepted: &'static str,
     },
     /// Somebody else has the name.
-    #[error("there is a {what} {name:?} already")]
+    #[error("{what} {name:?} already exists")]
     Taken {
         /// `project` or `token`.
         what: &'static str,
@@ -24,7 +24,7 @@ pub enum EditError {
         name: String,
     },
     /// It is not there.
-    #[error("there is no {what} {name:?}; see what is there: photon {what} list")]
+    #[error("there is no {what} {name:?}; list them with: photon {what} list")]
     Missing {
         /// `project` or `token`.
         what: &'static str,
@@ -32,7 +32,7 @@ pub enum EditError {
         name: String,
     },
     /// There may be no more of them.
-    #[error("there are {most} {what}s already, and no more are accepted")]
+    #[error("the limit of {most} {what}s is reached")]
     Full {
         /// `project` or `token`.
         what: &'static str,

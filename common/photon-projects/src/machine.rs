@@ -63,10 +63,10 @@ pub enum JoinError {
     #[error("the join token has expired; make a new one: photon token create --join")]
     Expired,
     /// Another machine is called so.
-    #[error("there is a machine {0:?} already; choose another name with --name")]
+    #[error("there is a node {0:?} already; choose another name with --name")]
     Name(String),
     /// Another machine is there.
-    #[error("machine {name:?} has the address {address} already; choose another one with --address")]
+    #[error("node {name:?} has the address {address} already; choose another one with --address")]
     Address {
         /// What that one is called.
         name: String,

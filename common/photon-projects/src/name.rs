@@ -16,7 +16,7 @@ pub(crate) fn check(field: &'static str, name: &str) -> Result<(), EditError> {
     } else if !is_name(name) {
         "1 to 64 letters, digits, '-', '_' and '.'"
     } else if is_id(name) {
-        "a name that nobody takes for the id of a project"
+        "a name that does not look like a project id"
     } else {
         return Ok(());
     };

@@ -8,7 +8,7 @@ mod fields;
 mod limits;
 mod lists;
 mod query;
-mod visit;
+mod request;
 
 use serde_json::Value;
 
@@ -18,8 +18,12 @@ pub use self::{
     limits::{shown_limit, told_limit},
     lists::{Links, has_tags, has_value, is_filter, list, one},
     query::Query,
-    visit::Visit,
+    request::RequestContext,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::RequestContext as Visit;
 
 /// How an API reads requests, and refuses them. Its errors implement it.
 pub trait Dialect: Sized {

@@ -1,12 +1,12 @@
 //! How a service opens the store of its own records.
 
-use metadata_store::{LateStore, MetadataConfig, Namespace, OpenError};
+use metadata_store::{LazyStore, MetadataConfig, Namespace, OpenError};
 use photon_runtime::{Context, errors::chain};
 
 use crate::credentials;
 
 /// Opens the metadata store beside everything else. Until it is open, the process is not ready, and calls are told so.
-pub fn attach(config: MetadataConfig, namespace: Namespace, store: LateStore, context: &Context) {
+pub fn attach(config: MetadataConfig, namespace: Namespace, store: LazyStore, context: &Context) {
     let (shutdown, credentials) = (context.tasks.shutdown(), credentials(context));
     let condition = context.health.condition("metadata");
     condition.not_ready("the metadata store is not open yet");

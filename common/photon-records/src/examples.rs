@@ -2,18 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use metadata_store::{EmbeddedStore, Entity, LateStore, Namespace};
+use metadata_store::{EmbeddedStore, Entity, LazyStore, Namespace};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 const NAMESPACE: Namespace = Namespace { name: "shop", prefix: "/shop/" };
 
 /// A store of its own, whose keys begin with `/shop/`.
-pub(crate) async fn store(folder: &TempDir) -> LateStore {
-    let store = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, PATIENCE).await;
-    LateStore::over(Arc::new(store.unwrap()))
+pub(crate) async fn store(folder: &TempDir) -> LazyStore {
+    let store = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await;
+    LazyStore::over(Arc::new(store.unwrap()))
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

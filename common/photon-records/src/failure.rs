@@ -7,13 +7,13 @@ use tonic::Code;
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     /// It does not fit into one commit.
-    #[error("it is too much for one change; some hundred things at once are accepted")]
+    #[error("the change is too large; one change accepts a few hundred resources")]
     TooMuch,
     /// Other processes were first, again and again.
-    #[error("others have changed the same, again and again; try again")]
+    #[error("too many concurrent changes to the same resource; try again")]
     Contended,
     /// It had to wait for too long until it was its turn.
-    #[error("earlier changes of the project take too long; nothing was changed; try again")]
+    #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
     Busy,
     /// What the store says.
     #[error(transparent)]
@@ -36,7 +36,7 @@ impl CommitError {
 #[derive(Debug, thiserror::Error)]
 pub enum PageError {
     /// This was given as the token of the page, and no list has told it.
-    #[error("page_token: {0:?} is not accepted; accepted: what a list of this kind has told")]
+    #[error("page_token: {0:?} is not accepted; accepted: a token returned by the same list call")]
     Token(String),
     /// What the store says.
     #[error(transparent)]

@@ -1,10 +1,10 @@
 //! How services change their records, follow them, and tell what their machines make of them.
 //!
 //! A service has two halves that meet only in the store. The control half changes records: a [`Change`] is decided by what there is, and
-//! [`Desk::edit`] commits it whole; [`page`] lists what there is. The machine half works by the records: a [`Feed`] keeps them as they are in
-//! the store ([`Wanted`]) and makes a new [`Plan`] of them after each change. What the machine makes of that, it writes down by [`tell`], and
+//! [`TransactionRunner::edit`] commits it whole; [`page`] lists what there is. The machine half works by the records: a [`Informer`] keeps them as they are in
+//! the store ([`DesiredState`]) and makes a new [`Plan`] of them after each change. What the machine makes of that, it writes down by [`report_status`], and
 //! [`Machines`] knows it of all machines, so that whoever has changed something can wait until it is real. How much projects have, and may
-//! have, is in their [`Holdings`], which every change that makes or deletes something writes anew.
+//! have, is in their [`QuotaUsage`], which every change that makes or deletes something writes anew.
 //!
 //! # Invariants
 //! - A change is decided by what it compares: if any of that has changed, it is decided anew, and never committed by half.
@@ -16,29 +16,40 @@
 //! Who may do what is decided before.
 
 mod backups;
+mod checkpoint;
 mod clock;
-mod desk;
-mod draft;
+mod desired_state;
 mod failure;
-mod feed;
-mod holdings;
+mod informer;
 mod machine;
 mod machines;
 mod pages;
-mod shelf;
-mod wanted;
+mod quota;
+mod resource;
+mod runner;
+mod scan;
+mod transaction;
 
 pub use backups::{BackupHold, BackupHolds};
 pub use clock::unix_ms;
-pub use desk::{Change, Desk};
-pub use draft::{Draft, NameRecord, read};
+pub use desired_state::{DesiredState, Plan};
 pub use failure::{CommitError, PageError, code};
-pub use feed::Feed;
-pub use holdings::{Countable, Holdings, Withheld};
-pub use machine::{Machine, tell, tell_as};
+pub use informer::Informer;
+pub use machine::{Machine, report_status, report_status_as};
 pub use machines::{Machines, Progress, until_known};
 pub use pages::{Listed, page, page_of_parts};
-pub use wanted::{Plan, Wanted};
+pub use quota::{Countable, QuotaError, QuotaUsage};
+pub use resource::{OwnerRecord, Stamp, Stored, resources};
+pub use runner::{Change, TransactionRunner};
+pub use scan::{scan_all, scan_keys};
+pub use transaction::{NameRecord, Transaction, read};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    DesiredState as Wanted, Informer as Feed, QuotaError as Withheld, QuotaUsage as Holdings,
+    Transaction as Draft, TransactionRunner as Desk, report_status as tell, report_status_as as tell_as,
+};
 
 #[cfg(test)]
 mod examples;

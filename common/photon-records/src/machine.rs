@@ -7,7 +7,7 @@
 
 use std::{future::pending, time::Duration};
 
-use metadata_store::{Commit, Entity, LateStore, MetadataStore as _, Version, Write, encode};
+use metadata_store::{Commit, Entity, LazyStore, MetadataStore as _, Version, Write, encode};
 use photon_runtime::{BoxError, Takeover, errors::chain};
 use tokio::{
     sync::watch,
@@ -42,23 +42,23 @@ pub trait Machine: Entity + Clone + Default + Send + Sync + 'static {
 
 /// Keeps a machine's record as `news` says, until the process takes nothing new any more. `pause` is between two writes, when changes are
 /// rare: a command that waits for this machine waits so long at most.
-pub async fn tell<M: Machine>(
+pub async fn report_status<M: Machine>(
     key: String,
     news: watch::Receiver<M>,
     pause: Duration,
-    store: LateStore,
+    store: LazyStore,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
-    tell_as(key, (news, M::clone), pause, store, takeover, draining).await;
+    report_status_as(key, (news, M::clone), pause, store, takeover, draining).await;
 }
 
 /// The same for news of another form, of which `record` makes the machine's record when that is written, and only then.
-pub async fn tell_as<S, M: Machine>(
+pub async fn report_status_as<S, M: Machine>(
     key: String,
     (mut news, record): (watch::Receiver<S>, impl Fn(&S) -> M),
     pause: Duration,
-    store: LateStore,
+    store: LazyStore,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
@@ -71,7 +71,7 @@ pub async fn tell_as<S, M: Machine>(
     loop {
         let now = record(&news.borrow_and_update()).stamped(unix_ms());
         if let Err(error) = put(&key, &now, &store).await {
-            tracing::warn!(error = %chain(error.as_ref()), "how the machine is could not be written");
+            tracing::warn!(error = %chain(error.as_ref()), "could not report this node's status");
             news.mark_changed();
         }
         // No write is broken off here, or it could come after the last one.
@@ -97,12 +97,12 @@ pub async fn tell_as<S, M: Machine>(
     if !takeover.is_followed()
         && let Err(error) = commit(Write::Delete { key }, &store).await
     {
-        tracing::warn!(error = %chain(error.as_ref()), "the record of the machine stays");
+        tracing::warn!(error = %chain(error.as_ref()), "could not remove this node's record");
     }
 }
 
 /// Waits until somebody has taken the record away.
-async fn until_gone(key: &str, store: &LateStore) {
+async fn until_gone(key: &str, store: &LazyStore) {
     loop {
         sleep(LOOK_EVERY).await;
         if matches!(store.get(key, Version::ABSENT).await, Ok(None)) {
@@ -111,12 +111,12 @@ async fn until_gone(key: &str, store: &LateStore) {
     }
 }
 
-async fn put<M: Machine>(key: &str, record: &M, store: &LateStore) -> Result<(), BoxError> {
+async fn put<M: Machine>(key: &str, record: &M, store: &LazyStore) -> Result<(), BoxError> {
     commit(Write::Put { key: key.to_owned(), value: encode(record)? }, store).await
 }
 
 /// Only this machine writes its record, so there is nothing to compare.
-async fn commit(write: Write, store: &LateStore) -> Result<(), BoxError> {
+async fn commit(write: Write, store: &LazyStore) -> Result<(), BoxError> {
     let commit = Commit { writes: vec![write], ..Commit::default() };
     timeout(WRITE_AT_MOST, store.commit(commit)).await??;
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use metadata_store::{Cache, CacheLimits, LateStore, Record, StoreError, Version};
+use metadata_store::{Cache, CacheLimits, LazyStore, Record, StoreError, Version};
 use photon_runtime::errors::chain;
 use serde::Deserialize;
 use tokio::{
@@ -42,7 +42,7 @@ pub struct Progress {
 pub async fn until_known(records: &Cache) -> Result<(), StoreError> {
     let mut changes = records.versions();
     if records.staleness().fresh_at.is_none() && timeout(KNOWN_WITHIN, changes.changed()).await.is_err() {
-        return Err(StoreError::unavailable("the machines are not known yet"));
+        return Err(StoreError::unavailable("the nodes are not known yet"));
     }
     Ok(())
 }
@@ -51,7 +51,7 @@ impl<M: Machine> Machines<M> {
     /// Follows the records of machines, which are under `prefix` by their names. `verdicts` says whether ChainFire has found one dead, by its
     /// name there.
     pub fn follow(
-        store: &LateStore,
+        store: &LazyStore,
         prefix: &'static str,
         verdicts: Arc<dyn Fn(&str) -> bool + Send + Sync>,
     ) -> Self {
@@ -161,7 +161,7 @@ fn read<M: Machine>(prefix: &str, found: &Record) -> Option<(String, M)> {
     match found.decode() {
         Ok(record) => Some((name, record)),
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "a machine is newer than this process");
+            tracing::warn!(error = %chain(&error), "a node runs a newer version than this process");
             let Progressing { node, version } = serde_json::from_slice::<Newer>(&found.value).ok()?.record;
             Some((name, M::newer(node, version)))
         }

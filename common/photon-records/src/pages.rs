@@ -1,6 +1,6 @@
 //! Lists as gRPC has them: page by page.
 
-use metadata_store::{LateStore, MetadataStore as _, Record, StoreError, Token};
+use metadata_store::{LazyStore, MetadataStore as _, Record, StoreError, Token};
 
 use crate::PageError;
 
@@ -24,7 +24,7 @@ pub struct Listed<T> {
 /// # Errors
 /// [`PageError::Token`] when no list has told the token, and those of the store and of `read`.
 pub async fn page<T>(
-    store: &LateStore,
+    store: &LazyStore,
     prefix: &str,
     (page_size, page_token): (u32, &str),
     read: impl Fn(&Record) -> Result<Option<T>, StoreError>,
@@ -58,7 +58,7 @@ pub async fn page<T>(
 /// # Errors
 /// Those of [`page`].
 pub async fn page_of_parts<T>(
-    store: &LateStore,
+    store: &LazyStore,
     prefix: &str,
     (page_size, page_token): (u32, &str),
     read: impl Fn(&Record) -> Result<Vec<T>, StoreError>,

@@ -24,10 +24,10 @@ pub use self::{
 use crate::{
     config::{AuthConfig, ConfigError},
     errors::chain,
-    followed::follow,
     identity::{Identity, IdentityError},
     open_port::CommonName,
     principal::Principal,
+    reload::follow,
     token::digest_hex,
 };
 
@@ -64,7 +64,7 @@ pub(crate) enum Unauthenticated {
     Scheme,
     #[error("the token is not known here: it was mistyped, revoked, or belongs to another cluster")]
     Token,
-    #[error("the certificate identifies nobody here: {0}")]
+    #[error("the certificate has no valid identity: {0}")]
     Certificate(IdentityError),
     #[error(transparent)]
     Unread(#[from] TokensUnread),
@@ -99,7 +99,7 @@ impl Authenticator {
                 tracing::info!(file = %file.display(), "the tokens were read");
             }
             Err(error) => {
-                tracing::warn!(error = %chain(&error), "the tokens that were known before go on to count");
+                tracing::warn!(error = %chain(&error), "keeping the previously loaded tokens");
             }
         }
     }

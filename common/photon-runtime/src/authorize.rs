@@ -155,11 +155,11 @@ impl fmt::Display for Resource<'_> {
             Self::Balancing(project) => write!(f, "load balancing of project {project}"),
             Self::Networking(project) => write!(f, "networks of project {project}"),
             Self::Computing(project) => write!(f, "virtual machines of project {project}"),
-            Self::Plugs => f.write_str("the plugs of ports"),
+            Self::Plugs => f.write_str("port bindings"),
             Self::Disks => f.write_str("the disks of object storage"),
             Self::Quotas => f.write_str("the quotas of object storage"),
-            Self::Signatures => f.write_str("what signatures are checked with"),
-            Self::Guests => f.write_str("what virtual machines are told of themselves"),
+            Self::Signatures => f.write_str("signing keys"),
+            Self::Guests => f.write_str("instance metadata"),
         }
     }
 }

@@ -13,10 +13,10 @@ mod error;
 mod explain;
 mod keys;
 mod layer;
-mod place;
+mod preflight;
 mod schema;
 mod syntax;
-mod unread;
+mod unknown_variables;
 
 use std::path::PathBuf;
 
@@ -24,12 +24,14 @@ use figment::{Figment, providers::Serialized};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::layer::Layer;
-pub(crate) use self::{check::check_common, schema::schema, syntax::toml_problem, unread::unread_variables};
+pub(crate) use self::{
+    check::check_common, schema::schema, syntax::toml_problem, unknown_variables::unread_variables,
+};
 pub use self::{
     common::{AuthConfig, CommonRef, HasCommon, LogConfig, LogFormat, ServerConfig, TlsConfig},
     error::{ConfigError, Origin},
     keys::keys,
-    place::{check_address, check_folder},
+    preflight::{check_address, check_folder},
 };
 
 /// Where a configuration is read from. Nothing here is read before [`load`] is called.

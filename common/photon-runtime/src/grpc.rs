@@ -15,11 +15,11 @@ mod deadline;
 mod descriptors;
 mod form;
 mod json;
+mod linger;
 mod listener;
 mod metrics;
 mod opening;
 mod oversized;
-mod parting;
 mod router;
 mod service;
 
@@ -35,7 +35,7 @@ pub use self::{
     descriptors::{DescriptorError, RpcPath, rpc_paths},
 };
 pub(crate) use self::{
-    call::{Room, Rules},
+    call::{ConcurrencyLimit, Rules},
     listener::{Gates, Served, serve},
     metrics::GrpcMetrics,
     router::{Router, RouterError},

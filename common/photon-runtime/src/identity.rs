@@ -24,7 +24,7 @@ pub struct Identity {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The bytes are no certificate.
-    #[error("it is no X.509 certificate")]
+    #[error("it is not an X.509 certificate")]
     NotACertificate,
     /// There must be one URI name, and there are none or several.
     #[error("it has {0} URI names; exactly one is needed, spiffe://<cluster>/<service>/<node>")]

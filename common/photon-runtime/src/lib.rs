@@ -22,19 +22,17 @@
 //! What command lines share, those of servers and `photon` alike, is in [`operator`] and [`output`].
 
 mod admin;
-mod ask;
 pub mod auth;
 mod authorize;
+mod ca_discovery;
 pub mod client;
 pub mod config;
 mod connections;
-mod end;
 pub mod errors;
-mod followed;
+mod exit;
 pub mod grpc;
 pub mod health;
 pub mod identity;
-mod introduction;
 pub mod machine;
 pub mod metrics;
 pub mod open_files;
@@ -44,6 +42,8 @@ pub mod output;
 pub mod pki;
 mod principal;
 mod process;
+mod ready_probe;
+mod reload;
 pub mod roster;
 mod run;
 mod sealing;
@@ -61,16 +61,16 @@ mod whole_file;
 
 pub use auth::{Authenticator, TokenSource, TokensUnread};
 pub use authorize::{Action, Denied, Resource, authorize};
+pub use ca_discovery::{Introduction, IntroductionError, authority_sha256};
 pub use client::ClientTls;
 pub use config::{
     AuthConfig, CommonRef, ConfigError, HasCommon, LogConfig, LogFormat, ServerConfig, TlsConfig,
 };
 pub use connections::Connections;
-pub use end::end_process;
+pub use exit::end_process;
 pub use grpc::{GrpcServer, RpcPath, openapi, rpc_paths};
 pub use health::{Condition, Health};
 pub use identity::Identity;
-pub use introduction::{Introduction, IntroductionError, authority_sha256};
 pub use metrics::Metrics;
 pub use open_port::{OpenPort, OpenTls, Origin, TlsVersion, common_name};
 pub use principal::{MemberRole, Principal, Role, principal};

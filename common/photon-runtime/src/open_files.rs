@@ -31,7 +31,7 @@ pub(crate) fn raise() {
         tracing::warn!(
             limit,
             enough = ENOUGH,
-            "this process may have few files open, and lives within that: fewer connections, a shorter log; raise \
+            "the open file limit is low, so this process uses fewer connections and a shorter log; raise \
              LimitNOFILE= of its systemd service, --ulimit nofile= of its container, or ulimit -n"
         );
     }
@@ -49,7 +49,7 @@ fn within(limit: u64, configured: u32, ports: u32) -> u32 {
         tracing::warn!(
             configured,
             connections_max = share,
-            "server.connections_max is lowered to what may be open"
+            "server.connections_max is lowered to fit the open file limit"
         );
     }
     configured.min(share)

@@ -1,4 +1,4 @@
-//! What every command line of the cloud shares: where the cluster is and who the operator is ([`Given`], [`Contexts`]), a
+//! What every command line of the cloud shares: where the cluster is and who the operator is ([`ConnectionOptions`], [`Contexts`]), a
 //! question before much is deleted ([`confirm()`]), a word about what takes long ([`told`]), how a failure is told and which
 //! exit code it has ([`Exit`]).
 //!
@@ -8,7 +8,7 @@
 mod confirm;
 mod context;
 mod failure;
-mod given;
+mod options;
 mod wait;
 
 use std::{fs, io, path::Path};
@@ -20,10 +20,14 @@ pub use self::{
     confirm::{Alone, confirm},
     context::{Context, ContextError, Contexts},
     failure::{Exit, Misuse, report, unreached, usage},
-    given::{Given, Reach, ReachError},
+    options::{ConnectionOptions, ConnectionTarget, ConnectionTargetError},
     wait::{told, unless_ended},
 };
 use crate::output;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{ConnectionOptions as Given, ConnectionTarget as Reach, ConnectionTargetError as ReachError};
 
 /// Prints the completion script of a shell.
 ///
@@ -42,7 +46,7 @@ pub fn completions(shell: Shell, mut command: Command) -> io::Result<()> {
 pub fn manual(folder: &Path, command: Command) -> io::Result<()> {
     let written = fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(command, folder));
     written.map_err(|error| {
-        let words = format!("no manual can be written into {}: {error}", folder.display());
+        let words = format!("cannot write the manual to {}: {error}", folder.display());
         io::Error::new(error.kind(), words)
     })
 }

@@ -19,7 +19,7 @@ use crate::{
     auth::Authenticator,
     config::{HasCommon as _, ServerConfig},
     connections::Connections,
-    grpc::{self, Gates, GrpcMetrics, GrpcServer, Room, Router, RouterError, Rules, Served},
+    grpc::{self, ConcurrencyLimit, Gates, GrpcMetrics, GrpcServer, Router, RouterError, Rules, Served},
     health::{self, About, Condition, Health},
     metrics::Metrics,
     open_files,
@@ -179,9 +179,10 @@ impl Process {
             self.cut.cancel();
             // An error would mean that the server's task panicked, which is reported as its failure.
             let Served { cut } = self.served.await.unwrap_or_default();
-            tracing::warn!(connections = cut, "calls that had not ended were cut off");
+            tracing::warn!(connections = cut, "unfinished calls were cancelled");
         }
         self.shutdown.stop();
+        self.drain_timeout = self.drain_timeout.max(self.takeover.extended_drain());
         let late = self.tasks.join(self.drain_timeout.saturating_sub(began.elapsed())).await;
         if let Some(TaskFailure { task, source }) = self.shutdown.into_failure() {
             return Err(StopError::Task { task, source });
@@ -252,7 +253,7 @@ impl Prepared {
                 router: Router::new(grpc, answers, &metrics, api)?,
                 authenticator,
                 timeout: server.request_timeout(),
-                room: Room::new(server.requests_max, &metrics),
+                room: ConcurrencyLimit::new(server.requests_max, &metrics),
                 draining: shutdown.draining(),
             };
             Ok::<_, RouterError>(Gates {

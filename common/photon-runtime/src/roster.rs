@@ -15,7 +15,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use crate::{config::ConfigError, errors::chain, followed::follow, text::read_text};
+use crate::{config::ConfigError, errors::chain, reload::follow, text::read_text};
 
 const SETTING: &str = "auth.machines_file";
 /// A machine that has just joined may call before the roster of this one has it. It waits so long, and need not try again.
@@ -96,7 +96,9 @@ impl Keys {
     pub(crate) async fn follow(self) {
         follow(&[&self.file], || match Roster::read(&self.file) {
             Ok(roster) => drop(self.named.send_replace(roster.keys())),
-            Err(error) => tracing::warn!(error = %chain(&error), "the machines that were known still count"),
+            Err(error) => {
+                tracing::warn!(error = %chain(&error), "keeping the previously loaded list of nodes")
+            }
         })
         .await;
     }

@@ -9,15 +9,15 @@ use clap::{ArgMatches, Args, Command, FromArgMatches as _, value_parser};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
-    ask,
     auth::Authenticator,
     config::{ConfigError, HasCommon as _, Sources, check_address, load, schema, unread_variables},
-    end::end_process,
     errors::chain,
+    exit::end_process,
     open_files,
     operator::{Exit, Shell, completions, manual, usage},
     output::{bytes, line, remark},
     process::Process,
+    ready_probe,
     secret::hide,
     service::{BoxError, Service, StartError},
     takeover::{hangups, start_next},
@@ -142,7 +142,7 @@ fn check<S: Service>(args: ServeArgs) -> Result<(), Failure> {
     check_address("server.listen", common.server.listen)?;
     check_address("server.admin_listen", common.server.admin_listen)?;
     S::examine(&config, tls.as_ref())?.iter().for_each(|found| warn(found));
-    line(&format!("{}: the configuration is good", S::NAME)).map_err(|error| Failure::Run(error.into()))
+    line(&format!("{}: the configuration is valid", S::NAME)).map_err(|error| Failure::Run(error.into()))
 }
 
 fn print<S: Service>(args: ServeArgs) -> Result<(), Failure> {
@@ -155,7 +155,7 @@ fn print_schema<S: Service>() -> Result<(), Failure> {
 }
 
 fn ask<S: Service>(args: ServeArgs) -> Result<(), Failure> {
-    ask::ready(config::<S>(args)?.common().server.admin_listen).map_err(Failure::Run)
+    ready_probe::ready(config::<S>(args)?.common().server.admin_listen).map_err(Failure::Run)
 }
 
 fn serve<S: Service>(args: ServeArgs) -> Result<(), Failure> {

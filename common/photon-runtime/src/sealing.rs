@@ -44,10 +44,10 @@ pub enum SealingError {
     #[error("it is sealed under the key {0:?}, which the file of sealing keys does not have")]
     NoKey(String),
     /// It was changed, or belongs elsewhere.
-    #[error("it is not what was sealed here")]
+    #[error("it failed authentication with the sealing key")]
     Changed,
     /// The system gives no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("the system's random number generator failed")]
     Random,
 }
 

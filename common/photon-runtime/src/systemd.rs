@@ -17,7 +17,7 @@ use std::{
 pub(crate) fn notify(state: &str) {
     let Some(place) = env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&place, state) {
-        tracing::warn!(state, %error, "systemd was not told which process goes on");
+        tracing::warn!(state, %error, "could not notify systemd of the new main process");
     }
 }
 

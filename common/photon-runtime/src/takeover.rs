@@ -13,8 +13,8 @@
 //! - What the two do not understand of each other leads to an ordinary start, which fails because the ports are taken.
 //! - A service without a folder for this starts, runs and ends as if none of this were there.
 
-mod door;
-mod line;
+mod channel;
+mod listener;
 mod next;
 mod stages;
 
@@ -25,6 +25,7 @@ use std::{
     os::fd::{AsFd, OwnedFd},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use tokio::{
@@ -36,7 +37,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use self::line::Line;
+use self::channel::Channel;
 pub(crate) use self::next::{hangups, start_next};
 use crate::shutdown::Shutdown;
 
@@ -63,7 +64,7 @@ type Sockets<S> = BTreeMap<String, Vec<S>>;
 struct Shared {
     folder: PathBuf,
     /// The old process, until it is told to go.
-    before: Mutex<Option<Line>>,
+    before: Mutex<Option<Channel>>,
     /// What it has handed over, and nobody has taken yet.
     received: Mutex<Sockets<OwnedFd>>,
     /// What the next process gets; `None`: this one ends, and nobody is to connect any more.
@@ -73,6 +74,8 @@ struct Shared {
     noted: Mutex<String>,
     /// What this process will say last.
     note: Mutex<String>,
+    /// How long tasks may run on after the next process has taken over.
+    extended_drain: Mutex<Duration>,
     /// This process can do what the old one does.
     serves: CancellationToken,
     /// The old process knows that, and goes.
@@ -111,6 +114,7 @@ impl Takeover {
             preparing: Mutex::default(),
             noted: Mutex::default(),
             note: Mutex::default(),
+            extended_drain: Mutex::default(),
             serves: CancellationToken::new(),
             told,
             alone,
@@ -136,6 +140,19 @@ impl Takeover {
         self.0.as_ref().is_some_and(|shared| shared.followed.is_cancelled())
     }
 
+    /// Lets tasks run for this long after the next process has taken over, if that exceeds `server.drain_timeout_ms`.
+    pub fn extend_drain(&self, timeout: Duration) {
+        if let Some(shared) = &self.0 {
+            *locked(&shared.extended_drain) = timeout;
+        }
+    }
+
+    /// The timeout of [`Takeover::extend_drain`] once the next process has taken over; zero before.
+    pub fn extended_drain(&self) -> Duration {
+        let followed = self.0.as_ref().filter(|_| self.is_followed());
+        followed.map(|shared| *locked(&shared.extended_drain)).unwrap_or_default()
+    }
+
     /// The sockets that the old process has had under a name. Nobody gets them twice.
     pub fn take(&self, name: &str) -> Vec<OwnedFd> {
         let taken = self.0.as_ref().and_then(|shared| locked(&shared.received).remove(name));
@@ -157,7 +174,7 @@ impl Takeover {
                     kept.insert(name.to_owned(), copies);
                 }
             }
-            Err(error) => tracing::warn!(name, %error, "the next process will have to open a socket anew"),
+            Err(error) => tracing::warn!(name, %error, "the next process will have to reopen a socket"),
         }
     }
 

@@ -86,7 +86,7 @@ impl Tasks {
             if ended.is_ok() && shutdown.is_requested() {
                 return;
             }
-            let error = ended.err().unwrap_or_else(|| "it returned although nobody asked it to".into());
+            let error = ended.err().unwrap_or_else(|| "it returned unexpectedly".into());
             tracing::error!(task = name, error = %chain(error.as_ref()), "critical task ended");
             shutdown.fail(name, error);
         });
@@ -198,7 +198,7 @@ mod tests {
         for (start, reason) in [
             (&failing as &dyn Fn(&Tasks), "critical task disk ended: gone"),
             (&panicked, "critical task disk ended: it panicked: on purpose"),
-            (&returning, "critical task disk ended: it returned although nobody asked it to"),
+            (&returning, "critical task disk ended: it returned unexpectedly"),
         ] {
             let (tasks, shutdown) = tasks();
             start(&tasks);

@@ -20,7 +20,7 @@ pub struct Token(String);
 
 /// A text is not one of our tokens, so sending it would only leak it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it is no token (pct_ and {} letters and digits), or a letter of it is wrong", SECRET_CHARS + CHECKSUM_CHARS)]
+#[error("it is not a token (pct_ and {} letters and digits), or it is mistyped", SECRET_CHARS + CHECKSUM_CHARS)]
 pub struct MalformedToken;
 
 impl Token {

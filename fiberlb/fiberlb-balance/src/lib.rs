@@ -57,22 +57,26 @@
 #![forbid(unsafe_code)]
 
 mod checker;
-mod choice;
 mod health;
 mod maglev;
 mod member;
-mod places;
 mod pool;
 mod random;
 mod roster;
 mod rules;
+mod selection;
 mod session;
+mod slots;
 mod wheel;
 
 pub use crate::{
     checker::{Checker, Report},
-    choice::Turn,
     member::{Member, State, Work},
     pool::{Pool, Seat},
     rules::{Algorithm, Ejection, Monitor, Rules},
+    selection::SelectionState,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::SelectionState as Turn;

@@ -47,7 +47,7 @@
 //! speaker that always connects itself never has two connections with a router, one of which would have to go (RFC 4271 §6.8).
 #![forbid(unsafe_code)]
 
-mod end;
+mod error;
 mod family;
 mod message;
 mod notification;
@@ -56,8 +56,12 @@ mod session;
 mod update;
 
 pub use crate::{
-    end::{End, Gap},
+    error::{MissingCapability, SessionEnd},
     family::Family,
     notification::Notification,
     session::{Handover, Session, Speaker},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{MissingCapability as Gap, SessionEnd as End};

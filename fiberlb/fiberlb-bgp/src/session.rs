@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    end::{End, Gap},
+    error::{MissingCapability, SessionEnd},
     family::Family,
     message::{self, Message},
     notification::Notification,
@@ -56,7 +56,7 @@ pub struct Session {
     speaker: Speaker,
     router_asn: u32,
     stage: Stage,
-    end: Option<End>,
+    end: Option<SessionEnd>,
     /// The beginning of the next message.
     input: Vec<u8>,
     output: Vec<u8>,
@@ -174,7 +174,7 @@ impl Session {
         let silence = now.saturating_sub(self.heard);
         if silence >= self.patience() {
             let notification = Notification::new(4, 0, &[]);
-            return self.finish(End::Silence(silence.as_secs()), &notification);
+            return self.finish(SessionEnd::Silence(silence.as_secs()), &notification);
         }
         if self.stage != Stage::OpenSent && now >= self.spoke + self.patience() / 3 {
             self.spoke = now;
@@ -213,7 +213,7 @@ impl Session {
     /// Ends the session in order, and says why. The router sends no more clients from then on.
     pub fn close(&mut self, why: &str) {
         if self.end.is_none() {
-            self.finish(End::Closed, &Notification::shutdown(why));
+            self.finish(SessionEnd::Closed, &Notification::shutdown(why));
         }
     }
 
@@ -223,31 +223,31 @@ impl Session {
     }
 
     /// Why the session is over, if it is.
-    pub fn end(&self) -> Option<&End> {
+    pub fn end(&self) -> Option<&SessionEnd> {
         self.end.as_ref()
     }
 
     /// Why a router that listens is not told all addresses, if that is so.
-    pub fn gap(&self) -> Option<Gap> {
+    pub fn gap(&self) -> Option<MissingCapability> {
         let is_wanted = |family: &Family| self.wanted.iter().any(|address| Family::of(*address) == *family);
         Family::ALL.into_iter().filter(is_wanted).find_map(|family| self.gap_of(family))
     }
 
-    fn gap_of(&self, family: Family) -> Option<Gap> {
+    fn gap_of(&self, family: Family) -> Option<MissingCapability> {
         let has_next_hop = match family {
             Family::V4 => self.speaker.next_hop_v4.is_some(),
             Family::V6 => self.speaker.next_hop_v6.is_some(),
         };
         if !self.families.contains(&family) {
-            return Some(Gap::Untaken(family));
+            return Some(MissingCapability::Untaken(family));
         }
-        (!has_next_hop).then_some(Gap::NoNextHop(family))
+        (!has_next_hop).then_some(MissingCapability::NoNextHop(family))
     }
 
     fn hear(&mut self, message: Message, now: Duration) {
         self.heard = now;
         match (self.stage, message) {
-            (_, Message::Notification(why)) => self.end = Some(End::Told(why)),
+            (_, Message::Notification(why)) => self.end = Some(SessionEnd::Told(why)),
             (Stage::OpenSent, Message::Open(greeting)) => match self.meet(&greeting) {
                 Ok(()) => {
                     (self.stage, self.spoke) = (Stage::OpenConfirm, now);
@@ -265,18 +265,18 @@ impl Session {
     }
 
     /// Learns who the router is, unless it is the wrong one.
-    fn meet(&mut self, greeting: &Open) -> Result<(), (End, Notification)> {
+    fn meet(&mut self, greeting: &Open) -> Result<(), (SessionEnd, Notification)> {
         let refusal = |subcode| Notification::new(2, subcode, &[]);
         let (found, expected) = (greeting.asn, self.router_asn);
         if found != expected {
-            return Err((End::OtherAs { found, expected }, refusal(2)));
+            return Err((SessionEnd::OtherAs { found, expected }, refusal(2)));
         }
         if greeting.id.is_unspecified() || (greeting.id, found) == (self.speaker.id, self.speaker.asn) {
-            return Err((End::Unacceptable("it has no router id of its own"), refusal(3)));
+            return Err((SessionEnd::Unacceptable("it has no router id of its own"), refusal(3)));
         }
         if greeting.hold_time_s < HOLD_TIME_S_MIN {
             let why = "it has no hold time, and would never notice that a machine is dead";
-            return Err((End::Unacceptable(why), refusal(6)));
+            return Err((SessionEnd::Unacceptable(why), refusal(6)));
         }
         self.hold_time_s = self.speaker.hold_time_s.min(greeting.hold_time_s);
         self.families.clone_from(&greeting.families);
@@ -290,10 +290,10 @@ impl Session {
     }
 
     fn refuse(&mut self, refusal: Notification) {
-        self.finish(End::Nonsense(refusal.clone()), &refusal);
+        self.finish(SessionEnd::Nonsense(refusal.clone()), &refusal);
     }
 
-    fn finish(&mut self, end: End, last_word: &Notification) {
+    fn finish(&mut self, end: SessionEnd, last_word: &Notification) {
         self.end = Some(end);
         self.output.extend(message::notification(last_word));
     }

@@ -6,7 +6,7 @@ use httparse::{EMPTY_HEADER, Status};
 use memchr::memchr;
 
 pub use self::parts::Part;
-use crate::{Fault, head, known, name::Name};
+use crate::{Fault, head, known_headers, name::Name};
 
 /// A chunk's first line: its size, and extensions that nobody reads.
 pub const CHUNK_LINE_BYTES_MAX: usize = 256;
@@ -141,7 +141,7 @@ fn chunk_line(rest: &[u8]) -> Result<Option<(u64, usize)>, Fault> {
     let line = window[..end].strip_suffix(b"\r").ok_or(Fault::ChunkLine)?;
     let (digits, extensions) = line.split_at(memchr(b';', line).unwrap_or(line.len()));
     let is_text = extensions.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
-    let size = known::number(digits, 16).filter(|_| is_text).ok_or(Fault::ChunkLine)?;
+    let size = known_headers::number(digits, 16).filter(|_| is_text).ok_or(Fault::ChunkLine)?;
     Ok(Some((size, end + 1)))
 }
 

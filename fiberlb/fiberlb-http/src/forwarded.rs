@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use httparse::{EMPTY_HEADER, Status};
 
 use crate::{
-    Fault, Pieces,
+    Fault, Slices,
     head::Head,
     name::{Name, is_like},
 };
@@ -101,7 +101,7 @@ impl Forwarded {
     }
 
     /// Ends a head. `earlier` are the values of `X-Forwarded-For` that it had.
-    pub(crate) fn finish<'a>(&'a self, earlier: impl Iterator<Item = &'a [u8]>, pieces: &mut Pieces<'a>) {
+    pub(crate) fn finish<'a>(&'a self, earlier: impl Iterator<Item = &'a [u8]>, pieces: &mut Slices<'a>) {
         if !self.lines.starts_with(FOR) {
             pieces.push(self.lines.as_bytes());
             return;

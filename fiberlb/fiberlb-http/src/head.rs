@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use httparse::{Header, Status};
 use memchr::{memchr, memchr_iter};
 
-use crate::{Fault, Pieces};
+use crate::{Fault, Slices};
 
 /// Bytes of a head, from its first line to the empty one. A buffer needs room for as many and an empty line before them.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -14,7 +14,7 @@ pub const HEAD_BYTES_MAX: usize = 64 << 10;
 pub const HEADERS_MAX: usize = u128::BITS as usize;
 
 /// Room for the headers that are read, on the stack and without being cleared.
-pub(crate) type Room<'a> = [MaybeUninit<Header<'a>>; HEADERS_MAX];
+pub(crate) type HeaderSlots<'a> = [MaybeUninit<Header<'a>>; HEADERS_MAX];
 
 /// The version of HTTP that a message speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl<'a> Head<'a> {
 }
 
 /// Passes a text that begins in the first line of a head, without a set of headers: in as few pieces as it takes.
-pub(crate) fn pass<'a>(text: &'a [u8], mut without: u128, pieces: &mut Pieces<'a>) {
+pub(crate) fn pass<'a>(text: &'a [u8], mut without: u128, pieces: &mut Slices<'a>) {
     let (mut rest, mut first_line) = (text, 1);
     while without != 0 {
         let kept = without.trailing_zeros();
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     fn passed(text: &str, without: u128) -> (usize, String) {
-        let mut pieces = Pieces::default();
+        let mut pieces = Slices::default();
         pass(text.as_bytes(), without, &mut pieces);
         let mut written = Vec::new();
         let bytes = written.write_vectored(&pieces).unwrap();

@@ -49,32 +49,36 @@
 //!
 //! What it leaves to its caller:
 //! - to end the connection behind a [`Refusal`] or a [`Fault`], and behind an answer that came before the request was over;
-//! - to read on after an [interim](Answer::is_interim) answer, until the one that counts;
+//! - to read on after an [interim](ResponseHead::is_interim) answer, until the one that counts;
 //! - to ask a member one thing at a time. What arrives from it behind an answer belongs to nothing, and ends its connection;
 //! - to bound the data and the time.
 //!
 //! It refuses to speak HTTP/2, and lets nobody change to it behind its back.
 #![forbid(unsafe_code)]
 
-mod answer;
 mod body;
 mod fault;
 mod forwarded;
 mod head;
-mod known;
+mod known_headers;
 mod name;
-mod pieces;
 mod reply;
 mod request;
+mod response;
+mod slices;
 mod target;
 
 pub use crate::{
-    answer::{Answer, Asked},
     body::{Body, CHUNK_LINE_BYTES_MAX, Framing, Part, TRAILERS_BYTES_MAX},
     fault::{Fault, Refusal},
     forwarded::{Forwarded, Scheme},
     head::{HEAD_BYTES_MAX, HEADERS_MAX, Version},
-    pieces::Pieces,
     reply::Reply,
     request::Request,
+    response::{RequestSummary, ResponseHead},
+    slices::Slices,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{RequestSummary as Asked, ResponseHead as Answer, Slices as Pieces};

@@ -5,9 +5,9 @@ use std::{fmt, mem::MaybeUninit};
 use memchr::memchr;
 
 use crate::{
-    Asked, Fault, Forwarded, Framing, HEADERS_MAX, Pieces, Refusal, Version,
-    head::{self, Head, Room},
-    known::Known,
+    Fault, Forwarded, Framing, HEADERS_MAX, Refusal, RequestSummary, Slices, Version,
+    head::{self, Head, HeaderSlots},
+    known_headers::KnownHeader,
     name::Name,
     target::Target,
 };
@@ -65,7 +65,7 @@ impl<'a> Request<'a> {
             _ => {}
         }
         let window = head::window(text);
-        let mut room: Room<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+        let mut room: HeaderSlots<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
         let mut parsed = httparse::Request::new(&mut []);
         let result = parsed.parse_with_uninit_headers(window, &mut room);
         if result == Err(httparse::Error::Version) && has_other_version(window, parsed.path) {
@@ -86,7 +86,7 @@ impl<'a> Request<'a> {
             return Err(Fault::Connect);
         }
         let version = Version::of(parsed.version);
-        let known = Known::new(parsed.headers);
+        let known = KnownHeader::new(parsed.headers);
         let hosts = known.set(Name::Host).count_ones();
         if hosts > 1 || (hosts == 0 && version == Version::Http11) {
             return Err(Fault::Host);
@@ -146,24 +146,24 @@ impl<'a> Request<'a> {
         matches!(self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
     }
 
-    /// What the answer depends on, for [`Answer::read`](crate::Answer::read). It outlives the buffer.
-    pub fn asked(&self) -> Asked {
-        Asked {
+    /// What the answer depends on, for [`Answer::read`](crate::ResponseHead::read). It outlives the buffer.
+    pub fn asked(&self) -> RequestSummary {
+        RequestSummary {
             upgrades: self.upgrade.is_some(),
             persists: self.persists,
             version: self.version,
-            ..Asked::by(self.method)
+            ..RequestSummary::by(self.method)
         }
     }
 
     /// The head as a member gets it: most of it as it arrived, without what was for this hop.
     ///
     /// The member's connection persists, whatever the client wants of its own.
-    pub fn for_member<'p>(&self, forwarded: &'p Forwarded) -> Pieces<'p>
+    pub fn for_member<'p>(&self, forwarded: &'p Forwarded) -> Slices<'p>
     where
         'a: 'p,
     {
-        let mut pieces = Pieces::default();
+        let mut pieces = Slices::default();
         let mut text = self.head.lines();
         if self.names_host {
             let (method, target) = text.split_at(self.method.len() + 1);

@@ -2,7 +2,7 @@
 //!
 //! People say for which hosts; the rest is in the certificate's record (`metadata::acme`). Every process whose configuration names a CA looks
 //! through all of these records, whenever one changes and when something is due. `agenda` decides what there is to do, `errand` does it for one
-//! certificate, `ca` is who we are to the CA, and `http` how it is spoken to. `setback` has the reasons why there is no certificate, and
+//! certificate, `ca` is who we are to the CA, and `http` how it is spoken to. `order_error` has the reasons why there is no certificate, and
 //! `standing` tells of those that do not come.
 //!
 //! The CA asks at port 443 whether a host is ours (TLS-ALPN-01, RFC 8737). Any machine may be asked, so the answers are in the record as well,
@@ -15,13 +15,13 @@
 //! - What is shown stays until something better is there.
 //! - No failure leads to the next order at once, and a CA that says when to come back is not asked before.
 
-mod agenda;
 mod ca;
 mod config;
-mod errand;
+mod error;
 mod http;
-mod setback;
-mod standing;
+mod metrics;
+mod order;
+mod schedule;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,14 +40,14 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-pub(crate) use self::agenda::{Failure, NOBODY_ANSWERS, NOBODY_ORDERS, Standing};
 pub use self::config::AcmeConfig;
+pub(crate) use self::schedule::{Failure, NOBODY_ANSWERS, NOBODY_ORDERS, OrderStatus};
 use self::{
-    agenda::{Agenda, Doubts, Due, Wish, agenda, ripe_unix_ms},
     ca::Ca,
-    errand::Errand,
-    setback::Setback,
-    standing::Standings,
+    error::OrderError,
+    metrics::OrderMetrics,
+    order::OrderTask,
+    schedule::{Doubts, Due, OrderSpec, Schedule, agenda, ripe_unix_ms},
 };
 use crate::{
     certificates::Facts,
@@ -113,7 +113,7 @@ pub(crate) fn start(
         let store: Arc<dyn MetadataStore> = Arc::new(editor.store().clone());
         Cache::start(store, keys::all(kind, None), CacheLimits::default())
     };
-    let (certificates, standings) = (Arc::new(follow(Kind::Certificate)), Standings::default());
+    let (certificates, standings) = (Arc::new(follow(Kind::Certificate)), OrderMetrics::default());
     context.metrics.register(|registry| standings.register(registry));
     let (stopping, watched) = (context.tasks.shutdown(), Arc::clone(&certificates));
     context.tasks.spawn("certificates of CAs", async move {
@@ -142,7 +142,7 @@ impl Clerk {
             listeners.mark_unchanged();
             under_way.retain(|_, errand| !errand.is_finished());
             let now_unix_ms = unix_ms();
-            let Agenda { due, next_unix_ms } =
+            let Schedule { due, next_unix_ms } =
                 self.agenda(&under_way.keys().copied().collect(), &mut memory, now_unix_ms);
             let room = ERRANDS_MAX.saturating_sub(under_way.len());
             for due in due.into_iter().take(room) {
@@ -166,7 +166,7 @@ impl Clerk {
         while errands.join_next().await.is_some() {}
     }
 
-    fn agenda(&self, under_way: &BTreeSet<Uuid>, memory: &mut Memory, now_unix_ms: u64) -> Agenda {
+    fn agenda(&self, under_way: &BTreeSet<Uuid>, memory: &mut Memory, now_unix_ms: u64) -> Schedule {
         let (certificates, listeners) = (self.certificates.snapshot(), self.listeners.snapshot());
         let (all_certificates, all_listeners) =
             (keys::all(Kind::Certificate, None), keys::all(Kind::Listener, None));
@@ -179,9 +179,9 @@ impl Clerk {
             let read = || if acme.is_placeholder { 0 } else { ripe_unix_ms(&Facts::read(&chain)) };
             let ripe_unix_ms = known.unwrap_or_else(read);
             ripe.insert(id, (version, ripe_unix_ms));
-            Some(Wish { project, id, acme, ripe_unix_ms })
+            Some(OrderSpec { project, id, acme, ripe_unix_ms })
         };
-        let wishes: Vec<Wish> = certificates.under(&all_certificates).filter_map(wish).collect();
+        let wishes: Vec<OrderSpec> = certificates.under(&all_certificates).filter_map(wish).collect();
         memory.ripe = ripe;
         let listeners = listeners.under(&all_listeners);
         let listeners = listeners.filter_map(|found| Stored::<ListenerRecord>::read(found).ok());
@@ -215,19 +215,19 @@ impl Clerk {
         let (claimed, version) = self.editor.order(project, &wanted).await?;
         let Some(acme) = claimed.and_then(|record| record.acme) else { return Ok(version) };
         let (ca, editor, machines) = (&self.ca, &self.editor, &self.machines);
-        let errand = Errand { ca, editor, machines, project, certificate, claim };
+        let errand = OrderTask { ca, editor, machines, project, certificate, claim };
         let ordered = timeout(ORDER_WITHIN, errand.run(&acme, listeners));
         let step = match self.stopping.run_until_cancelled(ordered).await {
             None => Step::Left,
-            Some(outcome) => match outcome.unwrap_or(Err(Setback::Slow)) {
+            Some(outcome) => match outcome.unwrap_or(Err(OrderError::Slow)) {
                 Ok(version) => {
                     tracing::info!(%certificate, hosts = acme.hosts.join(", "), "a CA has signed a certificate");
                     return Ok(version);
                 }
-                Err(Setback::Lost) => return Ok(version),
-                Err(setback) => {
+                Err(OrderError::Lost) => return Ok(version),
+                Err(order_error) => {
                     self.ca.forget(project).await;
-                    let failure = setback.failure();
+                    let failure = order_error.failure();
                     tracing::warn!(%certificate, why = failure.why, "a certificate does not come from its CA");
                     Step::Failed(failure)
                 }

@@ -4,7 +4,7 @@
 //! about addresses that **one machine at a time** has.
 //!
 //! The machines of such a pool tell each other ten times a second that they live, and what they have, by frames on the network of the
-//! addresses: no router, no address and no database is needed for that. `election` decides, `keeper` acts, `leases` settles what the machines
+//! addresses: no router, no address and no database is needed for that. `election` decides, `reconciler` acts, `leases` settles what the machines
 //! cannot find out by listening. All of them are ready to serve all the addresses at any time, so that an address works as soon as a machine
 //! has it.
 //!
@@ -12,14 +12,14 @@
 //! Beats are not authenticated. Whoever can send frames on such a network can keep the machines from an address for as long as they go on with
 //! it, which ARP allows them as well. Nothing that they send is kept for longer than `election` believes a beat.
 
-mod beat;
 mod bgp;
 mod election;
-mod keeper;
+mod handover;
+mod heartbeat;
 mod leases;
 mod link;
 mod netlink;
-mod notes;
+mod reconciler;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,9 +39,9 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::bgp::{BgpConfig, NeighborConfig};
 use self::{
-    keeper::Keeper,
-    leases::{Leases, Told},
-    notes::Notes,
+    handover::HandoverFile,
+    leases::{LeaseTable, Leases},
+    reconciler::AddressReconciler,
 };
 use crate::{
     config::Config,
@@ -67,7 +67,7 @@ pub(crate) fn start(
     reports: &Reports,
     context: &Context,
 ) -> Result<CancellationToken, StartError> {
-    let (registry, notes) = (&config.registry, Notes::new(context.takeover.clone()));
+    let (registry, notes) = (&config.registry, HandoverFile::new(context.takeover.clone()));
     let closing = bgp::start(machine, config, plans.clone(), reports, notes.clone(), context)?;
     let leases = if registry.is_on() {
         let credentials = context.tls.as_deref().map(Tls::client).unwrap_or_default();
@@ -81,8 +81,8 @@ pub(crate) fn start(
     context.tasks.spawn_critical("addresses", async move {
         // What the old process has is known when that has said its last.
         if draining.run_until_cancelled(takeover.alone()).await.is_some() {
-            let keeper = Keeper::new(names, reports, notes);
-            run(keeper, leases, plans, takeover, draining).await;
+            let reconciler = AddressReconciler::new(names, reports, notes);
+            run(reconciler, leases, plans, takeover, draining).await;
         }
     });
     Ok(closing)
@@ -90,14 +90,14 @@ pub(crate) fn start(
 
 /// Keeps addresses until the process drains, and leaves them to the next process or the other machines.
 async fn run(
-    mut keeper: Keeper,
+    mut reconciler: AddressReconciler,
     mut leases: Option<Leases>,
     plans: watch::Receiver<Arc<Plan>>,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
     let (disputed, disputes) = watch::channel(BTreeSet::new());
-    let told = watch::Sender::new(Told::new());
+    let told = watch::Sender::new(LeaseTable::new());
     let claims = async {
         match &mut leases {
             Some(leases) => match leases.run(disputes, &told).await {},
@@ -107,13 +107,13 @@ async fn run(
     tokio::select! {
         // The others would take an address of which nobody speaks for a moment.
         () = takeover.silent(&draining) => {}
-        () = keep(&mut keeper, plans, &disputed, told.subscribe()) => {}
+        () = keep(&mut reconciler, plans, &disputed, told.subscribe()) => {}
         () = claims => {}
     }
     if takeover.is_followed() {
         return;
     }
-    keeper.leave_all();
+    reconciler.leave_all();
     if let Some(leases) = leases {
         leases.end().await;
     }
@@ -121,10 +121,10 @@ async fn run(
 
 /// Until there are no more plans.
 async fn keep(
-    keeper: &mut Keeper,
+    reconciler: &mut AddressReconciler,
     mut plans: watch::Receiver<Arc<Plan>>,
     disputed: &watch::Sender<BTreeSet<IpAddr>>,
-    told: watch::Receiver<Told>,
+    told: watch::Receiver<LeaseTable>,
 ) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -141,12 +141,12 @@ async fn keep(
                 if plan.version > Version::ABSENT {
                     let addresses = of_one_machine(&plan);
                     is_needed = !addresses.is_empty();
-                    keeper.follow(&addresses);
+                    reconciler.follow(&addresses);
                 }
             }
-            _ = ticks.tick(), if is_needed => keeper.tick(&told.borrow()),
+            _ = ticks.tick(), if is_needed => reconciler.tick(&told.borrow()),
         }
-        let now = keeper.disputed();
+        let now = reconciler.disputed();
         disputed.send_if_modified(|before| {
             let is_new = *before != now;
             *before = now;

@@ -12,8 +12,8 @@ pub(crate) mod octavia;
 mod policies;
 mod pools;
 mod projects;
+mod rollback;
 mod stats;
-mod trial;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
@@ -129,7 +129,7 @@ impl Api {
 /// The specification of a request, which has to have one.
 fn given<T>(spec: Option<T>) -> Result<T, Status> {
     spec.ok_or_else(|| {
-        EditError::from(Invalid::new("spec", "nothing", "what is to be made or changed")).into()
+        EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
     })
 }
 

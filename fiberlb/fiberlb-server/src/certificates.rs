@@ -9,7 +9,7 @@
 //! needs them any more. What the TLS library makes of them, it keeps for itself.
 
 mod file;
-mod made;
+mod generate;
 mod pair;
 mod part;
 mod pkcs12;
@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::{
     file::decode,
-    made::DIGEST_BYTES,
+    generate::DIGEST_BYTES,
     pair::{Facts, Files, Pair, read_chain},
     part::Part,
     trust::trusted,

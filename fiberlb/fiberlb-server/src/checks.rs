@@ -3,7 +3,7 @@
 //! What follows from a check, and when the next one is due, [`Checker`] decides; here checks are made, many at once. What they find out is
 //! gathered for a moment before the workers hear of it, as with many members there is always something new.
 
-mod census;
+mod metrics;
 mod probe;
 
 use std::{
@@ -21,7 +21,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-pub(crate) use self::census::Census;
+pub(crate) use self::metrics::HealthMetrics;
 use crate::{
     plan::{Plan, Pool, Target},
     reports::Reports,
@@ -68,7 +68,7 @@ pub(crate) struct Checks {
     running: JoinSet<Finding>,
     running_max: usize,
     reports: Reports,
-    census: Census,
+    census: HealthMetrics,
     /// Told when other members are down than before, as requests may wait for them.
     downs: watch::Sender<()>,
 }
@@ -84,7 +84,7 @@ struct Checked {
 }
 
 impl Checks {
-    pub(crate) fn new(reports: Reports, census: Census, downs: watch::Sender<()>) -> Self {
+    pub(crate) fn new(reports: Reports, census: HealthMetrics, downs: watch::Sender<()>) -> Self {
         let running_max = usize::try_from((open_files::limit() / 8).min(CHECKS_MAX)).unwrap_or(usize::MAX);
         Self {
             began: Instant::now(),

@@ -1,18 +1,17 @@
 //! The only place where load balancers, and all that they have, are created, changed and deleted.
 //!
 //! A [`Change`] reads what it depends on and decides. How it is committed, and decided again if somebody else was first, is the same for all
-//! services: see [`Desk`].
+//! services: see [`TransactionRunner`].
 
 mod addresses;
 mod balancers;
+mod certificate_refs;
 mod certificates;
-mod draft;
-mod forest;
+mod dependencies;
 mod guests;
 mod isolation;
 mod listeners;
 mod members;
-mod needs;
 mod orders;
 mod policies;
 mod pools;
@@ -20,7 +19,8 @@ mod projects;
 mod read;
 mod secrets;
 mod sets;
-mod uses;
+mod transaction;
+mod trees;
 mod vips;
 
 use std::{
@@ -29,10 +29,11 @@ use std::{
 };
 
 use metadata_store::{StoreError, Version};
-use photon_records::{CommitError, Desk, PageError};
+pub(crate) use photon_records::Stored;
+use photon_records::{CommitError, PageError, TransactionRunner};
 use uuid::Uuid;
 
-use self::draft::Draft;
+use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
@@ -54,19 +55,10 @@ use crate::{
     certificates::{Unsealed, Vault},
     cloud::Cloud,
     config::Ports,
-    holdings::Withheld,
     metadata::{FlareDbMetadataStore, keys::Kind},
+    quota::QuotaError,
     spec::{Invalid, quoted},
 };
-
-/// A load balancer, a listener or a pool, as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stored<E> {
-    pub(crate) project: String,
-    pub(crate) id: Uuid,
-    pub(crate) version: Version,
-    pub(crate) record: E,
-}
 
 /// Where a member is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,9 +76,9 @@ pub(crate) enum EditError {
     Missing { kind: Kind, named: String },
     #[error("there is no policy {named:?} at the listener")]
     NoPolicy { named: String },
-    #[error("the project has a {} {name:?} already", kind.word())]
+    #[error("the project already has a {} {name:?}", kind.word())]
     Exists { kind: Kind, name: String },
-    #[error("{name:?} is the name of several; take the id of one")]
+    #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
     #[error("protocol_port: {port} is taken {}", taken_at(*address, *listener))]
     PortTaken {
@@ -99,10 +91,10 @@ pub(crate) enum EditError {
     Seated { address: SocketAddr },
     #[error("the {} is in use by {by} {user}", kind.word())]
     InUse { kind: Kind, by: String, user: String },
-    #[error("expected_version: it is {found} now, and not {expected}")]
+    #[error("expected_version: the current version is {found}, not {expected}")]
     Changed { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] Withheld),
+    Withheld(#[from] QuotaError),
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(
@@ -146,7 +138,7 @@ impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
             PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "what a list of this kind has told").into()
+                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
             }
             PageError::Store(error) => error.into(),
         }
@@ -177,8 +169,10 @@ pub(crate) trait Change: Sync {
     type Made: Send;
 
     /// Puts the change together.
-    fn decide(&self, draft: &mut Draft<'_, '_>)
-    -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    fn decide(
+        &self,
+        transaction: &mut Transaction<'_, '_>,
+    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
 }
 
 /// A change, and where and by whom it is made.
@@ -195,10 +189,11 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
     type Made = C::Made;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Draft<'_>) -> Result<C::Made, EditError> {
-        let mut draft = Draft::new(self.editor, (self.project, self.author), &self.vip, records).await?;
-        let made = self.change.decide(&mut draft).await?;
-        draft.finish()?;
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
+        let mut transaction =
+            Transaction::new(self.editor, (self.project, self.author), &self.vip, records).await?;
+        let made = self.change.decide(&mut transaction).await?;
+        transaction.finish()?;
         Ok(made)
     }
 }
@@ -206,7 +201,7 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
 /// Reads and changes what projects have. Clones share the queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
-    desk: Desk,
+    runner: TransactionRunner,
     reserved: Arc<[Ports]>,
     /// Several things of a kind may have the same name.
     shares_names: bool,
@@ -219,7 +214,7 @@ pub(crate) struct Editor {
 impl Editor {
     pub(crate) fn new(store: FlareDbMetadataStore, reserved: Vec<Ports>) -> Self {
         Self {
-            desk: Desk::new(store),
+            runner: TransactionRunner::new(store),
             reserved: reserved.into(),
             shares_names: false,
             vault: Arc::default(),
@@ -251,7 +246,7 @@ impl Editor {
         change: &C,
     ) -> Result<(C::Made, Version), EditError> {
         let edit = Edit { editor: self, project, author, change, vip: OnceLock::new() };
-        let edited = Box::pin(self.desk.edit(project, &edit)).await;
+        let edited = Box::pin(self.runner.edit(project, &edit)).await;
         // A commit of unknown outcome may still take effect.
         if let Some(balancer) =
             edit.vip.get().filter(|_| !matches!(edited, Err(EditError::Commit(CommitError::Store(_)))))

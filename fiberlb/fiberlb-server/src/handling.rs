@@ -5,7 +5,7 @@
 
 mod entry;
 mod identity;
-mod notice;
+mod local_response;
 mod policies;
 mod rule;
 mod view;
@@ -18,7 +18,7 @@ use uuid::Uuid;
 pub(crate) use self::{
     entry::{Entry, Guest},
     identity::{Identity, NOBODY},
-    notice::Notice,
+    local_response::LocalResponse,
     policies::{Policies, Way},
     rule::regex,
 };

@@ -2,14 +2,14 @@
 //!
 //! This path is beside the ordinary one and never in its place: the same listeners have their sockets as well, and get whatever the program
 //! does not do. So nothing here can fail a client, and what goes wrong is told of as a remark on the listener. `service` says which listeners
-//! can have it; `keeper` writes down for the program what the plan and the checks of members say; `ways` knows how members are reached.
+//! can have it; `reconciler` writes down for the program what the plan and the checks of members say; `ways` knows how members are reached.
 //!
 //! The program goes on when the process ends. Only one process at a time writes its tables.
 
-mod keeper;
+mod next_hops;
+mod reconciler;
 mod service;
 mod verdicts;
-mod ways;
 
 use std::{future::pending, path::PathBuf, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use self::{keeper::Keeper, verdicts::Verdicts};
+use self::{reconciler::KernelReconciler, verdicts::Verdicts};
 use crate::{plan::Plan, reports::Reports, workers::Scoreboard};
 
 /// Between two looks at how members are. So long a new client may still get one that is down.
@@ -40,21 +40,21 @@ pub(crate) fn start(
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(verdicts.clone())));
     // The kernel takes no dots in these names.
     let folder = PathBuf::from(PINS).join(machine.replace('.', "_"));
-    let keeper = Keeper::new(folder, reports.clone(), board.clone(), verdicts);
+    let reconciler = KernelReconciler::new(folder, reports.clone(), board.clone(), verdicts);
     let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
     context.tasks.spawn("packets", async move {
         let Some(_turn) = draining.run_until_cancelled(takeover.turn()).await else { return Ok(()) };
-        let (mut keeper, mut ticks) = (keeper, interval(TICK));
+        let (mut reconciler, mut ticks) = (reconciler, interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let plan = Arc::clone(&plans.borrow_and_update());
             // Tables of Maglev take some milliseconds each.
             let step = move || {
-                let is_needed = keeper.step(&plan);
-                (keeper, is_needed)
+                let is_needed = reconciler.step(&plan);
+                (reconciler, is_needed)
             };
             let is_needed;
-            (keeper, is_needed) = spawn_blocking(step).await?;
+            (reconciler, is_needed) = spawn_blocking(step).await?;
             let woken = async {
                 tokio::select! {
                     // Without any more plans, the process is ending.
@@ -67,7 +67,7 @@ pub(crate) fn start(
             }
         }
         if !takeover.is_followed() {
-            spawn_blocking(move || keeper.end()).await?;
+            spawn_blocking(move || reconciler.end()).await?;
         }
         Ok::<(), JoinError>(())
     });

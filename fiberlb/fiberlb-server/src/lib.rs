@@ -27,9 +27,6 @@
 mod acme;
 mod addresses;
 mod api;
-#[cfg(test)]
-#[path = "../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod certificates;
 mod checks;
 mod cidr;
@@ -37,11 +34,11 @@ mod cloud;
 mod codes;
 mod config;
 mod cookies;
+mod desired_state;
 mod dial;
 mod editor;
-mod feed;
 mod handling;
-mod holdings;
+mod informer;
 mod kernel;
 mod machines;
 mod memory;
@@ -50,6 +47,7 @@ mod persistence;
 mod plan;
 mod proxy;
 mod proxy_protocol;
+mod quota;
 mod reconciler;
 mod reports;
 mod server;
@@ -57,7 +55,6 @@ mod spec;
 mod stats;
 mod status;
 mod tls;
-mod wanted;
 mod workers;
 
 pub use acme::AcmeConfig;

@@ -12,10 +12,10 @@ mod protocols;
 pub(crate) mod records;
 pub(crate) mod tls;
 
-use metadata_store::{LateStore, Namespace};
+use metadata_store::{LazyStore, Namespace};
 
 /// The namespace, by the table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: keys::PREFIX };
 
 /// FiberLB's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LateStore;
+pub(crate) type FlareDbMetadataStore = LazyStore;

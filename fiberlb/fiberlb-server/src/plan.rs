@@ -20,13 +20,14 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use self::{
-    outdated::Trouble,
+    outdated::ListenerError,
     tenants::{Tenant, Tenants},
 };
 use crate::{
     certificates::Vault,
     cidr::Cidr,
     codes::Codes,
+    desired_state::{DesiredPool, DesiredState},
     handling::Handling,
     metadata::{
         addresses::Floating,
@@ -38,9 +39,8 @@ use crate::{
     },
     persistence::Persistence,
     proxy_protocol::ProxyVersion,
-    stats::Exposed,
+    stats::Exports,
     tls::{Certificates, MemberTls, PoolTls, Tls},
-    wanted::{Wanted, WantedPool},
 };
 
 /// All that a machine serves.
@@ -55,7 +55,7 @@ pub(crate) struct Plan {
     /// Whose members are checked, also if no listener uses them yet.
     pub(crate) pools: BTreeMap<Uuid, Arc<Pool>>,
     /// For listeners of metrics, and for who counts what passes.
-    pub(crate) exposed: Exposed,
+    pub(crate) exposed: Exports,
     /// Those that listeners show.
     pub(crate) certificates: Certificates,
     /// Opens their private keys.
@@ -63,10 +63,10 @@ pub(crate) struct Plan {
     /// Those that one machine at a time has, and that all are ready to serve.
     pub(crate) addresses: BTreeMap<IpAddr, Floating>,
     /// Listeners of which this program cannot read all, as a newer one has written it. Some of them are in none of the lists above.
-    pub(crate) outdated: BTreeMap<Uuid, Trouble>,
+    pub(crate) outdated: BTreeMap<Uuid, ListenerError>,
     pub(crate) tenants: Tenants,
     /// What it was made of.
-    pub(crate) source: Wanted,
+    pub(crate) source: DesiredState,
 }
 
 /// Where clients connect, and what becomes of their requests.
@@ -108,7 +108,7 @@ pub(crate) struct Pool {
     /// Members that only newer programs can read. They may be in the pool as they were before.
     outdated: Vec<Arc<Member<Target>>>,
     /// What it was made of.
-    source: Arc<WantedPool>,
+    source: Arc<DesiredPool>,
     tenant: Arc<Tenant>,
 }
 
@@ -188,17 +188,17 @@ impl Listener {
 impl Plan {
     /// A plan without anything, after which private keys are opened by this vault, and listeners of metrics are answered.
     pub(crate) fn opening_by(vault: Arc<Vault>) -> Self {
-        Self { vault, exposed: Exposed::open(), ..Self::default() }
+        Self { vault, exposed: Exports::open(), ..Self::default() }
     }
 
     /// The plan after this one.
-    pub(crate) fn next(&self, wanted: &Wanted) -> Self {
+    pub(crate) fn next(&self, wanted: &DesiredState) -> Self {
         let is_on =
             |balancer: Uuid| wanted.balancers.get(&balancer).is_some_and(|balancer| balancer.is_enabled);
         let certificates = self.certificates.next(wanted, &self.vault);
         let tenants = tenants::next(&self.tenants, wanted);
         let tenant = |balancer: Uuid| tenants.get(wanted.project_of(balancer)).cloned().unwrap_or_default();
-        let pool = |(id, source): (&Uuid, &Arc<WantedPool>)| {
+        let pool = |(id, source): (&Uuid, &Arc<DesiredPool>)| {
             let record = source.record.as_ref().filter(|record| is_on(record.balancer))?;
             let outdated = outdated::members(*id, &wanted.unread);
             Some((*id, self.pool((*id, source), (record, tenant(record.balancer)), outdated, &certificates)))
@@ -279,7 +279,7 @@ impl Plan {
     /// The pool of before, if it is the same.
     fn pool(
         &self,
-        (id, source): (Uuid, &Arc<WantedPool>),
+        (id, source): (Uuid, &Arc<DesiredPool>),
         (record, tenant): (&PoolRecord, Arc<Tenant>),
         outdated: Vec<Arc<Member<Target>>>,
         certificates: &Certificates,

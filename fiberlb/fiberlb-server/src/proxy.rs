@@ -17,26 +17,26 @@
 //! - A client never takes a part of an answer for the whole.
 //! - A connection on which nothing happens costs no buffer, and ends in time.
 
-mod alarm;
 mod buffer;
 mod client;
+mod connect;
+mod connection_limit;
+mod connection_pool;
 mod counters;
-mod door;
-mod entrance;
+mod dispatch;
 mod exchange;
 mod failure;
-mod greetings;
+mod frontend;
+mod handshakes;
 mod http2;
-mod line;
-mod pace;
+mod minimum_rate;
 mod pipes;
-mod reach;
 mod retries;
-mod room;
 mod secure;
-mod spares;
 mod stream;
 mod tcp;
+mod timer;
+mod transport;
 pub(crate) mod udp;
 mod upload;
 
@@ -50,14 +50,14 @@ use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
 use tokio::sync::mpsc;
 
-use self::{buffer::Shelf, greetings::Greetings, http2::Trunks, spares::Spares};
+use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Trunks};
 pub(crate) use self::{
+    connection_limit::{ConnectionLimit, ProcessLimit},
     counters::{CLASSES, Counters},
-    door::{Door, Inside, Route},
-    entrance::receive,
+    dispatch::receive,
     failure::{Failure, is_lack},
+    frontend::{ConnectionGuard, Frontend, Route},
     retries::Retries,
-    room::{House, Room},
 };
 use crate::{checks::Failing, plan::Target};
 
@@ -66,27 +66,27 @@ const LINES_MAX: u32 = 5;
 
 /// What all connections of one worker use.
 #[derive(Debug)]
-pub(crate) struct Desk {
-    shelf: Rc<Shelf>,
-    spares: Spares,
+pub(crate) struct WorkerContext {
+    buffers: Rc<BufferPool>,
+    spares: ConnectionPool,
     trunks: Trunks,
-    greetings: Greetings,
+    handshakes: Handshakes,
     pipes: tcp::Pipes,
     /// The datagrams that are just passed on. Who has none needs no memory for them.
     batch: LazyCell<RefCell<udp::Batch>>,
     /// Where members are told of whose requests fail in a row.
     failing: mpsc::Sender<Failing>,
     lines: Cell<u32>,
-    pub(crate) house: House,
+    pub(crate) house: ProcessLimit,
 }
 
-impl Desk {
-    pub(crate) fn new(failing: mpsc::Sender<Failing>, house: House) -> Rc<Self> {
+impl WorkerContext {
+    pub(crate) fn new(failing: mpsc::Sender<Failing>, house: ProcessLimit) -> Rc<Self> {
         Rc::new(Self {
-            shelf: Rc::default(),
-            spares: Spares::default(),
+            buffers: Rc::default(),
+            spares: ConnectionPool::default(),
             trunks: Trunks::default(),
-            greetings: Greetings::default(),
+            handshakes: Handshakes::default(),
             pipes: tcp::Pipes::default(),
             batch: LazyCell::new(RefCell::default),
             failing,
@@ -103,7 +103,7 @@ impl Desk {
     }
 
     /// Closes a door. Who waits there already comes in, however many are inside.
-    pub(crate) fn close(&self, door: &Door, idle_time: Duration) {
+    pub(crate) fn close(&self, door: &Frontend, idle_time: Duration) {
         door.close(idle_time);
         self.house.look();
         door.route().listener.tenant.room.look();

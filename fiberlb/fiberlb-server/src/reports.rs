@@ -80,8 +80,8 @@ impl Reports {
     }
 
     /// The same, or what is wrong with a listener, and whether it gets traffic all the same.
-    pub(crate) fn served(&self, id: Uuid, trouble: Option<(bool, String)>) {
-        let finding = trouble.map(|(gets_traffic, why)| Finding {
+    pub(crate) fn served(&self, id: Uuid, error: Option<(bool, String)>) {
+        let finding = error.map(|(gets_traffic, why)| Finding {
             gets_traffic,
             is_down: !gets_traffic,
             is_barred: false,
@@ -175,7 +175,7 @@ impl Reports {
         };
         let (news, takeover) = ((self.subscribe(), record), context.takeover.clone());
         let (key, draining) = (keys::machine(name), context.shutdown.draining());
-        let told = photon_records::tell_as(key, news, PAUSE, store.clone(), takeover, draining);
+        let told = photon_records::report_status_as(key, news, PAUSE, store.clone(), takeover, draining);
         context.tasks.spawn("machine", told);
     }
 }
@@ -255,22 +255,22 @@ mod tests {
     use std::sync::Arc;
 
     use fiberlb_balance::Checker;
-    use photon_records::Wanted as _;
+    use photon_records::DesiredState as _;
 
     use super::*;
     use crate::{
+        desired_state::DesiredState,
         metadata::{
             keys::Kind,
             records::{CheckRecord, MonitorRecord, PoolRecord},
         },
         plan::examples,
-        wanted::Wanted,
     };
 
     /// A plan of one pool with two members, which are checked.
     fn plan() -> (Plan, Arc<Pool>) {
         let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = Wanted { version: Version(7), ..Wanted::default() };
+        let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
         wanted.balancers.insert(balancer, examples::balancer());
         let check = CheckRecord::Tcp;
         let monitor = MonitorRecord {

@@ -30,7 +30,7 @@ use crate::{
     cloud::Cloud,
     config::{Config, NodeConfig, OctaviaConfig},
     editor::Editor,
-    feed::Feed,
+    informer::Informer,
     kernel,
     machines::Machines,
     metadata::{FlareDbMetadataStore, NAMESPACE, keys},
@@ -125,7 +125,7 @@ fn balance(
 ) -> Result<(Scoreboard, tokio::sync::watch::Receiver<Arc<Plan>>), StartError> {
     let (name, reports) = (node.machine()?, Reports::default());
     let (first, condition) = (Plan::opening_by(Arc::clone(vault)), context.health.condition("balancers"));
-    let (feed, plans) = Feed::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
+    let (feed, plans) = Informer::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
     let kernel_plans = plans.clone();
     let closing = addresses::start(&name, config, plans.clone(), &reports, context)?;
     let drain = config.server.drain_timeout();

@@ -291,7 +291,7 @@ fn address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_one);
-    address.ok_or_else(|| Invalid::new(field, quoted(text), "the IP address of a machine, such as 10.0.0.5"))
+    address.ok_or_else(|| Invalid::new(field, quoted(text), "the IP address of a node, such as 10.0.0.5"))
 }
 
 /// `None` for an empty text.
@@ -316,7 +316,7 @@ pub(crate) fn port(field: &str, found: u32) -> Result<u16, Invalid> {
 fn name(wanted: Option<&str>, before: String) -> Result<String, Invalid> {
     match wanted {
         Some(wanted) if Uuid::try_parse(wanted).is_ok() => {
-            Err(Invalid::new("name", quoted(wanted), "a name that is not written like an id"))
+            Err(Invalid::new("name", quoted(wanted), "a name that does not look like an id"))
         }
         _ => text("name", wanted, before),
     }

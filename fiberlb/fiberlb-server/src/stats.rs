@@ -9,9 +9,9 @@
 //! - What a process had counted in its last seconds is lost if it is killed, and nothing else.
 
 mod exporter;
-mod exposed;
+mod exports;
 mod ledger;
-mod teller;
+mod reporter;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::{exporter::expose, exposed::Exposed, teller::tell};
+pub(crate) use self::{exporter::expose, exports::Exports, reporter::tell};
 use crate::{metadata::keys, status::MachineRecords, workers::Sums};
 
 /// A machine has as many records, each for a part of the listeners. So only those are written in which something has changed, and all together

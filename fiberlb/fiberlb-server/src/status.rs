@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-const OLDER: &str = "the machine does not work by the last change yet";
+const OLDER: &str = "this node has not applied the latest change yet";
 const UNKNOWN: &str = "not known: so much is not well there that the machine does not tell of everything";
 
 /// A load balancer with all that it has.

@@ -8,10 +8,10 @@
 //! - Sessions are resumed only at the listener where they began, and for as long as it lets in the same clients: who resumes one proves
 //!   nothing anew. All workers open each other's tickets, and so do all machines (`tickets`).
 
-mod answers;
-mod choice;
-mod dialect;
+mod challenges;
+mod cipher_policy;
 mod members;
+mod sni;
 mod tickets;
 mod verifiers;
 
@@ -32,22 +32,22 @@ use rustls::{
 use uuid::Uuid;
 
 use self::{
-    answers::{Answers, Resolver},
-    choice::Choice,
+    challenges::{Challenges, Resolver},
+    sni::CertificateSelector,
     tickets::Tickets,
 };
 pub(crate) use self::{
-    dialect::ciphers,
+    cipher_policy::ciphers,
     members::{MemberTls, PoolTls, explain},
     verifiers::Anybody,
 };
 use crate::{
     certificates::{Facts, Unsealed, Vault, read_chain},
+    desired_state::DesiredState,
     metadata::{
         records::{CertificateRecord, ShownRecord},
         tls::{Authentication, CertificateHeader, HstsRecord, Purpose},
     },
-    wanted::Wanted,
 };
 
 /// What clients usually may choose from, the first choice first.
@@ -75,9 +75,9 @@ pub(crate) struct Certificates {
     /// By what others are verified.
     trusted: BTreeMap<Uuid, Arc<CertificateRecord>>,
     /// What is wrong with some. Those may be usable as they were before.
-    troubles: BTreeMap<Uuid, String>,
+    errors: BTreeMap<Uuid, String>,
     /// What CAs are shown that are to sign one.
-    answers: BTreeMap<Uuid, Arc<Answers>>,
+    answers: BTreeMap<Uuid, Arc<Challenges>>,
 }
 
 /// Why a record is not used.
@@ -134,7 +134,7 @@ pub(crate) struct Tls {
     /// `None`: not at all, so that nobody gets in.
     pub(crate) config: Option<Arc<ServerConfig>>,
     /// Whether clients get in all the same, and what is wrong.
-    pub(crate) trouble: Option<(bool, String)>,
+    pub(crate) problem: Option<(bool, String)>,
     /// Changes with what clients have to prove. Who has come in before has not proved that.
     pub(crate) audience: Uuid,
     /// What browsers are told (HSTS): a whole line, or nothing.
@@ -142,7 +142,7 @@ pub(crate) struct Tls {
     default: Option<Arc<Certificate>>,
     by_host: Vec<Arc<Certificate>>,
     trusted: Trusted,
-    answers: Vec<Arc<Answers>>,
+    answers: Vec<Arc<Challenges>>,
     /// What it was made of.
     source: ShownRecord,
 }
@@ -174,13 +174,13 @@ impl Certificate {
 
 impl Certificates {
     /// Those that are used now. What has not changed since these is taken over.
-    pub(crate) fn next(&self, wanted: &Wanted, vault: &Vault) -> Self {
+    pub(crate) fn next(&self, wanted: &DesiredState, vault: &Vault) -> Self {
         let shown = wanted.listeners.values().filter_map(|listener| listener.certificates.as_ref());
         let pools = wanted.pools.values().filter_map(|pool| pool.record.as_ref());
         let pools = pools.filter(|pool| pool.tls.is_enabled).flat_map(|pool| pool.tls.needs());
         let needs: BTreeSet<_> = shown.flat_map(ShownRecord::needs).chain(pools).collect();
         let answers = |(id, record): (&Uuid, &Arc<CertificateRecord>)| {
-            Some((*id, Answers::next(self.answers.get(id), record)?))
+            Some((*id, Challenges::next(self.answers.get(id), record)?))
         };
         let answers = wanted.certificates.iter().filter_map(answers).collect();
         let mut next = Self { answers, ..Self::default() };
@@ -192,12 +192,12 @@ impl Certificates {
             }
             let before = self.usable.get(&id);
             let Some(source) = wanted.certificates.get(&id) else {
-                next.troubles.insert(id, "this machine does not know the certificate".to_owned());
+                next.errors.insert(id, "this machine does not know the certificate".to_owned());
                 next.usable.extend(before.map(|before| (id, Arc::clone(before))));
                 continue;
             };
             if source.acme.as_ref().is_some_and(|acme| acme.is_placeholder) {
-                next.troubles.insert(id, PLACEHOLDER.to_owned());
+                next.errors.insert(id, PLACEHOLDER.to_owned());
             }
             if let Some(same) = before.filter(|before| before.is_of(source)) {
                 next.usable.insert(id, Arc::clone(same));
@@ -207,10 +207,10 @@ impl Certificates {
                 Ok(certificate) => drop(next.usable.insert(id, Arc::new(certificate))),
                 Err(error) => {
                     let why = format!("certificate {}: {}", source.name, chain(&error));
-                    if self.troubles.get(&id) != Some(&why) {
+                    if self.errors.get(&id) != Some(&why) {
                         tracing::error!(certificate = %id, error = why, "a certificate cannot be used");
                     }
-                    next.troubles.insert(id, why);
+                    next.errors.insert(id, why);
                     next.usable.extend(before.map(|before| (id, Arc::clone(before))));
                 }
             }
@@ -240,19 +240,19 @@ impl Tls {
         let trusted = certificates.trusted(shown.tls.ca, shown.tls.crl);
         let answers = certificates.answers.values().filter(|answers| answers.are_given_by(listener));
         let answers: Vec<_> = answers.cloned().collect();
-        let trouble = shown.all().find_map(|id| certificates.troubles.get(&id));
-        let trouble = trouble.map(|why| (default.is_some(), why.clone()));
+        let problem = shown.all().find_map(|id| certificates.errors.get(&id));
+        let problem = problem.map(|why| (default.is_some(), why.clone()));
         let is_same = |before: &&Arc<Self>| {
             let (now, then) = (default.iter().chain(&by_host), before.default.iter().chain(&before.by_host));
             before.default.is_some() == default.is_some()
-                && (&before.trouble, &before.source, &before.trusted) == (&trouble, shown, &trusted)
+                && (&before.problem, &before.source, &before.trusted) == (&problem, shown, &trusted)
                 && now.map(Arc::as_ptr).eq(then.map(Arc::as_ptr))
                 && answers.iter().map(Arc::as_ptr).eq(before.answers.iter().map(Arc::as_ptr))
         };
         if let Some(same) = before.filter(is_same) {
             return Arc::clone(same);
         }
-        let mut choice = Choice::new(default.as_ref().map(|default| Arc::clone(&default.key)));
+        let mut choice = CertificateSelector::new(default.as_ref().map(|default| Arc::clone(&default.key)));
         for certificate in default.iter().chain(&by_host) {
             choice.add(&certificate.dns_names, &certificate.key);
         }
@@ -262,13 +262,13 @@ impl Tls {
         let tickets = known.and_then(|known| Some(Arc::clone(&known.config.as_ref()?.ticketer)));
         let tickets = tickets
             .or_else(|| Some(Arc::new(Tickets::new(vault, listener, shown.tls.authentication, &trusted)?)));
-        let (config, trouble) = match config(choice, tickets, shown, &trusted, &answers) {
-            Ok(config) => (Some(Arc::new(config)), trouble),
+        let (config, problem) = match config(choice, tickets, shown, &trusted, &answers) {
+            Ok(config) => (Some(Arc::new(config)), problem),
             Err(error) => (None, Some((false, format!("TLS cannot be spoken: {}", chain(&error))))),
         };
         Arc::new(Self {
             config,
-            trouble,
+            problem,
             audience: known.map_or_else(Uuid::now_v7, |known| known.audience),
             hsts: shown.tls.hsts.map(hsts).unwrap_or_default(),
             default,
@@ -297,16 +297,16 @@ fn hsts(HstsRecord { max_age_s, includes_subdomains, is_preloaded }: HstsRecord)
 }
 
 fn config(
-    choice: Choice<CertifiedKey>,
+    choice: CertificateSelector<CertifiedKey>,
     tickets: Option<Arc<dyn ProducesTickets>>,
     shown: &ShownRecord,
     trusted: &Trusted,
-    answers: &[Arc<Answers>],
+    answers: &[Arc<Challenges>],
 ) -> Result<ServerConfig, Unspoken> {
     trusted.ensure_whole()?;
     let spoken = &shown.tls.dialect;
-    let mut config = ServerConfig::builder_with_provider(dialect::provider(spoken))
-        .with_protocol_versions(&dialect::versions(spoken))?
+    let mut config = ServerConfig::builder_with_provider(cipher_policy::provider(spoken))
+        .with_protocol_versions(&cipher_policy::versions(spoken))?
         .with_client_cert_verifier(verifiers::of_clients(shown.tls.authentication, trusted)?)
         .with_cert_resolver(Arc::new(Resolver { answers: answers.to_vec(), usual: choice }));
     config.alpn_protocols = match &shown.tls.alpn[..] {
@@ -315,7 +315,7 @@ fn config(
     };
     if !answers.is_empty() {
         // The last choice: whoever speaks anything else is no CA.
-        config.alpn_protocols.push(answers::PROTOCOL.to_vec());
+        config.alpn_protocols.push(challenges::PROTOCOL.to_vec());
     }
     // Tickets do without memory here, and without a lock that all workers would wait for.
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -8,10 +8,10 @@
 
 mod accept;
 mod datagrams;
+mod errors;
 mod scoreboard;
 mod sockets;
 mod thread;
-mod troubles;
 mod worker;
 
 use std::{io, sync::Arc, thread::available_parallelism, time::Duration};
@@ -36,7 +36,7 @@ use crate::{
     checks::{self, Checks},
     config::NodeConfig,
     plan::Plan,
-    proxy::{Desk, House},
+    proxy::{ProcessLimit, WorkerContext},
     reports::Reports,
 };
 
@@ -89,11 +89,11 @@ pub(crate) fn start(
 impl Crew {
     /// As many workers, who let in at most `clients_max` together.
     fn new(workers: usize, clients_max: u32, reports: Reports, metrics: &mut Registry) -> io::Result<Self> {
-        let (house, (failing, failures)) = (House::new(clients_max), mpsc::channel(FAILING_MAX));
+        let (house, (failing, failures)) = (ProcessLimit::new(clients_max), mpsc::channel(FAILING_MAX));
         let (seed, board, ended) = (rand::random(), Scoreboard::default(), FuturesUnordered::new());
         metrics.register_collector(Box::new(board.clone()));
         let (checks, orders) = mpsc::channel(1);
-        let (census, to) = (checks::Census::default(), reports.clone());
+        let (census, to) = (checks::HealthMetrics::default(), reports.clone());
         metrics.register_collector(Box::new(census.clone()));
         let (tell, downs) = watch::channel(());
         ended.push(thread::run("lb-checks".to_owned(), move || {
@@ -104,7 +104,7 @@ impl Crew {
             let (board, failing, house) = (board.clone(), failing.clone(), house.clone());
             let downs = downs.clone();
             ended.push(thread::run(format!("lb-worker-{number}"), move || {
-                Worker::new(number, seed, board, Desk::new(failing, house), downs).run(received)
+                Worker::new(number, seed, board, WorkerContext::new(failing, house), downs).run(received)
             })?);
             Ok::<_, io::Error>(orders)
         };

@@ -29,10 +29,10 @@ pub enum Error {
         source: Box<ProgramError>,
     },
     /// What keeps the program at an interface cannot be kept itself.
-    #[error("the program cannot outlive the process")]
+    #[error("cannot pin the eBPF program")]
     Link(#[from] LinkError),
     /// The same.
-    #[error("the program cannot outlive the process")]
+    #[error("cannot pin the eBPF program")]
     Pin(#[from] PinError),
     /// The program and this crate are not of the same version.
     #[error("the program has no {0}")]

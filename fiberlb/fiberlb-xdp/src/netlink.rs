@@ -26,7 +26,7 @@ pub(crate) fn ask(kind: u16, body: &[u8]) -> io::Result<Vec<u8>> {
 /// Sends an order.
 pub(crate) fn order(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     let answer = exchange(kind, NLM_F_ACK | flags, body)?;
-    outcome(&answer).unwrap_or_else(|| Err(io::Error::other("the kernel's answer makes no sense")))
+    outcome(&answer).unwrap_or_else(|| Err(io::Error::other("invalid response from the kernel")))
 }
 
 fn exchange(kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {

@@ -10,8 +10,8 @@ use tonic::{
 };
 
 use crate::{
-    ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, clock::Clock, config, outcome, pipe::Pipe,
-    reads::Desks, sessions::Sessions,
+    ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, clock::Clock, config, outcome,
+    pipeline::Pipeline, reads::Desks, sessions::Sessions,
 };
 
 /// Largest answer that is read: a page with the overhead of its records, and the conflicts of a batch.
@@ -29,7 +29,7 @@ pub(crate) type Node = photon_dial::Node<Ways>;
 /// How callers share calls to one node.
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
-    pub(crate) batches: Pipe,
+    pub(crate) batches: Pipeline,
     pub(crate) reads: Desks,
 }
 

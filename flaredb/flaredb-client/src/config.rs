@@ -67,7 +67,7 @@ impl ClientConfig {
 pub(crate) fn authorization(token: &str) -> Result<MetadataValue<Ascii>, Error> {
     let value = MetadataValue::try_from(format!("Bearer {token}"));
     let mut value = value.map_err(|_malformed| {
-        Error::invalid("token", "bytes that no header can carry", "visible ASCII characters")
+        Error::invalid("token", "bytes that are not a valid header value", "visible ASCII characters")
     })?;
     value.set_sensitive(true);
     Ok(value)

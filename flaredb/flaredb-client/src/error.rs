@@ -115,7 +115,7 @@ pub enum Error {
         source: NodeError,
     },
     /// The server answered what this client does not understand: their versions do not fit.
-    #[error("the answer is not of this client's version of the protocol")]
+    #[error("the response uses a different protocol version than this client")]
     Protocol {
         /// What was answered.
         source: NodeError,
@@ -184,9 +184,9 @@ impl From<InvalidField> for Error {
 
 fn too_old_words(requested: u64, oldest: u64) -> String {
     if requested < oldest {
-        return format!("revision {requested} is behind the retained history, which starts at {oldest}");
+        return format!("revision {requested} is older than the retained history, which starts at {oldest}");
     }
-    format!("revision {requested} is not of this history, in which {oldest} comes next")
+    format!("revision {requested} does not belong to this history, which continues at {oldest}")
 }
 
 fn conflict_words(conflicts: &[Conflict]) -> String {
@@ -224,8 +224,8 @@ mod tests {
     #[test]
     fn revision_that_is_not_retained_is_told_from_one_of_another_history() {
         let words = |requested, oldest| Error::TooOld { requested, oldest }.to_string();
-        assert!(words(3, 9).starts_with("revision 3 is behind the retained history, which starts at 9"));
-        assert!(words(9, 3).starts_with("revision 9 is not of this history"));
+        assert!(words(3, 9).starts_with("revision 3 is older than the retained history, which starts at 9"));
+        assert!(words(9, 3).starts_with("revision 9 does not belong to this history"));
     }
 
     #[test]

@@ -27,7 +27,7 @@ mod maintenance;
 mod moves;
 mod namespaces;
 mod outcome;
-mod pipe;
+mod pipeline;
 mod raw;
 mod reads;
 mod scan;

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The server takes at most ten minutes.
-const HASH_PATIENCE: Duration = Duration::from_secs(630);
+const HASH_TIMEOUT: Duration = Duration::from_secs(630);
 
 /// Snapshots of a cluster, and what tells its replicas and machines apart: [`RdbClient::maintenance`].
 #[derive(Debug, Clone)]
@@ -63,7 +63,7 @@ impl Maintenance {
     pub async fn state_hash(&self) -> Result<(u64, Bytes), Error> {
         let send =
             |channel, request| async move { MaintenanceClient::new(channel).state_hash(request).await };
-        let plan = Plan { timeout: Some(HASH_PATIENCE), ..Plan::READ };
+        let plan = Plan { timeout: Some(HASH_TIMEOUT), ..Plan::READ };
         let answer = self.0.call(plan, StateHashRequest::default(), send).await?;
         Ok((answer.applied_index, answer.sha256))
     }

@@ -35,7 +35,7 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::C
 use crate::{
     RdbClient,
     client::Node,
-    pipe::{UnderWay, locked},
+    pipeline::{InFlight, locked},
     strong::strong,
 };
 
@@ -47,7 +47,7 @@ const WAITING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1;
 
 /// A call that takes longer no longer keeps others from being sent: it may be the only one that is stuck, or have large records.
-const PATIENCE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Namespaces with a desk at one node. Reads of others are calls of their own.
 const DESKS_MAX: usize = 16;
@@ -72,12 +72,12 @@ pub(crate) struct Desks {
 struct Open {
     /// Dropped first, so that no task outlives its desk.
     tasks: JoinSet<()>,
-    desks: Vec<Desk>,
+    desks: Vec<ReadQueue>,
 }
 
 /// Where reads of one namespace wait.
 #[derive(Debug)]
-struct Desk {
+struct ReadQueue {
     namespace: String,
     /// Closed while the node is not asked for calls of many.
     waiting: mpsc::Sender<Waiting>,
@@ -105,7 +105,7 @@ impl RdbClient {
     /// Reads a record at a node; `told` is how long the node may take.
     pub(crate) async fn get_at(&self, node: &Node, request: &GetRequest, told: Option<Duration>) -> Answer {
         let beside_others = node.own.reads.under_way.fetch_add(1, Ordering::Relaxed) > 0;
-        let _under_way = UnderWay(&node.own.reads.under_way);
+        let _under_way = InFlight(&node.own.reads.under_way);
         if beside_others && let Some(desk) = self.desk(node, &request.namespace) {
             let (answer, answered) = oneshot::channel();
             let read = Waiting { key: request.key.clone(), told, answer };
@@ -135,7 +135,7 @@ impl RdbClient {
         let (metadata, ..) = self.request((), None).into_parts();
         let calls = Calls { channel: node.channel(), metadata, namespace: namespace.to_owned() };
         let task = open.tasks.spawn(serve(Arc::new(calls), reads));
-        open.desks.push(Desk { namespace: namespace.to_owned(), waiting: waiting.clone(), task });
+        open.desks.push(ReadQueue { namespace: namespace.to_owned(), waiting: waiting.clone(), task });
         Some(waiting)
     }
 }
@@ -184,7 +184,7 @@ async fn leave(mut reads: mpsc::Receiver<Waiting>) {
 
 /// Waits for a call, and gives it back if it takes long.
 async fn soon(mut call: Call) -> Result<bool, Call> {
-    let ended = timeout(PATIENCE, &mut call).await;
+    let ended = timeout(TIMEOUT, &mut call).await;
     ended.map_err(|_elapsed| call)
 }
 

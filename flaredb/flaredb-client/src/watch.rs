@@ -157,7 +157,7 @@ impl Watching {
                 }
                 Ok(Ok(None)) => Status::unavailable("the stream ended"),
                 Ok(Err(status)) => status,
-                Err(_elapsed) => Status::unavailable("the stream is silent"),
+                Err(_elapsed) => Status::unavailable("the stream timed out"),
             };
             let node = Arc::clone(node);
             self.lost(&node, &ended)?;

@@ -109,7 +109,7 @@ pub enum ReadError {
     #[error("namespace {0} does not exist")]
     NoNamespace(u32),
     /// History does not reach back so far.
-    #[error("revision {requested} is behind the retained history, which starts at {oldest}")]
+    #[error("revision {requested} is older than the retained history, which starts at {oldest}")]
     TooOld {
         /// The revision asked for.
         requested: u64,

@@ -16,7 +16,7 @@ const KIB: u64 = 1 << 10;
 
 /// Too much is under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{limit} {what} are under way already; try again in a moment")]
+#[error("{limit} {what} are already in progress; try again in a moment")]
 pub struct Busy {
     /// What there is too much of.
     pub what: &'static str,
@@ -152,7 +152,7 @@ mod tests {
         let (writes, metrics) = (writes(1, 1, 1 << 20), Metrics::default());
         let _first = writes.enter(100, &metrics).await.unwrap();
         let refused = writes.enter(100, &metrics).await.unwrap_err();
-        assert_eq!(refused.to_string(), "1 writes are under way already; try again in a moment");
+        assert_eq!(refused.to_string(), "1 writes are already in progress; try again in a moment");
     }
 
     #[tokio::test]
@@ -160,7 +160,7 @@ mod tests {
         let (writes, metrics) = (writes(10, 3_600_000, 8 << 10), Metrics::default());
         let large = writes.enter(1 << 20, &metrics).await.unwrap();
         let refused = writes.enter(1, &metrics).now_or_never().unwrap().unwrap_err();
-        assert_eq!(refused.to_string(), "8 KiB of writes are under way already; try again in a moment");
+        assert_eq!(refused.to_string(), "8 KiB of writes are already in progress; try again in a moment");
         drop(large);
         assert!(writes.enter(1, &metrics).await.is_ok());
     }

@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Audits that are remembered.
 const REMEMBERED: usize = 16;
 /// How long a replica may take to get to an audit and hash its part.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether an encoded command is an audit or a verdict.
 pub fn is_audit(command: &[u8]) -> bool {
@@ -162,7 +162,7 @@ impl Auditor {
                 hashed.changed().await.ok()?;
             }
         };
-        timeout(PATIENCE, found).await.ok().flatten()
+        timeout(TIMEOUT, found).await.ok().flatten()
     }
 
     fn audits(&self) -> MutexGuard<'_, BTreeMap<u64, Audit>> {

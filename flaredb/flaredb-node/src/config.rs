@@ -144,7 +144,7 @@ fn check_endpoint(field: &str, endpoint: &str) -> Result<(), ConfigError> {
 }
 
 /// What [`is_dialable`] accepts, for messages.
-pub const DIALABLE: &str = "https://host:port, as other machines reach it";
+pub const DIALABLE: &str = "https://host:port, as other nodes reach it";
 
 /// Whether an endpoint is one that a peer can dial.
 pub fn is_dialable(endpoint: &str) -> bool {

@@ -20,7 +20,7 @@ use crate::{
 /// How often a leader looks whether all members know a newer format.
 const EVERY: Duration = Duration::from_millis(500);
 /// How long a member may take to say what it knows.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Raises the state's format once all members know the newest one, for as long as that has not happened. `dial` reaches
 /// the other nodes.
@@ -64,11 +64,11 @@ where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error>,
 {
     let asked = async {
-        let channel = dial(endpoint).ok()?.connect_timeout(PATIENCE).connect().await.ok()?;
+        let channel = dial(endpoint).ok()?.connect_timeout(TIMEOUT).connect().await.ok()?;
         match AuditsClient::new(channel).get_format(Request::new(GetFormatRequest {})).await {
             Ok(answer) => Some(answer.into_inner().newest),
             Err(status) => (status.code() == Code::Unimplemented).then_some(format::FIRST),
         }
     };
-    timeout(PATIENCE, asked).await.ok().flatten()
+    timeout(TIMEOUT, asked).await.ok().flatten()
 }

@@ -22,7 +22,7 @@ use crate::{
     proposals::Proposals,
     quarantine::Quarantine,
     replica::{Commands, Replica},
-    space::{Disk, Room},
+    space::{Disk, FreeSpace},
 };
 
 /// The log's files take an eighth of a disk, if that is less than they would take otherwise: they are used again and not given
@@ -71,7 +71,7 @@ pub struct Host {
     /// Where its data is.
     pub disk: Arc<Disk>,
     /// The room that is left there.
-    pub room: Arc<Room>,
+    pub room: Arc<FreeSpace>,
     /// Whether its replicas are to be trusted.
     pub quarantine: Arc<Quarantine>,
     /// What it counts.
@@ -154,7 +154,7 @@ impl Host {
             claim,
             engine,
             raft: flaredb_raft::Node::open(raft_config).await?,
-            room: Arc::new(Room::on(Arc::clone(&disk))),
+            room: Arc::new(FreeSpace::on(Arc::clone(&disk))),
             disk,
             quarantine: Arc::new(quarantine),
             metrics: Metrics::default(),

@@ -17,29 +17,28 @@
 
 mod admission;
 pub mod audit;
-mod beside;
+mod background;
+mod bootstrap;
 pub mod config;
-mod contact;
-mod examine;
 mod files;
 mod formats;
-mod forming;
+mod freshness;
 mod host;
 mod hub;
 mod identity;
 mod membership;
 mod metrics;
 mod peers;
+mod preflight;
 mod proposals;
 mod quarantine;
 mod replica;
 mod space;
 
 pub use admission::{Admission, Busy, WriteLimits};
-pub use beside::{Beside, until};
-pub use contact::REMOVED;
-pub use examine::examine;
+pub use background::{BackgroundTasks, until};
 pub use files::TooFewFiles;
+pub use freshness::REMOVED;
 pub use host::{Host, Hosted, OpenError, Settings};
 pub use hub::{Hub, Subscription};
 pub use identity::{Claim, ClaimError, Identity};
@@ -48,10 +47,15 @@ pub use metrics::{Counted, MemoryUse, Metrics};
 pub use peers::{
     FINISHING as PEER_FINISHING, STREAMS as PEER_STREAMS, VITAL as PEER_VITAL, dial, peers_only,
 };
+pub use preflight::examine;
 pub use proposals::{NotProposed, Proposals};
 pub use quarantine::{Quarantine, Quarantined};
 pub use replica::{Commands, Replica};
-pub use space::{Closed, Disk, Free, Mib, Room};
+pub use space::{Closed, Disk, Free, FreeSpace, Mib};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{BackgroundTasks as Beside, FreeSpace as Room};
 
 mod proto {
     /// What nodes ask each other, version 1.

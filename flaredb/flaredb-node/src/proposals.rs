@@ -9,7 +9,7 @@ use crate::{
     admission::{Busy, Entered, Writes},
     metrics::{Counted, Metrics},
     quarantine::Quarantine,
-    space::{Closed, Room},
+    space::{Closed, FreeSpace},
 };
 
 /// Why a command has no outcome.
@@ -34,7 +34,7 @@ pub enum NotProposed {
 pub struct Proposals {
     pub(crate) group: Group,
     pub(crate) writes: Writes,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<FreeSpace>,
     pub(crate) quarantine: Arc<Quarantine>,
     pub(crate) metrics: Metrics,
 }

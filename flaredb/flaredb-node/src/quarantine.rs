@@ -93,7 +93,7 @@ impl Quarantine {
     pub(crate) fn begin(&self, reason: String) {
         tracing::error!(reason, "this replica differs from the others and is quarantined; replace this node");
         if let Err(error) = self.write(&reason) {
-            tracing::error!(%error, "the quarantine could not be written down; it ends with this process");
+            tracing::error!(%error, "could not persist the quarantine; it ends with this process");
         }
         self.reason.send_replace(Some(reason));
         self.active.store(true, Ordering::Release);

@@ -17,7 +17,7 @@ use prost::Message as _;
 use crate::{
     audit::{self, Auditor},
     identity::Claim,
-    space::{Closed, Room},
+    space::{Closed, FreeSpace},
 };
 
 /// What a state machine makes of its commands; everything else about a replica is the same for all of them.
@@ -50,7 +50,7 @@ pub struct Replica<C> {
     /// What is made of commands.
     pub commands: C,
     /// Where it waits.
-    pub room: Arc<Room>,
+    pub room: Arc<FreeSpace>,
     /// Who is told of audits.
     pub auditor: Arc<Auditor>,
     /// What is told of the state's format.
@@ -127,7 +127,7 @@ impl SnapshotReader for View {
 /// A snapshot that is being received.
 struct Installation {
     install: flaredb_engine::Install,
-    room: Arc<Room>,
+    room: Arc<FreeSpace>,
     claim: Arc<Claim>,
 }
 
@@ -199,7 +199,7 @@ mod tests {
         let engine = Engine::open(folder.path(), Options::default()).unwrap();
         let quarantine = Arc::new(Quarantine::open(folder.path()).unwrap());
         let auditor = Arc::new(Auditor::new(quarantine, Metrics::default()));
-        let room = Arc::new(Room::on(Arc::new(Disk::new(folder.path().to_owned(), 0))));
+        let room = Arc::new(FreeSpace::on(Arc::new(Disk::new(folder.path().to_owned(), 0))));
         let identity = Identity { service: "flaredb", node_id: 1, cluster: "photon".to_owned() };
         let claim = Arc::new(identity.claim(folder.path()).unwrap());
         Replica { commands: Flare(engine.region(RegionId(1)).unwrap()), room, auditor, claim }

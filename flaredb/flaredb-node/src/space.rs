@@ -12,7 +12,7 @@
 
 mod ballast;
 mod decision;
-mod room;
+mod free_space;
 
 use std::{
     fmt, io,
@@ -29,7 +29,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-pub use self::room::{Closed, Room};
+pub use self::free_space::{Closed, FreeSpace};
 use self::{
     ballast::Ballast,
     decision::{Decision, decide},
@@ -130,7 +130,7 @@ pub(crate) struct Watcher {
     /// The node's disk.
     pub(crate) disk: Arc<Disk>,
     /// Where writes find what this found.
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<FreeSpace>,
     /// Where the Raft host finds it.
     pub(crate) space: Space,
     /// The region whose writes are let in or not.
@@ -180,9 +180,9 @@ impl Watcher {
     async fn weigh(&self, mut ballast: Ballast) -> Ballast {
         let Ok(Free { free_bytes, .. }) = self.disk.look() else { return ballast };
         if ballast.is_held() && (free_bytes < self.disk.low_bytes / 4 || self.waits()) {
-            tracing::warn!(free_bytes, "the disk is full; the ballast gives way");
+            tracing::warn!(free_bytes, "the disk is full; releasing the reserved space");
             if let Err(error) = ballast.release() {
-                tracing::warn!(%error, "the ballast could not be released");
+                tracing::warn!(%error, "could not release the reserved space");
             }
             return ballast;
         }
@@ -193,7 +193,7 @@ impl Watcher {
         let (folder, bytes) = (self.disk.folder.clone(), ballast.bytes());
         let taken = spawn_blocking(move || {
             if let Err(error) = ballast.take() {
-                tracing::warn!(%error, "the ballast could not be taken in");
+                tracing::warn!(%error, "could not reserve space");
             }
             ballast
         });
@@ -219,7 +219,7 @@ impl Watcher {
                 self.disk.is_short(free.free_bytes, was_short).then(|| self.words(free.free_bytes))
             }
             Err(error) => {
-                tracing::warn!(folder = %self.disk.folder.display(), %error, "cannot see how much of the disk is free");
+                tracing::warn!(folder = %self.disk.folder.display(), %error, "cannot determine the free disk space");
                 None
             }
         }
@@ -234,7 +234,7 @@ impl Watcher {
     fn report(&self, own: Option<&str>, decision: &Decision) {
         match (own, decision) {
             (_, Decision::Refuse(why)) => {
-                self.ready.not_ready(format!("writes are refused, reads go on: {why}"))
+                self.ready.not_ready(format!("writes are refused, reads continue: {why}"))
             }
             (Some(why), _) => self.ready.not_ready(format!("short of space: {why}")),
             (None, _) => self.ready.ok(),
@@ -255,7 +255,7 @@ struct Merging {
 
 impl Merging {
     /// Merges at once and then now and then, if there is something to merge.
-    async fn next(&mut self, room: &Arc<Room>, state: &Region) {
+    async fn next(&mut self, room: &Arc<FreeSpace>, state: &Region) {
         if self.under_way.as_ref().is_some_and(|merge| !merge.is_finished()) {
             return;
         }

@@ -3,13 +3,13 @@
 //! A [`Group`] is a cheap handle; the replica lives until it is shut down. What happens here happens on the
 //! leader, except for reads, which any replica can serve.
 
+mod bootstrap;
 pub(crate) mod candidacy;
 pub(crate) mod checkpoint;
-mod forming;
+pub(crate) mod empty_replica;
 pub(crate) mod forward;
 mod inspect;
 mod membership;
-pub(crate) mod newcomer;
 pub(crate) mod propose;
 pub(crate) mod read;
 mod status;
@@ -30,7 +30,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use self::inspect::{EntrySummary, LogSummary};
 pub(crate) use self::status::leadership as status_of;
 pub use self::status::{GroupStatus, Leadership, MemberStatus, Role};
-use self::{candidacy::Candidacy, newcomer::Newcomer};
+use self::{candidacy::Candidacy, empty_replica::EmptyReplica};
 use crate::{
     config::Timing,
     entry::COMMAND_BYTES_MAX,
@@ -54,7 +54,7 @@ pub(crate) struct Replica {
     pub(crate) network: Network,
     pub(crate) incoming: Incoming,
     /// Keeps the replica out until it may take part.
-    pub(crate) newcomer: Newcomer,
+    pub(crate) newcomer: EmptyReplica,
     pub(crate) candidacy: Candidacy,
     pub(crate) log: LogStore,
     pub(crate) region_log: Arc<RegionLog>,
@@ -96,7 +96,7 @@ impl Replica {
         changes: watch::Sender<Leadership>,
         checkpoint_interval: Duration,
     ) {
-        self.tasks.spawn(newcomer::run(Arc::clone(self)));
+        self.tasks.spawn(empty_replica::run(Arc::clone(self)));
         self.tasks.spawn(read::serve(Arc::clone(self), reads));
         self.tasks.spawn(propose::serve(Arc::clone(self), proposals));
         self.tasks.spawn(status::follow_leadership(Arc::clone(self), changes));
@@ -112,7 +112,7 @@ impl Replica {
         self.stop.cancel();
         self.machine.end_waits();
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(region_id = self.region_id, %error, "the Raft core did not end in order");
+            tracing::warn!(region_id = self.region_id, %error, "the Raft core did not shut down cleanly");
         }
         self.tasks.close();
         self.tasks.wait().await;

@@ -22,9 +22,6 @@ extern crate self as flaredb_raft;
 
 mod codec;
 mod config;
-#[cfg(test)]
-#[path = "../../flaredb-engine/tests/it/disk.rs"]
-mod disk;
 mod entry;
 mod error;
 mod fatal;

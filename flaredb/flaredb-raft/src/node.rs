@@ -23,7 +23,8 @@ use crate::{
     error::OpenError,
     fatal::{FatalError, FatalHook},
     group::{
-        Group, Replica, candidacy::Candidacy, forward::Forwards, newcomer::Newcomer, propose, read, status_of,
+        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwards, propose, read,
+        status_of,
     },
     log::{
         self, Engine,
@@ -271,7 +272,7 @@ impl Node {
             machine,
             network,
             incoming: Incoming::new(spool_dir(config), id),
-            newcomer: Newcomer::new(blank),
+            newcomer: EmptyReplica::new(blank),
             candidacy: Candidacy::default(),
             log,
             region_log: parts.log,

@@ -50,7 +50,7 @@ impl Space {
     /// the write any more.
     pub(crate) fn wait(&self) -> bool {
         if !self.0.log_waits.swap(true, Ordering::Relaxed) {
-            tracing::warn!("the disk of the Raft log is full; nothing is acknowledged until there is room");
+            tracing::warn!("the disk of the Raft log is full; nothing is acknowledged until space is freed");
         }
         std::thread::sleep(RETRY_DELAY);
         !self.0.ending.load(Ordering::Relaxed)

@@ -10,11 +10,11 @@ pub(crate) mod client;
 pub(crate) mod followers;
 pub(crate) mod forward;
 pub(crate) mod incoming;
-pub(crate) mod lent;
+mod optional_peers;
 pub(crate) mod outgoing;
+pub(crate) mod revocable;
 pub(crate) mod route;
 pub(crate) mod service;
-mod spares;
 
 use std::io;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use flaredb_engine::{NamespaceInfo, Region};
-use flaredb_node::{Disk, Mib, Room};
+use flaredb_node::{Disk, FreeSpace, Mib};
 use flaredb_proto::v1::{flare_request::Command, write::Op};
 
 use crate::status::Refusal;
@@ -29,7 +29,7 @@ const UPDATE_BYTES: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Budget {
     disk: Arc<Disk>,
-    room: Arc<Room>,
+    room: Arc<FreeSpace>,
     namespace_bytes_max: u64,
     /// Free space of a quorum that does without this node. A leader that runs short hands over to it.
     peers_free_bytes: AtomicU64,
@@ -39,7 +39,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn new(disk: Arc<Disk>, room: Arc<Room>, namespace_bytes_max: u64) -> Self {
+    pub(crate) fn new(disk: Arc<Disk>, room: Arc<FreeSpace>, namespace_bytes_max: u64) -> Self {
         Self {
             disk,
             room,

@@ -31,7 +31,7 @@ const IDS_MIN: u64 = 1_000;
 pub(crate) async fn forget(node: Arc<Node>, region: Arc<Region>, config: StorageConfig) {
     let mut tick = interval(Duration::from_millis(config.history_check_ms));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut keeper = Keeper::new(&config);
+    let mut keeper = LeaderState::new(&config);
     loop {
         tick.tick().await;
         if !region.group.leads() {
@@ -118,7 +118,7 @@ fn report(region: u64, refusal: &Refusal) {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::Indeterminate => {}
         refusal => {
-            tracing::warn!(region, %refusal, "old history was not forgotten; the next round tries again")
+            tracing::warn!(region, %refusal, "history compaction failed; the next round will retry")
         }
     }
 }
@@ -134,7 +134,7 @@ struct Now {
 }
 
 /// What the leader remembers from round to round.
-struct Keeper {
+struct LeaderState {
     start: Instant,
     notes: BTreeMap<u32, Progress>,
     keep: Retention,
@@ -142,7 +142,7 @@ struct Keeper {
     collected: Option<Duration>,
 }
 
-impl Keeper {
+impl LeaderState {
     fn new(config: &StorageConfig) -> Self {
         Self {
             start: Instant::now(),

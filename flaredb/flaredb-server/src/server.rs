@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use flaredb_node::{
-    Beside, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL,
     audit::{Answers, Schedule},
     dial, peers_only, until,
 };
@@ -112,7 +112,8 @@ fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
         bytes_max: config.storage.audit_bytes_max,
     };
     for region in node.regions.iter() {
-        let beside = Beside { host: &node.host, hosted: region.hosted(), context, serving: &node.stop };
+        let beside =
+            BackgroundTasks { host: &node.host, hosted: region.hosted(), context, serving: &node.stop };
         beside.start(&config.cluster);
         beside.audit(schedule);
         let forget = leader::forget(Arc::clone(node), Arc::clone(region), config.storage());

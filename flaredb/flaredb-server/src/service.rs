@@ -7,7 +7,7 @@
 pub(crate) mod cas;
 pub(crate) mod cluster;
 pub(crate) mod commits;
-pub(crate) mod examine;
+pub(crate) mod diagnostics;
 pub(crate) mod maintenance;
 pub(crate) mod moves;
 pub(crate) mod namespaces;

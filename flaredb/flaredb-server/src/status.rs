@@ -52,7 +52,7 @@ pub(crate) enum Refusal {
         limit: u64,
     },
     /// History does not reach back so far.
-    #[error("revision {requested} is behind the retained history, which starts at {oldest}; read anew")]
+    #[error("revision {requested} is older than the retained history, which starts at {oldest}; read again")]
     TooOld {
         /// The revision that was asked for.
         requested: u64,
@@ -61,7 +61,7 @@ pub(crate) enum Refusal {
     },
     /// Whoever knows so late a revision has it from before a restore, or from another cluster.
     #[error(
-        "revision {requested} is not of this history, whose newest is {newest}: was the cluster restored? read anew"
+        "revision {requested} does not belong to this history, whose newest is {newest}: was the cluster restored? read again"
     )]
     Foreign {
         /// The revision that was asked for.
@@ -92,7 +92,7 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     Unavailable(String),
     /// Too much is under way.
-    #[error("{limit} {what} are under way already; try again in a moment")]
+    #[error("{limit} {what} are already in progress; try again in a moment")]
     Busy {
         /// What there is too much of.
         what: &'static str,
@@ -114,7 +114,7 @@ pub(crate) enum Refusal {
         to: Move,
     },
     /// There is no such member.
-    #[error("node {0} is no member of this cluster; see: flaredb member list")]
+    #[error("node {0} is not a member of this cluster; see: flaredb member list")]
     NoMember(u64),
     /// This node's disk or data is broken.
     #[error("this node cannot read or write its data")]

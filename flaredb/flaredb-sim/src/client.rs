@@ -13,23 +13,23 @@ use flaredb_proto::v1::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    dice::Dice,
     frontend::{Answer, Ask, EVENTUAL, STRONG},
     history::{Change, History, Outcome, What},
     net::Net,
+    rng::SeededRng,
 };
 
 /// Keys that clients contend for.
 const KEYS: u64 = 8;
 const ATTEMPTS_MAX: u32 = 6;
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// One client.
 pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) net: Net,
-    pub(crate) dice: Dice,
+    pub(crate) dice: SeededRng,
     pub(crate) history: History,
     /// Nodes that it knows.
     pub(crate) nodes: u64,
@@ -74,7 +74,7 @@ impl Client {
     async fn ask(&mut self, node: u64, ask: Ask) -> Option<Answer> {
         let answered = self.net.ask(node, ask);
         // Neither a late answer nor a lost one says anything.
-        tokio::time::timeout(PATIENCE, answered).await.ok()?.ok()
+        tokio::time::timeout(TIMEOUT, answered).await.ok()?.ok()
     }
 
     fn key(&mut self) -> Bytes {

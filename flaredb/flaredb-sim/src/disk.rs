@@ -16,7 +16,7 @@ use std::{
 
 use flaredb_raft::simulation::{SimulatedDisk, SimulatedFile};
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 /// What a call says that was made to fail.
 pub(crate) const MADE_TO_FAIL: &str = "it was made to fail";
@@ -25,7 +25,7 @@ pub(crate) const MADE_TO_FAIL: &str = "it was made to fail";
 #[derive(Debug)]
 pub(crate) struct Disk {
     files: Mutex<BTreeMap<PathBuf, Arc<File>>>,
-    dice: Mutex<Dice>,
+    dice: Mutex<SeededRng>,
     /// Longest write, in milliseconds.
     write_ms_max: Mutex<u64>,
     /// Whether the next sync fails.
@@ -105,7 +105,7 @@ impl Content {
     }
 
     /// What is there after a power cut: all that was synced, and of the rest what happened to get to the platter.
-    pub(crate) fn after_power_cut(&self, dice: &mut Dice) -> Self {
+    pub(crate) fn after_power_cut(&self, dice: &mut SeededRng) -> Self {
         let mut survived = self.synced.clone();
         let whole = dice.index(self.unsynced.len() + 1);
         for (at, (offset, bytes)) in self.unsynced.iter().enumerate() {
@@ -121,7 +121,7 @@ impl Content {
 }
 
 impl Disk {
-    pub(crate) fn new(dice: Dice) -> Arc<Self> {
+    pub(crate) fn new(dice: SeededRng) -> Arc<Self> {
         Arc::new(Self {
             files: Mutex::default(),
             dice: Mutex::new(dice),
@@ -133,7 +133,7 @@ impl Disk {
     /// A disk with files on it, whose folder is there.
     pub(crate) fn with(
         files: impl IntoIterator<Item = (PathBuf, Content)>,
-        dice: Dice,
+        dice: SeededRng,
     ) -> io::Result<Arc<Self>> {
         let disk = Self::new(dice);
         for (path, content) in files {

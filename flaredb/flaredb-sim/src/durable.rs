@@ -72,12 +72,12 @@ mod tests {
     use flaredb_raft::simulation::SimulatedDisk as _;
 
     use super::*;
-    use crate::dice::Dice;
+    use crate::rng::SeededRng;
 
     #[test]
     fn disk_holds_an_entry_once_it_is_synced_or_flushed() {
         let dir = tempfile::tempdir().unwrap();
-        let (durable, disk) = (Durable::default(), Disk::new(Dice::new(1)));
+        let (durable, disk) = (Durable::default(), Disk::new(SeededRng::new(1)));
         durable.add(1, Arc::clone(&disk));
         let file = disk.mount().create(&dir.path().join("log")).unwrap();
         file.write_at(3, b"entry").unwrap();

@@ -5,15 +5,15 @@
 
 use std::cell::RefCell;
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 thread_local! {
-    static SEEDED: RefCell<Option<Dice>> = const { RefCell::new(None) };
+    static SEEDED: RefCell<Option<SeededRng>> = const { RefCell::new(None) };
 }
 
 /// From now on this thread's randomness follows from `seed`.
 pub(crate) fn seed(seed: u64) {
-    SEEDED.with(|seeded| *seeded.borrow_mut() = Some(Dice::new(seed)));
+    SEEDED.with(|seeded| *seeded.borrow_mut() = Some(SeededRng::new(seed)));
 }
 
 /// Fills `bytes` if this thread is seeded.

@@ -16,8 +16,8 @@ use flaredb_raft::{ChangeError, Group, ProposeError};
 use prost::Message as _;
 
 use crate::{
+    checker::Checker,
     durable::{Durable, quorum},
-    judge::Judge,
 };
 
 /// The namespace of compared writes.
@@ -99,7 +99,7 @@ impl fmt::Display for Answer {
 pub(crate) struct Frontend {
     pub(crate) group: Group,
     pub(crate) state: Region,
-    pub(crate) judge: Judge,
+    pub(crate) judge: Checker,
     pub(crate) durable: Durable,
 }
 

@@ -19,13 +19,13 @@ use tokio::{runtime::Runtime, sync::mpsc, time::Instant};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    dice::Dice,
+    checker::Checker,
     disk::{Disk, MADE_TO_FAIL, Mount},
     durable::Durable,
     frontend::Frontend,
-    judge::Judge,
     net::{Inbound, Net},
     replica::{Replica, Steps},
+    rng::SeededRng,
     wire::{self, Wire},
 };
 
@@ -46,7 +46,7 @@ fn node_of(endpoint: &str) -> u64 {
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) net: Net,
-    pub(crate) judge: Judge,
+    pub(crate) judge: Checker,
     pub(crate) durable: Durable,
     /// The nodes from 1 to this one are the region's first members.
     pub(crate) first_members: u64,
@@ -93,7 +93,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(id: u64, site: Site, dir: &Path, mut dice: Dice) -> Result<Self> {
+    pub(crate) fn new(id: u64, site: Site, dir: &Path, mut dice: SeededRng) -> Result<Self> {
         let dir = dir.join(id.to_string());
         fs::create_dir_all(&dir)?;
         let rate = dice.within(900, 1100);

@@ -27,15 +27,14 @@
 //! ≤ applied ≤ committed); what is acknowledged must be on a quorum of disks at that moment, which `durable` looks at;
 //! what clients were told is compared with the revisions in `oracle`.
 
+mod checker;
 mod client;
-mod dice;
 mod disk;
 mod durable;
 mod entropy;
 mod frontend;
 mod history;
 mod host;
-mod judge;
 mod nemesis;
 mod net;
 mod oracle;
@@ -44,6 +43,7 @@ mod power_cut;
 mod recording;
 mod replica;
 mod restore;
+mod rng;
 mod run;
 mod seeds;
 mod trace;

@@ -4,9 +4,9 @@ use anyhow::Result;
 use flaredb_raft::Role;
 
 use crate::{
-    dice::Dice,
     frontend::{Ask, Change},
     net::Quality,
+    rng::SeededRng,
     world::World,
 };
 
@@ -39,7 +39,7 @@ enum End {
 
 /// Brings faults about.
 pub(crate) struct Nemesis {
-    dice: Dice,
+    dice: SeededRng,
     theme: Theme,
     next_ms: u64,
     /// Longest time between two faults.
@@ -54,7 +54,7 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(mut dice: Dice) -> Self {
+    pub(crate) fn new(mut dice: SeededRng) -> Self {
         let themes = [
             Theme::Everything,
             Theme::Everything,

@@ -15,8 +15,8 @@ use flaredb_raft::simulation::http::{HeaderMap, Uri};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    dice::Dice,
     frontend::{Answer, Ask},
+    rng::SeededRng,
     trace::Trace,
 };
 
@@ -133,7 +133,7 @@ impl Quality {
 
 struct Inner {
     now_ms: u64,
-    dice: Dice,
+    dice: SeededRng,
     trace: Trace,
     quality: Quality,
     cuts: BTreeSet<(u64, u64)>,
@@ -257,7 +257,7 @@ impl Inner {
 }
 
 impl Net {
-    pub(crate) fn new(dice: Dice, trace: Trace) -> Self {
+    pub(crate) fn new(dice: SeededRng, trace: Trace) -> Self {
         Self(Arc::new(Mutex::new(Inner {
             now_ms: 0,
             dice,

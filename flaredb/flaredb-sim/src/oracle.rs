@@ -9,9 +9,9 @@ use bytes::Bytes;
 use flaredb_engine::{RawRecord, RevisionEvents, ScanPage};
 
 use crate::{
+    checker::Checker,
     client::op_of,
     history::{Change, Op, Outcome, What},
-    judge::Judge,
 };
 
 /// What a key was from a revision on.
@@ -25,7 +25,7 @@ pub(crate) struct Held {
 
 /// Checks a run.
 pub(crate) struct Oracle<'a> {
-    judge: &'a Judge,
+    judge: &'a Checker,
     ops: &'a [Op],
     held: &'a Held,
     keys: BTreeMap<Bytes, Timeline>,
@@ -36,7 +36,7 @@ pub(crate) struct Oracle<'a> {
 }
 
 impl<'a> Oracle<'a> {
-    pub(crate) fn new(judge: &'a Judge, ops: &'a [Op], held: &'a Held) -> Self {
+    pub(crate) fn new(judge: &'a Checker, ops: &'a [Op], held: &'a Held) -> Self {
         let mut keys: BTreeMap<Bytes, Timeline> = BTreeMap::new();
         for revision in &held.revisions {
             for event in &revision.events {

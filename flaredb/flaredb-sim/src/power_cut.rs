@@ -22,10 +22,10 @@ use flaredb_raft::{
 use tokio::runtime::Runtime;
 
 use crate::{
-    dice::Dice,
     disk::{Content, Disk},
     entropy,
     recording::{Recording, Step, Steps},
+    rng::SeededRng,
     run::scratch,
 };
 
@@ -48,7 +48,7 @@ pub(crate) fn run(points: u64, seed: u64, jobs: usize) -> Result<Cuts> {
     let steps = std::thread::spawn(move || record(seed))
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRng::new(seed);
     let mut at: Vec<usize> = (0..points).map(|_| dice.index(steps.len())).collect();
     at.sort_unstable();
     let findings: Mutex<Vec<String>> = Mutex::default();
@@ -165,7 +165,7 @@ fn record(seed: u64) -> Result<Vec<Step>> {
     entropy::seed(seed);
     let runtime = runtime()?;
     let dir = tempfile::tempdir_in(scratch())?;
-    let (steps, mut dice) = (Steps::default(), Dice::new(seed));
+    let (steps, mut dice) = (Steps::default(), SeededRng::new(seed));
     let disk = Arc::new(Recording::new(Disk::new(dice.fork()).mount(), steps.clone()));
     runtime.block_on(async {
         let node = Node::open(config(dir.path(), disk)).await?;
@@ -181,7 +181,7 @@ fn record(seed: u64) -> Result<Vec<Step>> {
     Ok(steps.take())
 }
 
-async fn write(group: &Group, steps: &Steps, mut dice: Dice) -> Result<()> {
+async fn write(group: &Group, steps: &Steps, mut dice: SeededRng) -> Result<()> {
     for _command in 0..COMMANDS / WRITERS {
         let length = if dice.permille(50) { dice.index(12_000) } else { dice.index(600) };
         let index = group.propose(Bytes::from(vec![7; length])).await?;
@@ -237,7 +237,7 @@ impl Known {
     }
 
     /// The files in `dir` as a power cut within the next step leaves them.
-    fn cut(&self, next: &Step, dir: &Path, dice: &mut Dice) -> Vec<(PathBuf, Content)> {
+    fn cut(&self, next: &Step, dir: &Path, dice: &mut SeededRng) -> Vec<(PathBuf, Content)> {
         let fate = dice.below(4);
         let survives = |(path, file): (&PathBuf, &usize)| {
             let mut content = self.files.get(file)?.clone();
@@ -257,7 +257,12 @@ impl Known {
     }
 }
 
-fn cut_at(steps: &[Step], points: &[usize], mut dice: Dice, findings: &Mutex<Vec<String>>) -> Result<()> {
+fn cut_at(
+    steps: &[Step],
+    points: &[usize],
+    mut dice: SeededRng,
+    findings: &Mutex<Vec<String>>,
+) -> Result<()> {
     let (mut known, mut taken) = (Known::default(), 0);
     for &point in points {
         for step in &steps[taken..point] {
@@ -272,7 +277,7 @@ fn cut_at(steps: &[Step], points: &[usize], mut dice: Dice, findings: &Mutex<Vec
     Ok(())
 }
 
-fn check(known: &Known, next: &Step, dice: &mut Dice) -> Result<()> {
+fn check(known: &Known, next: &Step, dice: &mut SeededRng) -> Result<()> {
     let dir = tempfile::tempdir_in(scratch())?;
     let log_dir = dir.path().join("log");
     std::fs::create_dir(&log_dir)?;

@@ -14,7 +14,7 @@ use flaredb_engine::{Entry, Install, Region, Snapshot};
 use flaredb_raft::{Applied, CommandEntry, SnapshotChunk, SnapshotReader, SnapshotWriter, StateMachine};
 use prost::Message as _;
 
-use crate::{disk::MADE_TO_FAIL, durable::Durable, judge::Judge};
+use crate::{checker::Checker, disk::MADE_TO_FAIL, durable::Durable};
 
 /// Steps of installations that a process survives. Clones count together.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ impl Steps {
 pub(crate) struct Replica {
     pub(crate) node: u64,
     pub(crate) state: Region,
-    pub(crate) judge: Judge,
+    pub(crate) judge: Checker,
     pub(crate) durable: Durable,
     pub(crate) steps: Steps,
 }
@@ -121,7 +121,7 @@ struct Installation {
     install: Install,
     steps: Steps,
     node: u64,
-    judge: Judge,
+    judge: Checker,
     durable: Durable,
 }
 

@@ -11,9 +11,9 @@ use flaredb_engine::{Renewal, RevisionEvents};
 use flaredb_proto::v1::{CasCommit, CasPut, RestoreRecords, Write, flare_request::Command, write::Op};
 
 use crate::{
-    dice::Dice,
     frontend::{Answer, Ask, Change, STRONG},
     planted,
+    rng::SeededRng,
     run::{achieve, start, write},
     world::World,
 };
@@ -52,14 +52,14 @@ impl Backup {
 
     /// Restores it into a new cluster. Whoever followed the old one, all of whose revisions are `held`, must come to hold what
     /// the new one has, and no version from the time after the backup may be one of a record.
-    pub(crate) fn check(&self, old: &World, held: &[RevisionEvents], mut dice: Dice) -> Result<()> {
+    pub(crate) fn check(&self, old: &World, held: &[RevisionEvents], mut dice: SeededRng) -> Result<()> {
         let mut world = World::new(NODES, NODES, Path::new("restored"), &mut dice, old.trace.clone())?;
         let checked = self.check_in(&mut world, held, &mut dice);
         world.judge.findings().iter().for_each(|finding| old.judge.find(format_args!("{finding}")));
         checked
     }
 
-    fn check_in(&self, world: &mut World, held: &[RevisionEvents], dice: &mut Dice) -> Result<()> {
+    fn check_in(&self, world: &mut World, held: &[RevisionEvents], dice: &mut SeededRng) -> Result<()> {
         start(world)?;
         if self.format > 1 {
             // The new cluster knows all that the old one did.

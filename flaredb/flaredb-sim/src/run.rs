@@ -13,7 +13,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     client::Client,
-    dice::Dice,
     disk::MADE_TO_FAIL,
     entropy,
     frontend::{Answer, Ask, EVENTUAL, STRONG},
@@ -21,6 +20,7 @@ use crate::{
     nemesis::Nemesis,
     oracle::{Held, Oracle},
     restore::Backup,
+    rng::SeededRng,
     trace::Trace,
     world::World,
 };
@@ -51,7 +51,7 @@ pub(crate) fn play(seed: u64, dir: &Path, verbose: bool) -> Result<Verdict> {
     flaredb_raft::simulation::block_inline();
     // Relative paths are the same in every run.
     std::env::set_current_dir(dir)?;
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRng::new(seed);
     let trace = Trace::new(verbose);
     let voters = if dice.permille(120) { 5 } else { 3 };
     let hosts = voters + u64::from(dice.permille(700));
@@ -104,7 +104,7 @@ pub(crate) fn scratch() -> PathBuf {
 struct Run {
     history: History,
     nemesis: Nemesis,
-    dice: Dice,
+    dice: SeededRng,
     revisions: usize,
     /// When a backup is saved, if at all.
     saves_ms: Option<u64>,

@@ -8,12 +8,12 @@ use futures::FutureExt as _;
 use tokio::{runtime::Runtime, sync::oneshot, time::Instant};
 
 use crate::{
-    dice::Dice,
+    checker::Checker,
     durable::Durable,
     frontend::{Answer, Ask, Frontend},
     host::{Host, Site, Stage},
-    judge::Judge,
     net::Net,
+    rng::SeededRng,
     trace::Trace,
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct World {
     pub(crate) now_ms: u64,
     pub(crate) hosts: Vec<Host>,
     pub(crate) net: Net,
-    pub(crate) judge: Judge,
+    pub(crate) judge: Checker,
     pub(crate) trace: Trace,
     pub(crate) clients: Runtime,
     /// Entries that stay in the log behind a purge.
@@ -45,10 +45,10 @@ impl World {
         hosts: u64,
         first_members: u64,
         dir: &Path,
-        dice: &mut Dice,
+        dice: &mut SeededRng,
         trace: Trace,
     ) -> Result<Self> {
-        let judge = Judge::new(trace.clone());
+        let judge = Checker::new(trace.clone());
         let net = Net::new(dice.fork(), trace.clone());
         let clients =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;

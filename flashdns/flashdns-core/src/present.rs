@@ -11,10 +11,10 @@ mod encoding;
 mod field;
 mod file;
 mod generate;
+mod lexer;
 mod naming;
 mod octets;
 mod types;
-mod words;
 
 pub(crate) use self::data::{has_names, names};
 pub use self::{

@@ -27,7 +27,7 @@ pub(crate) enum Apex {
 
 /// What the zone has at its own name.
 #[derive(Debug, Clone)]
-pub(crate) struct Standing {
+pub(crate) struct ApexRecords {
     pub(crate) soa: RrSet,
     pub(crate) servers: RrSet,
 }
@@ -90,7 +90,7 @@ pub(crate) fn adopt(
     zone: &Name,
     file: present::ZoneFile,
     apex: Apex,
-    standing: Option<&Standing>,
+    standing: Option<&ApexRecords>,
 ) -> Result<Adopted, AdoptError> {
     if file.sets.is_empty() {
         return Err(AdoptError::Empty { zone: zone.clone() });
@@ -115,7 +115,7 @@ pub(crate) fn adopt(
 }
 
 /// What becomes of the file's start of authority and name servers where the zone keeps its own.
-fn left_out(soa: Option<&RrSet>, servers: Option<&RrSet>, standing: &Standing) -> Option<String> {
+fn left_out(soa: Option<&RrSet>, servers: Option<&RrSet>, standing: &ApexRecords) -> Option<String> {
     let ours = names(&standing.servers);
     if let Some(theirs) = servers.map(names) {
         return Some(format!(
@@ -133,7 +133,7 @@ fn keeps_apex(
     zone: &Name,
     (soa, servers): (Option<&RrSet>, Option<&RrSet>),
     apex: Apex,
-    standing: Option<&Standing>,
+    standing: Option<&ApexRecords>,
 ) -> Result<bool, AdoptError> {
     let zone = || zone.clone();
     match (apex, standing) {
@@ -232,13 +232,13 @@ mod tests {
     const OURS: &str = "@ 60 SOA ns1 h 1 2 3 4 5\n@ 60 NS ns1\n";
     const THEIRS: &str = "@ 60 SOA a.ns.example. h.ns.example. 1 2 3 4 5\n@ 60 NS a.ns.example.\n";
 
-    fn standing() -> Standing {
+    fn standing() -> ApexRecords {
         let [servers, soa] = <[RrSet; 2]>::try_from(sets(OURS).sets).unwrap();
-        Standing { soa, servers }
+        ApexRecords { soa, servers }
     }
 
     /// The adopted sets as lines, or why there are none, with the notes.
-    fn adopted(file: &str, apex: Apex, standing: Option<&Standing>) -> (String, String) {
+    fn adopted(file: &str, apex: Apex, standing: Option<&ApexRecords>) -> (String, String) {
         match adopt(&zone(), sets(file), apex, standing) {
             Ok(adopted) => {
                 let lines: String = adopted.sets.iter().map(present::set_lines).collect();

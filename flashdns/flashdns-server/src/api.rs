@@ -22,11 +22,11 @@ use tonic::{Request, Status};
 
 pub(crate) use self::{record_sets::RecordSetsApi, zones::ZonesApi};
 use crate::{
-    answerer::Answerer,
     clock,
     editor::{Editor, ZoneName},
     plan::Author,
-    served::Served,
+    responder::Responder,
+    serving_status::ServingStatus,
     text,
 };
 
@@ -43,15 +43,15 @@ const COMMENT_BYTES_MAX: usize = 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     pub(crate) editor: Editor,
-    pub(crate) served: Served,
-    answerer: Answerer,
+    pub(crate) served: ServingStatus,
+    answerer: Responder,
     /// Wakes the sweeper after something was left behind.
     pub(crate) sweep: Arc<Notify>,
     imports: Arc<Semaphore>,
 }
 
 impl Api {
-    pub(crate) fn new(editor: Editor, served: Served, answerer: Answerer) -> Api {
+    pub(crate) fn new(editor: Editor, served: ServingStatus, answerer: Responder) -> Api {
         let imports = Arc::new(Semaphore::new(IMPORTS_MAX));
         Api { editor, served, answerer, sweep: Arc::default(), imports }
     }

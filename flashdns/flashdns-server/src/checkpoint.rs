@@ -76,16 +76,16 @@ pub(crate) enum CheckpointError {
 
 /// Where checkpoints of this process are.
 #[derive(Debug, Clone)]
-pub(crate) struct Shelf {
+pub(crate) struct CheckpointStore {
     path: PathBuf,
 }
 
-impl Shelf {
+impl CheckpointStore {
     /// In `data_dir`, which is made if it is not there.
-    pub(crate) fn open(data_dir: &Path) -> Result<Shelf, CheckpointError> {
-        let shelf = Shelf { path: data_dir.join(FILE_NAME) };
-        fs::create_dir_all(data_dir).map_err(|source| shelf.io(source))?;
-        Ok(shelf)
+    pub(crate) fn open(data_dir: &Path) -> Result<CheckpointStore, CheckpointError> {
+        let checkpoints = CheckpointStore { path: data_dir.join(FILE_NAME) };
+        fs::create_dir_all(data_dir).map_err(|source| checkpoints.io(source))?;
+        Ok(checkpoints)
     }
 
     /// The last checkpoint, if there is one.
@@ -323,7 +323,7 @@ mod tests {
         Checkpoint { revision: Version(12), written_unix_ms: 1_700_000_000_000, zones: vec![zone] }
     }
 
-    fn save(shelf: &Shelf, checkpoint: &Checkpoint) {
+    fn save(checkpoints: &CheckpointStore, checkpoint: &Checkpoint) {
         let fill = |writer: &mut Writer<BufWriter<File>>| {
             writer.head(checkpoint.revision, checkpoint.written_unix_ms, checkpoint.zones.len())?;
             for zone in &checkpoint.zones {
@@ -334,18 +334,18 @@ mod tests {
             }
             Ok(())
         };
-        shelf.save(fill).unwrap();
+        checkpoints.save(fill).unwrap();
     }
 
     #[test]
     fn what_is_saved_is_loaded() {
         let folder = tempfile::tempdir().unwrap();
-        let shelf = Shelf::open(&folder.path().join("new/folder")).unwrap();
-        assert_eq!(shelf.load().unwrap(), None);
-        save(&shelf, &saved());
-        save(&shelf, &saved());
+        let checkpoints = CheckpointStore::open(&folder.path().join("new/folder")).unwrap();
+        assert_eq!(checkpoints.load().unwrap(), None);
+        save(&checkpoints, &saved());
+        save(&checkpoints, &saved());
         assert_eq!(
-            shelf.load().unwrap().map(|found| found.zones[0].sets.clone()),
+            checkpoints.load().unwrap().map(|found| found.zones[0].sets.clone()),
             Some(saved().zones[0].sets.clone())
         );
     }
@@ -353,9 +353,9 @@ mod tests {
     #[test]
     fn damaged_file_is_refused_wherever_it_is_damaged() {
         let folder = tempfile::tempdir().unwrap();
-        let shelf = Shelf::open(folder.path()).unwrap();
-        save(&shelf, &saved());
-        let whole = fs::read(&shelf.path).unwrap();
+        let checkpoints = CheckpointStore::open(folder.path()).unwrap();
+        save(&checkpoints, &saved());
+        let whole = fs::read(&checkpoints.path).unwrap();
         for at in 0..whole.len() {
             let mut flipped = whole.clone();
             flipped[at] ^= 0x10;

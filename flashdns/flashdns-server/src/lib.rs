@@ -26,22 +26,22 @@
 //! its own but a checkpoint, which is a cache.
 
 mod adopt;
-mod answerer;
 mod api;
 mod checkpoint;
 mod clock;
 mod config;
 mod counters;
 pub mod editor;
-mod feed;
 pub mod import;
+mod informer;
 mod listen;
 pub mod metadata;
 mod page;
 pub mod plan;
 mod readiness;
-mod served;
+mod responder;
 mod server;
+mod serving_status;
 pub mod sweep;
 mod tcp;
 mod text;

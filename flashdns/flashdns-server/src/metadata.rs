@@ -9,7 +9,7 @@ pub mod records;
 pub(crate) mod unknown_fields;
 
 use bytes::Bytes;
-use metadata_store::{Entity, LateStore, Namespace, Record, StoreError};
+use metadata_store::{Entity, LazyStore, Namespace, Record, StoreError};
 
 /// The namespace, by the table that all services share: Strong, named after the service.
 pub const NAMESPACE: Namespace = Namespace { name: "flashdns", prefix: PREFIX };
@@ -18,7 +18,7 @@ pub const NAMESPACE: Namespace = Namespace { name: "flashdns", prefix: PREFIX };
 pub const PREFIX: &str = keys::PREFIX;
 
 /// FlashDNS's metadata store, whatever the backend, and before there is one.
-pub type FlareDbMetadataStore = LateStore;
+pub type FlareDbMetadataStore = LazyStore;
 
 /// The value of a record.
 ///

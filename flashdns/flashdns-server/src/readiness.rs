@@ -9,14 +9,14 @@ use std::time::Duration;
 use photon_runtime::Condition;
 use tokio_util::sync::CancellationToken;
 
-use crate::served::{Freshness, Served};
+use crate::serving_status::{Freshness, ServingStatus};
 
 /// Between two looks when nothing changes.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// Reports until `shutdown`.
 pub(crate) async fn report(
-    served: Served,
+    served: ServingStatus,
     condition: Condition,
     stale_max: Duration,
     shutdown: CancellationToken,

@@ -28,17 +28,17 @@ use photon_runtime::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    answerer::Answerer,
     api::{Api, RecordSetsApi, ZonesApi},
-    checkpoint::Shelf,
+    checkpoint::CheckpointStore,
     config::{Config, DnsConfig},
     counters::Scoreboard,
     editor::Editor,
-    feed::Feed,
+    informer::Informer,
     listen::{self, Listeners},
     metadata::{FlareDbMetadataStore, NAMESPACE},
     readiness,
-    served::Served,
+    responder::Responder,
+    serving_status::ServingStatus,
     sweep, tcp, udp,
 };
 
@@ -73,12 +73,13 @@ impl Service for FlashDns {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let listeners = listen::bind(&config.dns)?;
-        let shelf = Shelf::open(&config.data_dir)?;
+        let checkpoints = CheckpointStore::open(&config.data_dir)?;
         let store = FlareDbMetadataStore::default();
-        let (answerer, served) = (Answerer::new(config.dns.identity()), Served::new());
+        let (answerer, served) = (Responder::new(config.dns.identity()), ServingStatus::new());
         let every = Duration::from_secs(config.dns.checkpoint_interval_s);
-        let mut feed = Feed::new(store.clone(), answerer.clone(), served.clone(), shelf.clone(), every);
-        restore(&mut feed, &shelf);
+        let mut feed =
+            Informer::new(store.clone(), answerer.clone(), served.clone(), checkpoints.clone(), every);
+        restore(&mut feed, &checkpoints);
         serve_dns(listeners, &answerer, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(served.clone())));
         follow(feed, &served, &config.dns, &context);
@@ -95,8 +96,8 @@ fn of_metadata(issue: ConfigIssue) -> ConfigError {
 }
 
 /// Serves the last checkpoint. One that cannot be used is as good as none: the store has everything.
-fn restore(feed: &mut Feed, shelf: &Shelf) {
-    match shelf.load() {
+fn restore(feed: &mut Informer, checkpoints: &CheckpointStore) {
+    match checkpoints.load() {
         Ok(Some(checkpoint)) => feed.restore(checkpoint),
         Ok(None) => (),
         Err(error) => tracing::warn!(error = %chain(&error), "checkpoint is not used"),
@@ -106,7 +107,7 @@ fn restore(feed: &mut Feed, shelf: &Shelf) {
 /// Starts UDP workers and TCP listeners.
 fn serve_dns(
     listeners: Listeners,
-    answerer: &Answerer,
+    answerer: &Responder,
     config: &DnsConfig,
     context: &Context,
 ) -> Result<(), StartError> {
@@ -150,7 +151,7 @@ impl Drop for StopOnDrop {
 }
 
 /// Keeps what is served as the store says, and `/readyz` as it is.
-fn follow(feed: Feed, served: &Served, config: &DnsConfig, context: &Context) {
+fn follow(feed: Informer, served: &ServingStatus, config: &DnsConfig, context: &Context) {
     context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
     let condition = context.health.condition("zones");
     let report = readiness::report(served.clone(), condition, config.stale_max(), context.tasks.shutdown());

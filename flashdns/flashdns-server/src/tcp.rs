@@ -18,8 +18,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    answerer::Answerer,
     counters::{Counters, Tally},
+    responder::Responder,
 };
 
 /// Length prefix of a message (RFC 1035 §4.2.2).
@@ -48,7 +48,7 @@ pub(crate) struct Limits {
 /// What every connection needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
-    pub(crate) answerer: Answerer,
+    pub(crate) answerer: Responder,
     pub(crate) limits: Limits,
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
@@ -56,7 +56,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// A server whose listeners share `limits`.
-    pub(crate) fn new(answerer: Answerer, limits: Limits, counters: Arc<Counters>) -> Server {
+    pub(crate) fn new(answerer: Responder, limits: Limits, counters: Arc<Counters>) -> Server {
         let slots = Arc::new(Semaphore::new(limits.connections_max));
         Server { answerer, limits, slots, counters }
     }

@@ -13,7 +13,7 @@ use flashdns_core::{
 };
 
 use crate::{
-    adopt::{AdoptError, Apex, Standing, adopt},
+    adopt::{AdoptError, Apex, ApexRecords, adopt},
     editor::ZoneName,
     import::ZoneFile,
     metadata::records::{RecordSetRecord, SoaRecord},
@@ -183,7 +183,7 @@ pub(crate) struct FileToRead {
     /// Whose start of authority and name servers the zone is to have.
     pub(crate) apex: Apex,
     /// What the zone has now, if it is there.
-    pub(crate) standing: Option<Standing>,
+    pub(crate) standing: Option<ApexRecords>,
 }
 
 /// Reads a zone file, which has to be a whole zone; with what its person has to be told.

@@ -2,7 +2,7 @@
 //!
 //! No async runtime, no queue and no lock is between a datagram and its answer; a task for each datagram costs
 //! more than the answer. The threads end within [`socket`]'s blocking bound after `stop` is raised, having sent
-//! what they had received. They know nothing of zones: [`Answerer`] does.
+//! what they had received. They know nothing of zones: [`Responder`] does.
 
 mod batch;
 mod socket;
@@ -30,8 +30,8 @@ use self::{
     socket::Bound,
 };
 use crate::{
-    answerer::Answerer,
     counters::{Counters, Tally},
+    responder::Responder,
 };
 
 /// Failing receives in a row after which a worker gives up and the process ends: it would only spin.
@@ -59,7 +59,7 @@ pub(crate) struct Workers {
 /// One thread's whole world.
 struct Worker {
     bound: Bound,
-    answerer: Answerer,
+    answerer: Responder,
     counters: Arc<Counters>,
     stop: Arc<AtomicBool>,
     payload_max: u16,
@@ -92,7 +92,7 @@ pub(crate) struct Sockets(Vec<Bound>);
 pub(crate) fn start(
     plan: &Plan,
     sockets: Sockets,
-    answerer: &Answerer,
+    answerer: &Responder,
     stop: &Arc<AtomicBool>,
     mut counters: impl FnMut() -> Arc<Counters>,
 ) -> io::Result<Workers> {

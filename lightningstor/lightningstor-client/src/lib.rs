@@ -14,11 +14,11 @@
 
 mod checksum;
 mod connection;
+mod endpoint;
 mod error;
 mod lists;
 mod objects;
 mod payload;
-mod place;
 mod request;
 mod settings;
 mod uploads;
@@ -49,7 +49,7 @@ pub use self::{
     payload::Data,
     uploads::{Part, Upload},
 };
-use self::{connection::Http, payload::Payload, place::Place, request::Ask, xml::Element};
+use self::{connection::Http, endpoint::BucketEndpoint, payload::Payload, request::Ask, xml::Element};
 
 /// A server that neither sends nor takes anything for so long is taken for dead.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -86,9 +86,9 @@ impl fmt::Debug for Account {
 pub struct S3 {
     http: Http,
     account: Account,
-    home: Place,
+    home: BucketEndpoint,
     /// Buckets that turned out to be elsewhere; under no name, what was learned of the whole cloud.
-    elsewhere: Mutex<HashMap<String, Place>>,
+    elsewhere: Mutex<HashMap<String, BucketEndpoint>>,
     /// Nobody waits for a server that has never answered: its address is wrong.
     has_answered: AtomicBool,
     /// Uploads in parts that were begun here and have not ended.
@@ -115,7 +115,7 @@ impl S3 {
     /// # Errors
     /// When the endpoint is no address, or the CA cannot be used.
     pub fn new(account: Account, trusted: &Trusted) -> Result<Self, OpenError> {
-        let home = Place::parse(&account.endpoint, &account.region);
+        let home = BucketEndpoint::parse(&account.endpoint, &account.region);
         let home = home.ok_or_else(|| OpenError::Address(account.endpoint.clone()))?;
         Ok(Self {
             http: connection::open(trusted)?,
@@ -162,13 +162,13 @@ impl S3 {
         if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(ask, &place, answer).await) }
     }
 
-    fn place_of(&self, bucket: &str) -> Place {
+    fn place_of(&self, bucket: &str) -> BucketEndpoint {
         let elsewhere = lock(&self.elsewhere);
         elsewhere.get(bucket).or_else(|| elsewhere.get("")).unwrap_or(&self.home).clone()
     }
 
     /// What an answer says that is no success. One that sends elsewhere is remembered.
-    async fn refusal(&self, ask: &Ask<'_>, place: &Place, answer: Response<Incoming>) -> S3Error {
+    async fn refusal(&self, ask: &Ask<'_>, place: &BucketEndpoint, answer: Response<Incoming>) -> S3Error {
         let (head, body) = answer.into_parts();
         let told = payload::read(body).await.unwrap_or_default();
         let told = Element::parse(&told).unwrap_or_default();

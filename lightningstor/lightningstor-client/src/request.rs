@@ -7,7 +7,7 @@ use http::{
 use lightningstor_sigv4::{Endpoint, Signer, encode_path, encode_value};
 use time::OffsetDateTime;
 
-use crate::{Account, S3Error, payload::Payload, place::Place};
+use crate::{Account, S3Error, endpoint::BucketEndpoint, payload::Payload};
 
 /// What S3 is asked.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +40,7 @@ impl Ask<'_> {
 /// The request, with the headers that its payload needs.
 pub(crate) fn signed(
     ask: &Ask<'_>,
-    place: &Place,
+    place: &BucketEndpoint,
     account: &Account,
     payload: &Payload,
     now: OffsetDateTime,
@@ -98,7 +98,7 @@ mod tests {
     }
 
     fn request(ask: &Ask<'_>, text: &str) -> Request<()> {
-        let place = Place::parse("https://s3.test", "eu").unwrap();
+        let place = BucketEndpoint::parse("https://s3.test", "eu").unwrap();
         signed(ask, &place, &account(), &Payload::text(text), OffsetDateTime::UNIX_EPOCH).unwrap()
     }
 

@@ -21,9 +21,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
     BLOCK_BYTES_MAX, BlockId, DataId, DiskId, OpenError, WriteError,
-    gathered::Gathered,
     index::Index,
     record::{ALIGN, Header, Kind},
+    write_batch::WriteBatch,
     writer::{Job, Pending, RESERVE, Writer, free_bytes, has_room, size_bytes},
 };
 
@@ -130,7 +130,7 @@ impl Disk {
             extent_room,
             free_bytes_min: options.free_bytes_min,
             open: None,
-            gathered: Gathered::new(),
+            gathered: WriteBatch::new(),
             deleted: HashSet::new(),
             written: HashSet::new(),
             unfinished,

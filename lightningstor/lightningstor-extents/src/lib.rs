@@ -25,11 +25,11 @@ mod buffers;
 mod disk;
 mod error;
 mod extent;
-mod gathered;
 mod index;
 mod output;
 mod record;
 mod summary;
+mod write_batch;
 mod writer;
 
 pub use block::{BLOCK_BYTES_MAX, BlockId, DataId, DiskId};

@@ -79,7 +79,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{gathered::Gathered, record::PAGE_BYTES};
+    use crate::{record::PAGE_BYTES, write_batch::WriteBatch};
 
     /// An empty file in a folder, and the way to it.
     fn output(folder: &TempDir) -> (Arc<File>, Output) {
@@ -97,7 +97,7 @@ mod tests {
         let mut read = vec![1_u8; 1 << 20];
         file.read_exact_at(&mut read, 0).unwrap();
         assert!(read.iter().all(|byte| *byte == 0));
-        let mut gathered = Gathered::new();
+        let mut gathered = WriteBatch::new();
         gathered.add(1, &[7; 48], &vec![7_u8; 200_000].into());
         gathered.write(&mut output).unwrap();
         file.read_exact_at(&mut read, 0).unwrap();

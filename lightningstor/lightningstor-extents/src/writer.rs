@@ -13,11 +13,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use crate::{
     BlockId, DataId, WriteError,
     extent::{self, Extent},
-    gathered::Gathered,
     index::{Filled, Index, Place},
     output::Output,
     record::{ALIGN, Header, Kind, room},
     summary,
+    write_batch::WriteBatch,
 };
 
 /// Bytes of one group, but for the block that goes beyond.
@@ -64,7 +64,7 @@ pub(crate) struct Writer {
     /// The extent that is written to.
     pub(crate) open: Option<Open>,
     /// Its last records, which are not written yet.
-    pub(crate) gathered: Gathered,
+    pub(crate) gathered: WriteBatch,
     /// What the group that is being written deletes.
     pub(crate) deleted: HashSet<BlockId>,
     /// What it writes, but for blocks that only move.

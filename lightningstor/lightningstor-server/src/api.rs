@@ -25,12 +25,12 @@ pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi};
 use crate::{
     clock,
     commits::{Change, Refused},
-    holdings::{Kind, Withheld},
     metadata::{
         keys,
         records::{AccessKeyRecord, Account},
     },
     objects::Objects,
+    quota_usage::{Kind, QuotaError},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;
@@ -106,7 +106,7 @@ fn refused(refused: &Refused) -> Status {
     match refused {
         Refused::Conflict(_) => Status::aborted("somebody else was first; try again"),
         Refused::Full(full) => Status::resource_exhausted(full.to_string()),
-        Refused::Withheld(withheld @ (Withheld::TooMany { .. } | Withheld::TooManyForViewers { .. })) => {
+        Refused::Withheld(withheld @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. })) => {
             Status::resource_exhausted(withheld.to_string())
         }
         Refused::Withheld(withheld) => Status::failed_precondition(withheld.to_string()),
@@ -153,7 +153,7 @@ impl AccessKeys for Api {
             writes: vec![Write::Put { key, value }],
             ..Change::default()
         };
-        let created = self.objects.holdings.gain(&record.project, kind, &change).await;
+        let created = self.objects.quota_usage.gain(&record.project, kind, &change).await;
         created.map_err(|error| refused(&error))?;
         Ok(Response::new(CreateAccessKeyResponse {
             key: Some(self.shown(&id, record)),
@@ -205,7 +205,7 @@ impl AccessKeys for Api {
             ..Change::default()
         };
         let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
-        let deleted = self.objects.holdings.lose(&record.project, kind, &change).await;
+        let deleted = self.objects.quota_usage.lose(&record.project, kind, &change).await;
         deleted.map_err(|error| refused(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))
     }

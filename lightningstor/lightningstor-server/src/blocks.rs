@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use crate::placement::{Code, CodeError, Slot};
+use crate::placement::{CodeError, ErasureCode, Slot};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use lightningstor_extents::{DataId, DiskId};
@@ -36,7 +36,7 @@ const HEDGE: Duration = Duration::from_millis(500);
 #[derive(Debug, Clone)]
 pub(crate) struct Blocks {
     disks: Disks,
-    wanted: Code,
+    wanted: ErasureCode,
     /// Groups in which disks have missed something.
     owed: Arc<Mutex<BTreeMap<DiskId, BTreeSet<usize>>>>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Blocks {
 pub(crate) struct Block {
     pub(crate) data: DataId,
     pub(crate) number: u32,
-    pub(crate) code: Code,
+    pub(crate) code: ErasureCode,
     /// Its size.
     pub(crate) bytes: usize,
 }
@@ -80,13 +80,13 @@ impl Block {
 }
 
 /// How many of so many disks have to have a block before it is acknowledged: as many as make it, and half of those that may be lost.
-fn needed(code: Code, disks: usize) -> Option<usize> {
+fn needed(code: ErasureCode, disks: usize) -> Option<usize> {
     Some(code.parts() + disks.checked_sub(code.parts())? / 2)
 }
 
 impl Blocks {
     /// Blocks on these disks. New data is kept as `wanted`, where there are machines enough.
-    pub(crate) fn new(disks: Disks, wanted: Code) -> Self {
+    pub(crate) fn new(disks: Disks, wanted: ErasureCode) -> Self {
         Self { disks, wanted, owed: Arc::default() }
     }
 
@@ -100,30 +100,30 @@ impl Blocks {
     }
 
     /// How new data is to be kept: as wanted, or in copies if too few machines are there or answer.
-    pub(crate) fn code(&self) -> Code {
+    pub(crate) fn code(&self) -> ErasureCode {
         if self.is_possible(self.wanted) {
             self.disks.cluster().view().code(self.wanted)
         } else {
-            Code::Copies
+            ErasureCode::Copies
         }
     }
 
     /// Whether enough nodes answer to acknowledge a block of this code.
-    fn is_possible(&self, code: Code) -> bool {
+    fn is_possible(&self, code: ErasureCode) -> bool {
         let answering = || self.disks.cluster().view().apart(|disk| self.disks.takes_data(disk));
-        code == Code::Copies || needed(code, code.slots()).is_some_and(|needed| answering() >= needed)
+        code == ErasureCode::Copies || needed(code, code.slots()).is_some_and(|needed| answering() >= needed)
     }
 
     /// Writes a new block. On return it is on disks. Where one of the group fails, another one keeps its shard meanwhile.
     pub(crate) async fn write(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {
-        let may_copy = || block.code != Code::Copies && self.disks.all_read_recoded();
+        let may_copy = || block.code != ErasureCode::Copies && self.disks.all_read_recoded();
         if self.is_possible(block.code) || !may_copy() {
             match self.write_shards(block, data).await {
                 Err(BlockError::TooFew { .. } | BlockError::NoDisks) if may_copy() => {}
                 outcome => return outcome,
             }
         }
-        self.write_shards(Block { code: Code::Copies, ..block }, data).await
+        self.write_shards(Block { code: ErasureCode::Copies, ..block }, data).await
     }
 
     async fn write_shards(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {
@@ -231,11 +231,11 @@ impl Blocks {
             return Ok(read);
         }
         let start = usize::from(shard) * block.code.shard_bytes(block.bytes);
-        let (is_coded, in_copy) = (block.code != Code::Copies, start + part.start..start + part.end);
+        let (is_coded, in_copy) = (block.code != ErasureCode::Copies, start + part.start..start + part.end);
         if is_coded && let Some(read) = self.read_at_holders(id.as_copy(), &in_copy).await {
             return Ok(read);
         }
-        let columns = Code::columns(&part);
+        let columns = ErasureCode::columns(&part);
         match self.restore(id, columns.clone(), None).await {
             Err(BlockError::Lost { .. }) if is_coded => self.restore(id.as_copy(), in_copy, None).await,
             restored => Ok(restored?.slice(part.start - columns.start..part.end - columns.start)),

@@ -7,7 +7,7 @@
 //! What a record says is read once, and again when its version is another one.
 
 mod access_key;
-mod readings;
+mod decode_cache;
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use metadata_store::{Cache, CacheLimits, MetadataStore, Record, StoreError, Vers
 use photon_runtime::{SealingError, SealingKeys};
 
 pub(crate) use self::access_key::AccessKey;
-use self::readings::Readings;
+use self::decode_cache::DecodeCache;
 use crate::metadata::{
     FlareDbMetadataStore, keys,
     records::{AccessKeyRecord, BucketRecord, Owner},
@@ -36,8 +36,8 @@ struct Inner {
     access_keys: Cache,
     sealing: SealingKeys,
     /// What the records of both say.
-    known_buckets: Readings<Bucket>,
-    known_keys: Readings<Arc<AccessKey>>,
+    known_buckets: DecodeCache<Bucket>,
+    known_keys: DecodeCache<Arc<AccessKey>>,
 }
 
 /// A bucket as it is known.
@@ -74,7 +74,7 @@ impl Catalog {
             Cache::start(store, prefix, limits)
         };
         let (buckets, access_keys) = (follow(keys::BUCKETS), follow(keys::ACCESS_KEYS));
-        let (known_buckets, known_keys) = (Readings::default(), Readings::default());
+        let (known_buckets, known_keys) = (DecodeCache::default(), DecodeCache::default());
         Self(Arc::new(Inner { store, buckets, access_keys, sealing, known_buckets, known_keys }))
     }
 
@@ -169,13 +169,13 @@ mod tests {
     use super::*;
     use crate::{
         metadata::{NAMESPACE, records::Account},
-        site::wait_for,
+        test_cluster::wait_for,
     };
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn open(folder: &TempDir, limits: CacheLimits) -> Catalog {
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let sealing = add_sealing_key("", "tests").unwrap().parse().unwrap();
         Catalog::limited(FlareDbMetadataStore::over(Arc::new(store)), sealing, limits)
     }
@@ -214,13 +214,13 @@ mod tests {
         let mut version = Version::ABSENT;
         for secret in ["first", "second"] {
             version = write(&catalog, "PK1", secret, version).await;
-            assert!(catalog.0.access_keys.wait_for(version, PATIENCE).await);
+            assert!(catalog.0.access_keys.wait_for(version, TIMEOUT).await);
             for signed in ["first", "second", "first", "second"] {
                 assert_eq!(is_taken(&catalog, signed).await, signed == secret, "{signed}, {secret}");
             }
         }
         let deleted = catalog.0.store.compare_and_delete(&keys::access_key("PK1"), version).await.unwrap();
-        assert!(catalog.0.access_keys.wait_for(deleted, PATIENCE).await);
+        assert!(catalog.0.access_keys.wait_for(deleted, TIMEOUT).await);
         assert!(!is_taken(&catalog, "second").await);
     }
 
@@ -229,7 +229,7 @@ mod tests {
         let folder = TempDir::new().unwrap();
         let catalog = open(&folder, CacheLimits { records_max: 2, ..CacheLimits::default() }).await;
         let first = write(&catalog, "PK1", "secret", Version::ABSENT).await;
-        assert!(catalog.0.access_keys.wait_for(first, PATIENCE).await);
+        assert!(catalog.0.access_keys.wait_for(first, TIMEOUT).await);
         assert!(is_taken(&catalog, "secret").await);
         for id in ["PK2", "PK3", "PK4"] {
             write(&catalog, id, "secret", Version::ABSENT).await;

@@ -1,14 +1,14 @@
 //! Which disks there are, and which of them has what: a local copy that follows the store, and the ways to change it.
 
 mod join;
-mod steward;
+mod placement_controller;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use crate::placement::{Code, GROUPS, Group, Map, Member, State, next};
+use crate::placement::{ErasureCode, GROUPS, Group, Map, Member, State, next};
 use lightningstor_extents::DiskId;
 use metadata_store::{Cache, CacheLimits, MetadataStore, Snapshot, StoreError, Version};
 use photon_runtime::errors::chain;
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
     join::{Joining, OwnPlace, what_to_do},
-    steward::Steward,
+    placement_controller::PlacementController,
 };
 use crate::metadata::{
     FlareDbMetadataStore, keys,
@@ -94,7 +94,7 @@ impl View {
 
     /// Whether all data has a disk to go to.
     fn is_placed(&self) -> bool {
-        self.map.groups().iter().all(|group| group[..Code::Copies.slots()].iter().any(Option::is_some))
+        self.map.groups().iter().all(|group| group[..ErasureCode::Copies.slots()].iter().any(Option::is_some))
     }
 
     /// Nodes with disks that get new data.
@@ -107,8 +107,8 @@ impl View {
     }
 
     /// Whether blocks of a group are on fewer nodes than their code calls for, in a cloud of so many `nodes`.
-    pub(crate) fn is_crowded(&self, group: usize, code: Code, nodes: usize) -> bool {
-        let wanted = if code == Code::Copies { nodes.min(code.slots()) } else { code.slots() };
+    pub(crate) fn is_crowded(&self, group: usize, code: ErasureCode, nodes: usize) -> bool {
+        let wanted = if code == ErasureCode::Copies { nodes.min(code.slots()) } else { code.slots() };
         let disks = self.map.groups()[group][..code.slots()].iter().flatten().map(|slot| slot.disk);
         nodes > 1 && self.count_nodes(disks) < wanted
     }
@@ -123,11 +123,11 @@ impl View {
     }
 
     /// The code of new data: the wanted one, or else one that tolerates as many losses with the machines that there are.
-    pub(crate) fn code(&self, wanted: Code) -> Code {
-        let fits = |code: Code| {
+    pub(crate) fn code(&self, wanted: ErasureCode) -> ErasureCode {
+        let fits = |code: ErasureCode| {
             self.map.groups().iter().all(|group| group[..code.slots()].iter().all(Option::is_some))
         };
-        if self.apart(|_| true) >= wanted.slots() && fits(wanted) { wanted } else { Code::Copies }
+        if self.apart(|_| true) >= wanted.slots() && fits(wanted) { wanted } else { ErasureCode::Copies }
     }
 
     /// Disks that get new data.

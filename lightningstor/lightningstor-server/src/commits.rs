@@ -18,14 +18,14 @@ use uuid::Uuid;
 
 use self::group::Group;
 use crate::{
-    holdings::Withheld,
     metadata::{
         FlareDbMetadataStore,
         head::{Head, Listed},
         keys,
     },
     metrics::CommitMetrics,
-    quotas::{self, Full, LatelyFull, ProjectQuotas, Unsettled},
+    quota_usage::QuotaError,
+    quotas::{self, Full, ProjectQuotas, RecentlyFull, Unsettled},
     usage::{Rows, Usage},
 };
 
@@ -58,7 +58,7 @@ pub(crate) enum Refused {
     Full(Full),
     /// A project may not have it.
     #[error(transparent)]
-    Withheld(#[from] Withheld),
+    Withheld(#[from] QuotaError),
     /// The store failed.
     #[error("the metadata store did not take the change")]
     Store(#[source] Arc<StoreError>),
@@ -80,23 +80,23 @@ struct Pending {
 #[derive(Debug, Clone)]
 pub(crate) struct Commits {
     queue: mpsc::Sender<Pending>,
-    pub(crate) lately_full: LatelyFull,
+    pub(crate) lately_full: RecentlyFull,
     pub(crate) project_quotas: ProjectQuotas,
 }
 
 impl Commits {
     /// Gives the sender, and the task that carries changes out. No other process has this name.
-    pub(crate) fn new(store: FlareDbMetadataStore, name: &str) -> (Self, Desk) {
+    pub(crate) fn new(store: FlareDbMetadataStore, name: &str) -> (Self, Committer) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let rows = (0..RUNNING_MAX).map(|turn| Rows::new(format!("{name}-{turn}"))).collect();
         let project_quotas = ProjectQuotas::new(store.clone());
-        let desk = Desk { store, waiting, rows, metrics: CommitMetrics::default() };
-        (Self { queue, lately_full: LatelyFull::default(), project_quotas }, desk)
+        let desk = Committer { store, waiting, rows, metrics: CommitMetrics::default() };
+        (Self { queue, lately_full: RecentlyFull::default(), project_quotas }, desk)
     }
 
     /// Carries a change out; returns its version.
     pub(crate) async fn commit(&self, change: Change) -> Result<Version, Refused> {
-        let ended = || Refused::Store(Arc::new(StoreError::unavailable("the process is ending")));
+        let ended = || Refused::Store(Arc::new(StoreError::unavailable("the process is shutting down")));
         let (answer, outcome) = oneshot::channel();
         self.queue.send(Pending { change, answer }).await.map_err(|_ended| ended())?;
         let outcome = outcome.await.unwrap_or_else(|_ended| Err(ended()));
@@ -117,7 +117,7 @@ impl Commits {
 
 /// Where changes become commits.
 #[derive(Debug)]
-pub(crate) struct Desk {
+pub(crate) struct Committer {
     store: FlareDbMetadataStore,
     waiting: mpsc::Receiver<Pending>,
     /// Those that no commit under way writes.
@@ -127,7 +127,7 @@ pub(crate) struct Desk {
 
 type Answered = (Group<Pending>, Rows, Result<Version, Unsettled>);
 
-impl Desk {
+impl Committer {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut queue = Vec::new();
         let mut running: FuturesUnordered<BoxFuture<'static, Answered>> = FuturesUnordered::new();

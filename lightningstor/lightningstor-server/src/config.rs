@@ -12,7 +12,7 @@ use photon_runtime::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{data::GRACE_S, placement::Code};
+use crate::{data::GRACE_S, placement::ErasureCode};
 
 /// Everything that can be configured.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ impl Default for DisksConfig {
     }
 }
 
-impl From<Redundancy> for Code {
+impl From<Redundancy> for ErasureCode {
     fn from(redundancy: Redundancy) -> Self {
         match redundancy {
             Redundancy::Copies => Self::Copies,

@@ -1,9 +1,9 @@
 //! Data of objects on its way to and from disks. `arriving` is the way there.
 
-mod arriving;
+mod ingest;
+mod intents;
 mod manifest;
-mod notes;
-mod room;
+mod memory_budget;
 
 use std::{iter, ops::Range};
 
@@ -15,8 +15,8 @@ use sync_wrapper::SyncStream;
 
 pub(crate) use self::manifest::Manifest;
 use self::{
-    notes::{Note, Notes},
-    room::Room,
+    intents::{WriteIntent, WriteIntents},
+    memory_budget::MemoryBudget,
 };
 use crate::{
     blocks::{Block, BlockError, Blocks},
@@ -30,7 +30,7 @@ use crate::{
         keys,
         records::DeadRecord,
     },
-    placement::Code,
+    placement::ErasureCode,
 };
 
 /// Data of so many bytes is a part of the head.
@@ -47,11 +47,11 @@ pub(crate) const GRACE_S: u64 = 600;
 #[derive(Debug, Clone)]
 pub(crate) struct Data {
     blocks: Blocks,
-    notes: Notes,
+    notes: WriteIntents,
     hashing: Hashing,
     /// Memory of uploads, and of downloads.
-    arriving: Room,
-    leaving: Room,
+    arriving: MemoryBudget,
+    leaving: MemoryBudget,
 }
 
 /// Data that has arrived.
@@ -69,7 +69,7 @@ pub(crate) struct Arrived {
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) stored: Stored,
-    note: Note,
+    note: WriteIntent,
 }
 
 /// Why data did not arrive.
@@ -90,10 +90,10 @@ impl Data {
     pub(crate) fn new(blocks: Blocks, commits: Commits, hashing: Hashing) -> Self {
         Self {
             blocks,
-            notes: Notes::new(commits),
+            notes: WriteIntents::new(commits),
             hashing,
-            arriving: Room::default(),
-            leaving: Room::default(),
+            arriving: MemoryBudget::default(),
+            leaving: MemoryBudget::default(),
         }
     }
 
@@ -232,17 +232,17 @@ fn put_dead(key: &str, dead: &DeadRecord) -> Write {
     Write::Put { key: key.to_owned(), value: metadata_store::encode(dead).unwrap_or_default() }
 }
 
-impl From<Code> for KeptAs {
-    fn from(code: Code) -> Self {
+impl From<ErasureCode> for KeptAs {
+    fn from(code: ErasureCode) -> Self {
         match code {
-            Code::Copies => Self::Copies,
-            Code::TwoAndOne => Self::TwoAndOne,
-            Code::FourAndTwo => Self::FourAndTwo,
+            ErasureCode::Copies => Self::Copies,
+            ErasureCode::TwoAndOne => Self::TwoAndOne,
+            ErasureCode::FourAndTwo => Self::FourAndTwo,
         }
     }
 }
 
-impl From<KeptAs> for Code {
+impl From<KeptAs> for ErasureCode {
     fn from(kept: KeptAs) -> Self {
         match kept {
             KeptAs::Copies => Self::Copies,

@@ -1,7 +1,7 @@
 //! All disks of the cluster, as if they were here: those of this process are asked directly, the others through theirs.
 
 mod error;
-mod own;
+mod local;
 mod peers;
 mod readers;
 mod service;
@@ -15,7 +15,7 @@ use lightningstor_proto::v1;
 
 pub(crate) use self::{
     error::DiskError,
-    own::{Due, OwnDisk},
+    local::{Due, LocalDisk},
     peers::Peers,
     service::PeersApi,
 };
@@ -30,7 +30,7 @@ pub(crate) struct Disks(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    own: Vec<OwnDisk>,
+    own: Vec<LocalDisk>,
     cluster: Cluster,
     peers: Peers,
 }
@@ -44,12 +44,12 @@ pub(crate) struct Listed {
 }
 
 impl Disks {
-    pub(crate) fn new(own: Vec<OwnDisk>, cluster: Cluster, peers: Peers) -> Self {
+    pub(crate) fn new(own: Vec<LocalDisk>, cluster: Cluster, peers: Peers) -> Self {
         Self(Arc::new(Inner { own, cluster, peers }))
     }
 
     /// The disks of this process.
-    pub(crate) fn own(&self) -> &[OwnDisk] {
+    pub(crate) fn own(&self) -> &[LocalDisk] {
         &self.0.own
     }
 
@@ -61,7 +61,7 @@ impl Disks {
         &self.0.cluster
     }
 
-    fn own_disk(&self, disk: DiskId) -> Option<&OwnDisk> {
+    fn own_disk(&self, disk: DiskId) -> Option<&LocalDisk> {
         self.0.own.iter().find(|own| own.id() == disk)
     }
 

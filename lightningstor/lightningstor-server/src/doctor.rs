@@ -7,11 +7,11 @@
 //! Memory is bounded: the disks tell so much at a time ([`PIECES_MAX`]), and the records are read once for each time.
 
 mod inspection;
+mod inventory;
 mod names;
 mod orphans;
 mod probe;
 mod records;
-mod shelves;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,12 +22,12 @@ use tokio::sync::watch;
 
 use self::{
     inspection::Inspection,
+    inventory::{Inventory, LeftOver, Unnamed, left_over},
     names::names,
     probe::Probe,
     records::Records,
-    shelves::{LeftOver, Shelves, Unnamed, left_over},
 };
-use crate::{disks::Disks, health, metadata::FlareDbMetadataStore, pace::Pace};
+use crate::{disks::Disks, health, metadata::FlareDbMetadataStore, throttle::Throttle};
 
 /// Pieces of data that are compared with the records at a time: 136 MiB.
 const PIECES_MAX: usize = 8 << 20;
@@ -65,13 +65,13 @@ impl Doctor {
     /// Compares everything, and tells how far it is. With a pace, all data is read and checked as well.
     pub(crate) async fn examine(
         &self,
-        pace: Option<Pace>,
+        pace: Option<Throttle>,
         told: watch::Sender<Examined>,
     ) -> Result<Findings, StoreError> {
         let mut probe = Probe::new(self.disks.clone(), pace);
         probe.call_all().await;
         let mut inspection = Inspection::new(self.store.clone(), probe, self.pause, told);
-        let mut shelves = Shelves::new(&self.disks);
+        let mut shelves = Inventory::new(&self.disks);
         let (mut left, mut is_first) = (LeftOver::default(), true);
         loop {
             let mut unnamed = shelves.next(self.pieces_max).await;
@@ -122,7 +122,7 @@ impl Doctor {
     async fn findings(
         &self,
         inspection: Inspection,
-        shelves: &Shelves,
+        shelves: &Inventory,
         left: LeftOver,
     ) -> Result<Findings, StoreError> {
         let Inspection { probe, lacking, unreadable, lost, weakened, uploads, .. } = inspection;

@@ -22,7 +22,7 @@ const STEP_BYTES: usize = 64 << 10;
 /// How long it takes to hash a KiB alone.
 const ALONE_NS: u64 = 1_500;
 /// No block waits longer for others, however long disks take.
-const PATIENCE_MAX: Duration = Duration::from_millis(50);
+const TIMEOUT_MAX: Duration = Duration::from_millis(50);
 
 struct Job {
     md5: Md5,
@@ -111,7 +111,7 @@ impl UnderWay {
     /// or as long as it takes to hash it alone.
     fn patience(&self, bytes: usize) -> Duration {
         let writing = Duration::from_nanos(self.writing_ns.load(Ordering::Relaxed) / 4 * 3);
-        writing.min(PATIENCE_MAX).max(Duration::from_nanos(bytes as u64 / 1_024 * ALONE_NS))
+        writing.min(TIMEOUT_MAX).max(Duration::from_nanos(bytes as u64 / 1_024 * ALONE_NS))
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
         let usual = under_way.patience(1 << 20);
         assert!((Duration::from_millis(14)..=Duration::from_millis(15)).contains(&usual), "{usual:?}");
         under_way.note_writing(Duration::MAX);
-        assert_eq!(under_way.patience(1 << 20), PATIENCE_MAX);
+        assert_eq!(under_way.patience(1 << 20), TIMEOUT_MAX);
     }
 
     #[tokio::test]

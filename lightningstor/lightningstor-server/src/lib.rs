@@ -36,23 +36,23 @@ mod doctor;
 mod encryption;
 mod hashing;
 mod health;
-mod holdings;
 mod lifecycle;
 mod locks;
 mod metadata;
 mod metrics;
 mod objects;
-mod pace;
 mod placement;
+mod quota_usage;
 mod quotas;
 mod repair;
 mod s3;
 mod server;
 mod shards;
-#[cfg(test)]
-mod site;
 mod sweep;
 mod tags;
+#[cfg(test)]
+mod test_cluster;
+mod throttle;
 mod usage;
 
 pub use config::{Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};

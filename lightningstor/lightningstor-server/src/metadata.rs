@@ -7,17 +7,17 @@ pub(crate) mod keys;
 pub(crate) mod records;
 
 use bytes::Bytes;
-use metadata_store::{Entity, LateStore, MetadataStore as _, Namespace, StoreError, Version};
+use metadata_store::{Entity, LazyStore, MetadataStore as _, Namespace, StoreError, Version};
 
 /// The namespace, by the table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "lightningstor", prefix: keys::PREFIX };
 
 /// LightningSTOR's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LateStore;
+pub(crate) type FlareDbMetadataStore = LazyStore;
 
 /// The value of a record that replaces the stored one, with the fields that a newer process has put there.
 pub(crate) async fn replacing<E: Entity + Sync>(
-    store: &LateStore,
+    store: &LazyStore,
     key: &str,
     record: &E,
 ) -> Result<Bytes, StoreError> {

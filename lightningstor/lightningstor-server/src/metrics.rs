@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use crate::{
     cluster::View,
-    disks::{Disks, OwnDisk},
+    disks::{Disks, LocalDisk},
     metadata::records::DiskState,
 };
 
@@ -239,7 +239,7 @@ impl DiskFigures {
 }
 
 /// Looks at a disk. One that cannot be looked at is left out.
-fn look(disk: &OwnDisk, view: &View) -> Option<Look> {
+fn look(disk: &LocalDisk, view: &View) -> Option<Look> {
     let usage = match disk.disk().usage() {
         Ok(usage) => usage,
         Err(error) => {

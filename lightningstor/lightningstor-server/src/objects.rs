@@ -3,7 +3,6 @@
 //! One commit makes an object visible: it compares the bucket and the head that is replaced, puts the new head, claims the data
 //! and leaves the old one's to the dead. Until then nothing of an upload is to be seen, and after it all of it is.
 
-mod begun;
 mod buckets;
 mod history;
 mod listing;
@@ -13,6 +12,7 @@ mod replace;
 mod sealing;
 mod settings;
 mod sharing;
+mod upload_listing;
 mod uploads;
 mod versions;
 
@@ -25,10 +25,10 @@ use photon_runtime::SealingError;
 
 use self::replace::New;
 pub(crate) use self::{
-    begun::Begun,
     history::{History, HistoryPage},
     listing::{Listing, ListingPage, Start, folded},
     sealing::Encryption,
+    upload_listing::PendingUpload,
     uploads::{PART_NUMBER_MAX, Upload, WantedObject, WantedPart},
 };
 use crate::{
@@ -39,13 +39,13 @@ use crate::{
     data::{ArrivalError, Arrived, Data},
     digests::Digests,
     encryption::{ObjectKey, Sealer},
-    holdings::Holdings,
     locks::Lock,
     metadata::{
         FlareDbMetadataStore,
         head::{ChecksumKind, Details, Head, Listed},
         keys,
     },
+    quota_usage::QuotaUsage,
     quotas::Full,
 };
 
@@ -57,7 +57,7 @@ const ATTEMPTS_MAX: usize = 1_000;
 pub(crate) struct Objects {
     pub(crate) store: FlareDbMetadataStore,
     pub(crate) catalog: Catalog,
-    pub(crate) holdings: Holdings,
+    pub(crate) quota_usage: QuotaUsage,
     pub(crate) commits: Commits,
     pub(crate) data: Data,
 }

@@ -8,8 +8,8 @@
 //! - Anybody may take an allowance away at any time. Its owner finds the row changed, and has a look at the quota before it grows again.
 //! - A row without an allowance may grow for ever. It is written only by a commit that finds that there is no quota.
 
-mod lately;
 mod projects;
+mod recently_full;
 mod shares;
 
 use std::fmt;
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::shares::{Step, next_step, outgrown};
-pub(crate) use self::{lately::LatelyFull, projects::ProjectQuotas};
+pub(crate) use self::{projects::ProjectQuotas, recently_full::RecentlyFull};
 use crate::{
     metadata::{FlareDbMetadataStore, keys},
     usage::{Changed, Row, Usage},

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use crate::placement::{Code, GROUPS};
+use crate::placement::{ErasureCode, GROUPS};
 use futures::{TryStreamExt as _, stream};
 use lightningstor_extents::{BlockId, DiskId};
 use metadata_store::StoreError;
@@ -24,10 +24,10 @@ pub(crate) use self::{recoding::Recoding, scrub::scrub};
 use crate::{
     blocks::{BlockError, Blocks},
     cluster::View,
-    disks::{DiskError, Due, OwnDisk},
+    disks::{DiskError, Due, LocalDisk},
     metadata::records::DiskState,
-    pace::Pace,
     shards::ShardId,
+    throttle::Throttle,
 };
 
 /// How often a disk compares all that it has with the others, lest something was missed.
@@ -48,9 +48,9 @@ const SKIPPED_MAX: usize = 10_000;
 /// Keeps one disk complete.
 #[derive(Debug)]
 pub(crate) struct Repair {
-    pub(crate) disk: OwnDisk,
+    pub(crate) disk: LocalDisk,
     pub(crate) blocks: Blocks,
-    pub(crate) pace: Arc<Pace>,
+    pub(crate) pace: Arc<Throttle>,
 }
 
 /// Why a disk is not complete yet.
@@ -236,7 +236,7 @@ impl Repair {
             let recoding = Recoding::of(self.blocks.disks());
             let own = |block: &BlockId| {
                 let shard = ShardId::of(*block)?;
-                let code = if recoding.applies_to(shard.code) { Code::Copies } else { shard.code };
+                let code = if recoding.applies_to(shard.code) { ErasureCode::Copies } else { shard.code };
                 let own = code.shard_of(*places.get(&shard.group())?)?;
                 Some((ShardId { shard: own, code, ..shard }, shard.code))
             };
@@ -256,14 +256,19 @@ impl Repair {
         }
     }
 
-    async fn make_missing(&self, shard: ShardId, from: Code, skipped: &Skipped) -> Result<(), RepairError> {
+    async fn make_missing(
+        &self,
+        shard: ShardId,
+        from: ErasureCode,
+        skipped: &Skipped,
+    ) -> Result<(), RepairError> {
         skipped.pass_over(self.make(shard, from).await)?;
         self.disk.counts().missing.dec();
         Ok(())
     }
 
     /// Writes a shard to the disk: copied from another disk, or restored from shards of the code `from`.
-    async fn make(&self, shard: ShardId, from: Code) -> Result<(), RepairError> {
+    async fn make(&self, shard: ShardId, from: ErasureCode) -> Result<(), RepairError> {
         let made = match from == shard.code {
             true => self.blocks.whole_shard(shard, Some(self.disk.id())).await,
             false => self.blocks.whole_block(ShardId { code: from, ..shard }).await,

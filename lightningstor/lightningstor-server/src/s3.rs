@@ -7,14 +7,14 @@
 
 mod access;
 mod codec;
-mod counted;
 mod failure;
 mod form;
 mod hosts;
 mod identity;
+mod metering;
 mod names;
+mod normalize;
 mod payload;
-mod stripped;
 
 use std::{fmt, ops::RangeInclusive, sync::Arc};
 
@@ -33,14 +33,14 @@ use s3s::{
 use time::OffsetDateTime;
 use tonic::body::Body;
 
-pub(crate) use self::counted::Counted;
+pub(crate) use self::metering::Metered;
 use self::{
     access::{Access, NoSignatures},
     codec::{Codec, Document, Sent},
-    counted::Named,
     form::Form,
     hosts::Domains,
     identity::{Identity, Signature},
+    metering::Named,
     payload::{Outcome, Payload},
 };
 use crate::{
@@ -167,7 +167,7 @@ impl S3 {
         }
         self.0.domains.resolve(&mut parts)?;
         names::check(parts.uri.path())?;
-        stripped::strip(&mut parts, payload.bytes())?;
+        normalize::strip(&mut parts, payload.bytes())?;
         parts.extensions.insert(identity);
         let (payload, outcome) = payload.of(body).map_err(failure::of_body)?;
         self.ask_codec(Request::from_parts(parts, payload), outcome).await

@@ -29,23 +29,23 @@ use crate::{
     api::{Api, BucketsApi, DisksApi, DoctorApi},
     blocks::Blocks,
     catalog::Catalog,
-    cluster::{Cluster, Joining, OwnPlace, Steward},
+    cluster::{Cluster, Joining, OwnPlace, PlacementController},
     commits::Commits,
     config::{Config, DisksConfig, LifecycleConfig, S3Config},
     data::Data,
-    disks::{Disks, OwnDisk, Peers, PeersApi},
+    disks::{Disks, LocalDisk, Peers, PeersApi},
     doctor::Doctor,
     hashing::Hashing,
     health,
-    holdings::Holdings,
     lifecycle::Runner,
     metadata::{FlareDbMetadataStore, NAMESPACE},
     metrics::{DiskFigures, Requests, SweepMetrics},
     objects::Objects,
-    pace::Pace,
+    quota_usage::QuotaUsage,
     repair::{Repair, scrub},
-    s3::{Counted, S3},
+    s3::{Metered, S3},
     sweep::{Retention, Sweeper},
+    throttle::Throttle,
 };
 
 const SEALING_KEYS: &str = "sealing_keys_file";
@@ -102,7 +102,7 @@ impl Service for LightningStor {
         let objects = Objects {
             store: store.clone(),
             catalog: Catalog::new(store.clone(), sealing),
-            holdings: Holdings::new(store.clone(), commits.clone()),
+            quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
             data: Data::new(blocks.clone(), commits.clone(), Hashing::start()?),
             commits,
         };
@@ -137,13 +137,13 @@ async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, St
 }
 
 /// Opens the disks of this process; returns also why some of them cannot be opened. If none can, the process does not start.
-async fn open_disks(config: &Config) -> Result<(Vec<OwnDisk>, Vec<String>), StartError> {
+async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), StartError> {
     let open =
         |folder: PathBuf| spawn_blocking(move || Disk::open(&folder.join("extents"), &Options::default()));
     let (mut own, mut failed) = (Vec::new(), Vec::new());
     for opened in try_join_all(config.folders().into_iter().map(open)).await? {
         match opened {
-            Ok(disk) => own.push(OwnDisk::new(disk)),
+            Ok(disk) => own.push(LocalDisk::new(disk)),
             Err(error @ DiskOpenError::Io { .. }) => failed.push(error),
             Err(error) => return Err(error.into()),
         }
@@ -165,7 +165,7 @@ async fn open_disks(config: &Config) -> Result<(Vec<OwnDisk>, Vec<String>), Star
 }
 
 /// Starts the task that commits changes.
-fn start_commits(store: &FlareDbMetadataStore, own: &[OwnDisk], context: &Context) -> Commits {
+fn start_commits(store: &FlareDbMetadataStore, own: &[LocalDisk], context: &Context) -> Commits {
     // A disk is used by one process alone, and there is always one.
     let name = own.first().map(|disk| disk.id().to_string()).unwrap_or_default();
     let (commits, desk) = Commits::new(store.clone(), &name);
@@ -194,14 +194,14 @@ fn look_after(
     context: &Context,
 ) -> watch::Receiver<bool> {
     let (acting, is_acting) = watch::channel(false);
-    let steward = Steward {
+    let controller = PlacementController {
         blocks: blocks.clone(),
         own_address: Arc::clone(&place.address),
         away_after: Duration::from_secs(config.away_after_s),
         acting,
         reached: Arc::clone(reached),
     };
-    context.tasks.spawn_critical("steward", steward.run(context.tasks.shutdown()));
+    context.tasks.spawn_critical("placement controller", controller.run(context.tasks.shutdown()));
     let metrics = SweepMetrics::default();
     context.metrics.register(|registry| {
         metrics.register(registry);
@@ -220,12 +220,12 @@ fn look_after(
     let report =
         health::report(blocks.disks().clone(), context.health.condition("disks"), context.tasks.shutdown());
     context.tasks.spawn_critical("disk health", report);
-    let pace = Arc::new(Pace::new(config.repair_bytes_per_s));
+    let pace = Arc::new(Throttle::new(config.repair_bytes_per_s));
     let every = Duration::from_secs(config.scrub_interval_s);
     for disk in blocks.disks().own() {
         let repair = Repair { disk: disk.clone(), blocks: blocks.clone(), pace: Arc::clone(&pace) };
         context.tasks.spawn_critical("repair", repair.run(context.tasks.shutdown()));
-        let pace = Pace::new(config.scrub_bytes_per_s);
+        let pace = Throttle::new(config.scrub_bytes_per_s);
         context.tasks.spawn_critical("scrub", scrub(disk.clone(), pace, every, context.tasks.shutdown()));
     }
     is_acting
@@ -291,5 +291,5 @@ fn grpc(
 fn s3(objects: Objects, config: &S3Config, context: &Context) -> GrpcServer {
     let requests = Requests::default();
     context.metrics.register(|registry| requests.register(registry));
-    GrpcServer::new().lasting_http(Counted::new(S3::new(objects, config), requests))
+    GrpcServer::new().lasting_http(Metered::new(S3::new(objects, config), requests))
 }

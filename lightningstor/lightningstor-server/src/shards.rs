@@ -7,7 +7,7 @@
 //! code (4 bits) · shard (4 bits) · number of the block (24 bits)
 //! ```
 
-use crate::placement::{Code, group_of};
+use crate::placement::{ErasureCode, group_of};
 use lightningstor_extents::{BlockId, DataId};
 
 /// Blocks of one piece of data.
@@ -19,7 +19,7 @@ pub(crate) struct ShardId {
     pub(crate) data: DataId,
     /// Which block of the data.
     pub(crate) number: u32,
-    pub(crate) code: Code,
+    pub(crate) code: ErasureCode,
     pub(crate) shard: u8,
 }
 
@@ -36,9 +36,9 @@ impl ShardId {
     /// What it is on a disk.
     pub(crate) fn on_disk(self) -> BlockId {
         let code = match self.code {
-            Code::Copies => 0,
-            Code::TwoAndOne => 1,
-            Code::FourAndTwo => 2,
+            ErasureCode::Copies => 0,
+            ErasureCode::TwoAndOne => 1,
+            ErasureCode::FourAndTwo => 2,
         };
         let index = code << 28 | u32::from(self.shard) << NUMBER_BITS | self.number;
         BlockId { data: self.data, index }
@@ -47,9 +47,9 @@ impl ShardId {
     /// What something on a disk is; `None`: a later version has written it.
     pub(crate) fn of(on_disk: BlockId) -> Option<Self> {
         let code = match on_disk.index >> 28 {
-            0 => Code::Copies,
-            1 => Code::TwoAndOne,
-            2 => Code::FourAndTwo,
+            0 => ErasureCode::Copies,
+            1 => ErasureCode::TwoAndOne,
+            2 => ErasureCode::FourAndTwo,
             _ => return None,
         };
         let shard = u8::try_from(on_disk.index >> NUMBER_BITS & 0xf).unwrap_or_default();
@@ -58,7 +58,7 @@ impl ShardId {
 
     /// The whole block, as it is called where it is kept in copies.
     pub(crate) fn as_copy(self) -> Self {
-        Self { code: Code::Copies, shard: 0, ..self }
+        Self { code: ErasureCode::Copies, shard: 0, ..self }
     }
 
     pub(crate) fn group(self) -> usize {
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn shard_is_known_by_its_name_on_the_disk() {
-        for code in Code::ALL {
+        for code in ErasureCode::ALL {
             for (number, shard) in [(0, 0), (1_279, 5), ((1 << 24) - 1, 15)] {
                 let id = ShardId { data: DataId([7; 16]), number, code, shard };
                 assert_eq!(ShardId::of(id.on_disk()), Some(id));

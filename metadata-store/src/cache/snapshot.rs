@@ -21,7 +21,7 @@ impl Default for CacheLimits {
 
 /// The records do not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{found} {what} are more than the cache takes, which is {most}; it stays as it was")]
+#[error("{found} {what} exceed the cache's limit of {most}; the cache is unchanged")]
 pub(super) struct Full {
     what: &'static str,
     found: usize,
@@ -76,16 +76,16 @@ impl Snapshot {
 
 /// The next snapshot.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct SnapshotBuilder {
     records: Arc<Records>,
     version: Version,
     bytes: usize,
     limits: CacheLimits,
 }
 
-impl Draft {
-    pub(super) fn new(limits: CacheLimits) -> Draft {
-        Draft { records: Arc::default(), version: Version::ABSENT, bytes: 0, limits }
+impl SnapshotBuilder {
+    pub(super) fn new(limits: CacheLimits) -> SnapshotBuilder {
+        SnapshotBuilder { records: Arc::default(), version: Version::ABSENT, bytes: 0, limits }
     }
 
     /// As it is now. The next change copies the map (not the records), unless nobody holds this any more.
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn snapshot_that_was_taken_does_not_change() {
-        let mut draft = Draft::new(CacheLimits::default());
+        let mut draft = SnapshotBuilder::new(CacheLimits::default());
         draft.apply(revision(1, vec![event("/a/1", Some("1")), event("/a2", Some("1"))])).unwrap();
         let before = draft.snapshot();
         draft.apply(revision(2, vec![event("/a/1", None), event("/a/2", Some("2"))])).unwrap();
@@ -166,13 +166,10 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_is_refused_with_the_bound() {
-        let mut draft = Draft::new(CacheLimits { records_max: 2, bytes_max: 20 });
+        let mut draft = SnapshotBuilder::new(CacheLimits { records_max: 2, bytes_max: 20 });
         draft.apply(revision(1, vec![event("/1", Some("123")), event("/2", Some("123"))])).unwrap();
         draft.apply(revision(2, vec![event("/1", None), event("/3", Some("1234567890"))])).unwrap();
         let full = draft.apply(revision(3, vec![event("/2", Some("12345678"))])).unwrap_err();
-        assert_eq!(
-            full.to_string(),
-            "22 bytes are more than the cache takes, which is 20; it stays as it was"
-        );
+        assert_eq!(full.to_string(), "22 bytes exceed the cache's limit of 20; the cache is unchanged");
     }
 }

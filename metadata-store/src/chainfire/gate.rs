@@ -12,7 +12,7 @@ use chainfire_proto::{
 };
 
 use super::{event, version};
-use crate::{Namespace, Place, Revision, StoreError, wire};
+use crate::{Location, Namespace, Revision, StoreError, wire};
 
 /// The gate of a service. ChainFire knows it by its name as well, and lets nobody write beside it.
 pub(crate) fn key(namespace: &Namespace) -> Bytes {
@@ -20,14 +20,14 @@ pub(crate) fn key(namespace: &Namespace) -> Bytes {
 }
 
 /// What a gate holds that leads there.
-pub(crate) fn encode(to: &Place) -> Bytes {
+pub(crate) fn encode(to: &Location) -> Bytes {
     // Text and numbers alone: there is nothing that JSON could not say.
     serde_json::to_vec(to).unwrap_or_default().into()
 }
 
 /// Where a gate leads, as the error that it is to whoever meets it.
 pub(super) fn moved(namespace: &Namespace, gate: &KeyValue) -> StoreError {
-    match serde_json::from_slice::<Place>(&gate.value) {
+    match serde_json::from_slice::<Location>(&gate.value) {
         Ok(to) => StoreError::Moved { service: namespace.name.to_owned(), to },
         Err(error) => wire::text(&gate.key).map_or_else(|error| error, |key| StoreError::corrupt(key, error)),
     }

@@ -169,7 +169,7 @@ pub(super) fn carried(commit: &Commit, answer: TxnResponse) -> Result<Carried, S
 
 /// The transaction did not hold, and nothing that it says is why: then nobody knows what became of it.
 fn nonsense(commit: &Commit) -> StoreError {
-    let source = "the answer to the transaction does not say why it did not hold".into();
+    let source = "the response does not say why the transaction failed".into();
     StoreError::Indeterminate { id: commit.idempotency_id.clone(), source }
 }
 

@@ -12,7 +12,7 @@ use super::{Cause, Harness, MetadataStore, StoreError, Version};
 use crate::{Commit, IdempotencyId, Record, Revision, Watch, Write, error::chain};
 
 /// How long errors that pass by themselves are waited out.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 /// Between attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
 /// How long an event may take to come.
@@ -138,7 +138,7 @@ pub(super) fn json(text: &str) -> Bytes {
 
 /// Commits, and sends the same commit again while it is not known or known not to have happened.
 pub(super) async fn commit(store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match store.commit(commit.clone()).await {
             Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
@@ -152,7 +152,7 @@ pub(super) async fn get(
     key: &str,
     at_least: Version,
 ) -> Result<Option<Record>, Violation> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match store.get(key, at_least).await {
             Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
@@ -167,7 +167,7 @@ pub(super) async fn all(
     prefix: &str,
     limit: usize,
 ) -> Result<Vec<Record>, Violation> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let (mut records, mut token, mut revision) = (Vec::new(), None, None);
     loop {
         let page = match store.scan(prefix, limit, token.as_ref()).await {
@@ -208,7 +208,7 @@ pub(super) async fn watch(
     prefix: &str,
     from: Version,
 ) -> Result<Watch, StoreError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match store.watch(prefix, from).await {
             Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,

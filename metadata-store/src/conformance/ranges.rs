@@ -33,10 +33,10 @@ const LIMITS: [usize; 5] = [0, 1, 2, 3, 7];
 const SCANS: usize = 60;
 
 /// What a scan tells: keys, and what others are folded to.
-type Told = (Vec<String>, Vec<String>);
+type ScanResult = (Vec<String>, Vec<String>);
 
 /// What has to be told of the names.
-fn wanted(case: &Case<'_>, scan: &Scan) -> Told {
+fn wanted(case: &Case<'_>, scan: &Scan) -> ScanResult {
     let (mut keys, mut folded) = (Vec::new(), Vec::new());
     let behind = scan.prefix.len() + scan.begins.len();
     for key in NAMES.iter().map(|name| case.key(name)) {
@@ -54,7 +54,7 @@ fn wanted(case: &Case<'_>, scan: &Scan) -> Told {
 }
 
 /// What all pages of a scan tell.
-async fn told(case: &Case<'_>, scan: &Scan) -> Result<Told, Violation> {
+async fn told(case: &Case<'_>, scan: &Scan) -> Result<ScanResult, Violation> {
     let (mut keys, mut folded, mut token) = (Vec::new(), Vec::new(), None);
     loop {
         let Page { records, folded: some, next, .. } = match case.store.page(scan, token.as_ref()).await {

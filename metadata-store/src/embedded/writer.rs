@@ -66,7 +66,7 @@ impl Writer {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let revision = region.namespace(namespace.name).map_or(0, |info| info.revision);
         let (newest, seen) = watch::channel(Version(revision));
-        let desk = Desk {
+        let desk = WriterState {
             index: region.applied().index,
             history: History::default(),
             forgets: None,
@@ -166,7 +166,7 @@ fn unexpected() -> StoreError {
 }
 
 /// What the thread has.
-struct Desk {
+struct WriterState {
     region: Region,
     namespace: Namespace,
     /// Of the last entry.
@@ -178,7 +178,7 @@ struct Desk {
     failed: Option<Arc<EngineError>>,
 }
 
-impl Desk {
+impl WriterState {
     fn run(mut self, mut waiting: mpsc::Receiver<Pending>) {
         while let Some(first) = waiting.blocking_recv() {
             let mut bytes = first.command.len();

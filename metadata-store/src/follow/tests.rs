@@ -195,7 +195,7 @@ async fn silent_watch_is_taken_for_dead_but_only_while_somebody_waits() {
     assert!(matches!(follow.step, Step::Watching(_, None)), "a busy follower is no silence");
     assert_eq!(told(&mut follow, 1).await, ["revision 9"]);
     follow.silence_max = Duration::from_millis(20);
-    assert_eq!(told(&mut follow, 1).await, ["the watch fell silent"]);
+    assert_eq!(told(&mut follow, 1).await, ["the watch timed out"]);
     assert_eq!(store.asked(), ["scan /f/", "watch 8"]);
 }
 

@@ -6,13 +6,13 @@ use crate::migrate::Phase;
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
     /// Somebody else is at it.
-    #[error("{holder} moves these records already")]
+    #[error("{holder} is already migrating these records")]
     Locked {
         /// Who, as that one says.
         holder: String,
     },
     /// The lock has ended: somebody else may be at it now.
-    #[error("the lock was lost; whatever was under way is refused from now on")]
+    #[error("the lock was lost; operations in progress will be rejected")]
     LockLost,
     /// There are records already where they are to go.
     #[error(
@@ -50,10 +50,10 @@ pub enum MigrateError {
         key: String,
     },
     /// ChainFire, or etcd.
-    #[error("ChainFire has not done what the move needs")]
+    #[error("ChainFire failed a request of the migration")]
     Source(#[from] chainfire_client::Error),
     /// FlareDB.
-    #[error("FlareDB has not done what the move needs")]
+    #[error("FlareDB failed a request of the migration")]
     Target(#[from] flaredb_client::Error),
 }
 

@@ -7,7 +7,7 @@ use futures::TryStreamExt as _;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, pace::Haste};
+use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, throttle::Priority};
 
 /// Keys that are named; the others are counted.
 const NAMED_MAX: usize = 20;
@@ -64,7 +64,7 @@ impl Migration {
     pub async fn plan(&self) -> Result<Plan, MigrateError> {
         let phase = self.phase().await?;
         let began = Instant::now();
-        let mut records = std::pin::pin!(self.source.records(0, Haste::No));
+        let mut records = std::pin::pin!(self.source.records(0, Priority::No));
         let (mut digest, mut too_large) = (Digest::default(), Keys::default());
         let (mut leased, mut no_json) = (Keys::default(), Keys::default());
         while let Some(leaf) = records.try_next().await? {

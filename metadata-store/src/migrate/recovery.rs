@@ -5,7 +5,7 @@ use std::time::Duration;
 use chainfire_proto::etcdserverpb::TxnRequest;
 use tokio::time::sleep;
 
-use super::{MigrateError, Migration, Phase, Wanted, source::found};
+use super::{Goal, MigrateError, Migration, Phase, source::found};
 use crate::chainfire::transaction::read;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ impl Migration {
                     service = self.source.namespace.name,
                     "the migrator is gone; rolling its move back"
                 );
-                return self.hold_lock(&mut Wanted::Served).await.map(drop);
+                return self.hold_lock(&mut Goal::Served).await.map(drop);
             }
             sleep(POLL_INTERVAL).await;
         }

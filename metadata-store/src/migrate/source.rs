@@ -15,9 +15,9 @@ use chainfire_proto::{
 };
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
-use super::{MigrateError, digest::Leaf, lock::Lock, pace::Haste};
+use super::{MigrateError, digest::Leaf, lock::Lock, throttle::Priority};
 use crate::{
-    Backend, Namespace, Place,
+    Backend, Location, Namespace,
     chainfire::{
         gate,
         transaction::{at_revision, read},
@@ -92,7 +92,7 @@ impl Source {
         &self,
         revision: i64,
         after: &[u8],
-        haste: Haste,
+        haste: Priority,
     ) -> impl Stream<Item = Result<Vec<Leaf>, MigrateError>> + Send + use<> {
         let limit = haste.page_records();
         let (start, end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
@@ -116,7 +116,7 @@ impl Source {
     pub(super) fn records(
         &self,
         revision: i64,
-        haste: Haste,
+        haste: Priority,
     ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
         self.pages(revision, b"", haste).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
     }
@@ -149,7 +149,7 @@ impl Source {
     /// Puts the gate: from its revision on, the service writes nothing here. Returns whether it did; otherwise the gate is there
     /// already, or the move is paused.
     pub(super) async fn close(&self, lock: &Lock) -> Result<bool, MigrateError> {
-        let place = Place { backend: Backend::Flaredb, endpoints: self.flaredb.clone() };
+        let place = Location { backend: Backend::Flaredb, endpoints: self.flaredb.clone() };
         let gate = gate::key(&self.namespace);
         let writes = vec![put(gate.clone(), gate::encode(&place)), put(self.way_back_key(), "0".into())];
         let compares = vec![at_revision(gate, 0), self.goes_on()];

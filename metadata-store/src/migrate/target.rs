@@ -7,7 +7,7 @@ use flaredb_proto::v1::{
 };
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
-use super::{MigrateError, digest::Leaf, lock::Lock, pace::Haste};
+use super::{MigrateError, digest::Leaf, lock::Lock, throttle::Priority};
 use crate::Namespace;
 
 /// The cluster that the records go to.
@@ -108,7 +108,7 @@ impl Target {
     pub(super) fn records(
         &self,
         revision: u64,
-        haste: Haste,
+        haste: Priority,
     ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
         let client = self.client.clone();
         let limit = haste.page_records();

@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, pace::Haste};
+use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, throttle::Priority};
 
 /// Differences that are named; the others are counted.
 const NAMED_MAX: usize = 100;
@@ -57,16 +57,16 @@ impl Migration {
         let moving = namespace.r#move.unwrap_or_default();
         match phase {
             Phase::Copying | Phase::Closed if moving.copied => {
-                self.compare(namespace.revision, Haste::No).await
+                self.compare(namespace.revision, Priority::No).await
             }
-            Phase::Moved => self.compare(moving.left_at, Haste::No).await,
+            Phase::Moved => self.compare(moving.left_at, Priority::No).await,
             // Before every record is there, it is clear that they differ.
             _ => Err(MigrateError::NotNow { verb: "verified at this point", phase }),
         }
     }
 
     /// Compares everything at a revision that both have reached.
-    pub(super) async fn compare(&self, revision: u64, haste: Haste) -> Result<Verified, MigrateError> {
+    pub(super) async fn compare(&self, revision: u64, haste: Priority) -> Result<Verified, MigrateError> {
         let at = i64::try_from(revision).unwrap_or(i64::MAX);
         let mut pairs = pairs(self.source.records(at, haste), self.target.records(revision, haste));
         let (source, target) = (Digest::default(), Digest::default());
@@ -74,7 +74,7 @@ impl Migration {
         let (mut since, mut looked_at) = (Instant::now(), 0);
         while let Some((source, target)) = pairs.try_next().await? {
             looked_at += 1;
-            if haste == Haste::No && looked_at % haste.page_records() == 0 {
+            if haste == Priority::No && looked_at % haste.page_records() == 0 {
                 self.pulse.rest(since.elapsed()).await;
                 since = Instant::now();
             }

@@ -28,7 +28,7 @@ impl MetadataStore for Scripted {
 fn home(backend: Backend, answers: impl IntoIterator<Item = Result<Version, StoreError>>) -> Arc<Home> {
     let answers = Mutex::new(answers.into_iter().collect());
     Arc::new(Home {
-        place: Place { backend, endpoints: Vec::new() },
+        place: Location { backend, endpoints: Vec::new() },
         store: Arc::new(Scripted(answers)),
         credentials: Credentials::default(),
     })
@@ -54,7 +54,7 @@ fn unknown() -> StoreError {
 }
 
 fn moved(backend: Backend) -> StoreError {
-    StoreError::Moved { service: "fiberlb".to_owned(), to: Place { backend, endpoints: Vec::new() } }
+    StoreError::Moved { service: "fiberlb".to_owned(), to: Location { backend, endpoints: Vec::new() } }
 }
 
 fn conflict() -> StoreError {

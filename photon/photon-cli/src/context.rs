@@ -228,7 +228,7 @@ fn changed(context: Context, endpoints: Endpoints, identity: Identity) -> Result
 fn put(contexts: &mut Contexts, name: String, context: Context) {
     let files = [Some(&context.ca), Some(&context.token_file), context.cert.as_ref(), context.key.as_ref()];
     for missing in files.into_iter().flatten().filter(|file| !Path::exists(file)) {
-        remark(&format!("warning: {} is not there", missing.display()));
+        remark(&format!("warning: {} does not exist", missing.display()));
     }
     contexts.contexts.insert(name, context);
 }

@@ -5,9 +5,9 @@
 //! and a name of the zone if not; the server reads names in record data in the same way.
 
 mod dashes;
+pub(crate) mod display;
 mod import;
 mod record;
-pub(crate) mod told;
 mod zone;
 
 use std::time::Duration;

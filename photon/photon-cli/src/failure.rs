@@ -25,7 +25,7 @@ pub(crate) struct Unhealthy {
 
 /// A program in a virtual machine has ended with this code, and has said itself what there is to say. Exits with the same.
 #[derive(Debug, thiserror::Error)]
-#[error("it has ended with {0}")]
+#[error("it exited with {0}")]
 pub(crate) struct Ended(pub(crate) i32);
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
@@ -104,13 +104,13 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
         }
         Code::Unavailable => "see which process is not ready and why: photon status",
         Code::DeadlineExceeded | Code::Cancelled => {
-            "the change may or may not have happened: look before you repeat it"
+            "the change may or may not have happened: check before you retry"
         }
-        Code::Unknown => "the outcome is unknown: look before you repeat it",
+        Code::Unknown => "the outcome is unknown: check before you retry",
         // What fails for another reason than somebody else's change says itself what to do.
-        Code::Aborted => "somebody else changed it first: show it again, then decide",
+        Code::Aborted => "it was changed concurrently: show it again, then decide",
         // Object storage and load balancing say themselves where to look.
-        Code::NotFound if !status.message().contains("photon ") => "see what is there: photon dns zone list",
+        Code::NotFound if !status.message().contains("photon ") => "list them with: photon dns zone list",
         _ => return None,
     })
 }
@@ -130,7 +130,7 @@ mod tests {
         let next = |status| next_step(&failed(status));
         assert_eq!(next(Status::failed_precondition("www.example.org. A exists already")), None);
         let changed = next(Status::aborted("expected version 3, found 4"));
-        assert!(changed.is_some_and(|next| next.starts_with("somebody else")));
+        assert!(changed.is_some_and(|next| next.starts_with("it was changed concurrently")));
     }
 
     #[test]

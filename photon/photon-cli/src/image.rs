@@ -19,7 +19,7 @@ use crate::{
     connect::PlasmaVmc,
     outcome::report,
     service::{Owner, all, names::Names},
-    vm::{Session, answer, facts, given::Expected, transfer},
+    vm::{Session, answer, details, parse::Expected, transfer},
 };
 
 const IMPORT_EXAMPLES: &str = "Examples:
@@ -112,7 +112,7 @@ async fn show(image: &str, session: &Session) -> Result<()> {
     let request = GetImageRequest { project: session.project(), image: image.to_owned() };
     let found = session.client.images().get_image(session.request(request)).await;
     let row = ImageRow::from(answer(found, || format!("image {image} cannot be shown"))?);
-    facts::print(&row, &row.facts(), session.output)
+    details::print(&row, &row.facts(), session.output)
 }
 
 /// The images of a project; all that the caller may know of, if none is named.

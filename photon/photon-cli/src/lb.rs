@@ -9,13 +9,14 @@ mod certificate;
 mod check;
 mod clients;
 mod condition;
+mod convert;
 pub(crate) mod forward;
-mod given;
 mod https;
 mod issue;
 mod listener;
 mod machine;
 mod member;
+mod parse;
 mod policy;
 mod pool;
 mod rows;
@@ -24,7 +25,6 @@ mod stats;
 mod streams;
 mod target;
 mod tls;
-mod typed;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -178,5 +178,5 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
 
 /// What a call was answered with. Otherwise, `what` says what did not happen.
 pub(crate) fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    typed::WORDS.answer(answered, what)
+    convert::WORDS.answer(answered, what)
 }

@@ -22,7 +22,7 @@ use photon_runtime::{
     operator::Contexts,
     roster::{Listed, Roster},
 };
-use photon_up::layout::Door;
+use photon_up::layout::JoinService;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
@@ -94,7 +94,7 @@ pub(crate) fn command(context: &Context, name: &str) -> Result<String> {
         Misuse("other computers cannot reach this cloud; start it with `photon up --address IP`".to_owned())
     );
     let authority =
-        authority_sha256(&fs::read(&context.ca)?).context("the context's CA is no certificate")?;
+        authority_sha256(&fs::read(&context.ca)?).context("the context's CA is not a certificate")?;
     let authority = authority.map(|byte| format!("{byte:02x}")).concat();
     Ok(format!("photon login {} --name={name} --ca-sha256 {authority} --token ", voters.join(",")))
 }
@@ -150,7 +150,7 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
 
 /// The first voter that shows the CA's certificate, and that certificate.
 fn introduce(voters: &[String], authority: Introduction) -> Result<(IpAddr, String)> {
-    let mut failure = anyhow!("{} is no address, and no name that resolves", voters.join(","));
+    let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
     for voter in
         voters.iter().flat_map(|voter| (voter.as_str(), photon_join::PORT).to_socket_addrs()).flatten()
     {
@@ -163,7 +163,7 @@ fn introduce(voters: &[String], authority: Introduction) -> Result<(IpAddr, Stri
 }
 
 async fn first_call(tls: &ClientTls, address: IpAddr, timeout_s: u64) -> Result<ListNodesResponse> {
-    let channel = tls.endpoint(&url(address, Door::USUAL.port))?.connect_lazy();
+    let channel = tls.endpoint(&url(address, JoinService::USUAL.port))?.connect_lazy();
     let (mut client, started) = (NodesClient::with_interceptor(channel, tls.bearer()), Instant::now());
     loop {
         match client.list_nodes(request(Empty {}, Duration::from_secs(timeout_s))).await {

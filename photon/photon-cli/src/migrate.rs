@@ -219,7 +219,7 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             clusters.migration(service.namespace()?)?.pause().await?;
             let Service { service } = service;
             remark(&format!(
-                "paused; the service works with ChainFire. Go on with photon migrate resume {service}"
+                "paused; the service works with ChainFire. Continue with photon migrate resume {service}"
             ));
             Ok(())
         }
@@ -244,8 +244,10 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             ended(progress::shown(&migration, None, migration.roll_back()).await?)
         }
         Verb::Complete { service, yes } => {
-            let what =
-                format!("This deletes {}'s records in ChainFire, and ends the way back.", service.service);
+            let what = format!(
+                "This deletes {}'s records in ChainFire, and makes a rollback impossible.",
+                service.service
+            );
             confirm(&what, yes, Alone::Done)?;
             let migration = clusters.migration(service.namespace()?)?;
             ended(progress::shown(&migration, None, migration.complete()).await?)
@@ -256,7 +258,7 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
 fn ended(phase: Phase) -> Result<()> {
     remark(match phase {
         Phase::Untouched => "the records are in ChainFire, with everything that was written since",
-        Phase::Copying => "the service works with ChainFire again, and what was copied is forgotten",
+        Phase::Copying => "the service works with ChainFire again, and the copy was discarded",
         _ => "the records are in FlareDB alone; a service that still names ChainFire finds them there",
     });
     Ok(())

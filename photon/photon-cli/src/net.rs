@@ -5,14 +5,15 @@
 //! the program really does with one, and `photon net flows` what has become of others.
 
 mod address_group;
+mod convert;
 mod defaults;
 mod floating_ip;
 mod flows;
-mod given;
 mod graph;
 mod group;
 mod machine;
 mod network;
+mod parse;
 mod plug;
 mod port;
 mod router;
@@ -21,7 +22,6 @@ mod show;
 mod subnet;
 mod trace;
 pub(crate) mod tunnel;
-mod typed;
 mod why;
 
 use anyhow::Result;
@@ -31,7 +31,7 @@ use tonic::{Response, Status};
 
 use crate::{
     connect::{FiberLb, PrismNet},
-    service::{self, Owner, Unserved, addresses, after, all, called, change, names, span::span},
+    service::{self, Owner, Unserved, addresses, after, all, called, change, duration::span, names},
 };
 
 const CREATE_EXAMPLES: &str = "Examples:
@@ -224,5 +224,5 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
 
 /// What a call was answered with. Otherwise, `what` says what did not happen.
 fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    typed::WORDS.answer(answered, what)
+    convert::WORDS.answer(answered, what)
 }

@@ -108,7 +108,7 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             let meant = find(&node).await?;
             let name = &meant.machine.name;
             confirm(
-                &format!("This removes {name} from the cloud, and ends its certificates."),
+                &format!("This removes {name} from the cloud, and revokes its certificates."),
                 yes,
                 Alone::Done,
             )?;

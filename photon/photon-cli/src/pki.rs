@@ -180,7 +180,7 @@ impl Init {
         if let Some(there) = [&cert, &key].into_iter().find(|file| file.exists()) {
             let there = there.display();
             return Err(Misuse(format!(
-                "{there} is there already, and replacing it voids every certificate; choose another --dir"
+                "{there} already exists, and replacing it invalidates every certificate; choose another --dir"
             ))
             .into());
         }
@@ -206,7 +206,7 @@ impl Issue {
                 (format!("{service}-{node}"), self.issue_to_process(&ca, service, node)?)
             }
             (None, None) => {
-                return Err(Misuse("whose is it? Give --service and --node, or --user".to_owned()).into());
+                return Err(Misuse("give the owner: --service and --node, or --user".to_owned()).into());
             }
         };
         let file = |ending| self.dir.join(format!("{holder}.{ending}"));
@@ -296,7 +296,7 @@ fn read_authority(dir: &Path, file: &str) -> Result<String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let (dir, path) = (dir.display(), path.display());
             Err(Misuse(format!(
-                "{path} is not there; make an authority: photon pki init --dir {dir} --cluster NAME"
+                "{path} does not exist; create a CA: photon pki init --dir {dir} --cluster NAME"
             ))
             .into())
         }

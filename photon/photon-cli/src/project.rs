@@ -139,7 +139,7 @@ pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
     let endpoints = failover::extended(context.flaredb_endpoints.clone(), voters);
     if endpoints.is_empty() && crate::login::is_login(context) {
         return Err(Misuse(
-            "this takes an operator; to log in as one, type at a voter: photon login --print".to_owned(),
+            "this needs an operator; to log in as one, type at a voter: photon login --print".to_owned(),
         )
         .into());
     }

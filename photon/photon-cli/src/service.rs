@@ -1,13 +1,13 @@
 //! What `photon lb`, `photon net` and `photon vm` share: the verbs of services whose machines work by records.
 //!
 //! Where all machines follow the same records, whatever changes something waits until every one works by it ([`Session::until_served`]). Refusals
-//! are told in the words of the command line ([`Words`]).
+//! are told in the words of the command line ([`Translation`]).
 
 pub(crate) mod addresses;
 pub(crate) mod change;
+pub(crate) mod duration;
 pub(crate) mod names;
-pub(crate) mod span;
-mod words;
+mod translation;
 
 use std::{cell::RefCell, time::Duration};
 
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tonic::{Request, Status};
 
 use self::change::Wait;
-pub(crate) use self::words::{Words, called};
+pub(crate) use self::translation::{Translation, called};
 
 /// So long a service waits before it says who is behind: less than any call may take.
 const LOOK_MS: u32 = 500;
@@ -28,7 +28,7 @@ const AT_MOST: Duration = Duration::from_secs(60);
 /// A service that verbs call.
 pub(crate) trait Service {
     /// How its API and its commands call the same things.
-    const WORDS: Words;
+    const WORDS: Translation;
 
     /// A request with the deadline of this command.
     fn request<T>(&self, message: T) -> Request<T>;
@@ -100,8 +100,8 @@ impl<S: Follows> Session<S> {
         served.unwrap_or_else(|_elapsed| {
             let (seconds, names) = (AT_MOST.as_secs(), behind.borrow().join(", "));
             Err(Unserved(format!(
-                "the change is made, but after {seconds} s these do not work by it: {names}. `photon status` shows which processes \
-                 are down. To forget a machine that is gone for good: photon {} machine remove NAME",
+                "the change is made, but after {seconds} s these nodes have not applied it: {names}. `photon status` \
+                 shows which processes are down. To forget a node that is gone for good: photon {} machine remove NAME",
                 S::WORDS.verb
             ))
             .into())
@@ -113,7 +113,7 @@ impl<S: Follows> Session<S> {
             let answered = self.client.behind(version, LOOK_MS).await;
             let waiting_for = answered
                 .map_err(|status| S::WORDS.explain(status))
-                .context("the change is made; whether all machines work by it is not known")?;
+                .context("the change is made, but it is unknown whether all nodes have applied it")?;
             if waiting_for.is_empty() {
                 return Ok(());
             }

@@ -3,8 +3,8 @@
 //! All are asked at once; one that does not answer is a row that says so. FlareDB's and ChainFire's nodes name their
 //! members, so that a node is shown even when the context does not know it.
 
-mod ask;
 mod machines;
+mod probe;
 mod quorum;
 mod report;
 
@@ -17,12 +17,12 @@ use std::{
 use anyhow::Result;
 use futures::future::join_all;
 use photon_runtime::operator;
-use photon_up::ends::{self, Ends};
+use photon_up::exits::{self, ExitHistory};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use self::ask::{Answer, Kind};
-pub(crate) use self::{ask::role_in_chainfire, quorum::Quorum};
+use self::probe::{Answer, Kind};
+pub(crate) use self::{probe::role_in_chainfire, quorum::Quorum};
 use crate::{
     connect::{Credentials, failover},
     context,
@@ -163,7 +163,7 @@ pub(crate) async fn survey(context: &context::Context, timeout_s: u64) -> Result
     let named = machines::of_cloud(named, &context.ca);
     let asking = ask_all(&credentials, named, Duration::from_secs(timeout_s));
     let mut rows = rows(&operator::told(asking, || "not all processes have answered yet".to_owned()).await);
-    add_ends(&mut rows, &ends::of_cloud(&context.ca));
+    add_ends(&mut rows, &exits::of_cloud(&context.ca));
     for row in &mut rows {
         let socket =
             row.endpoint.strip_prefix("https://").and_then(|socket| socket.parse::<SocketAddr>().ok());
@@ -175,7 +175,7 @@ pub(crate) async fn survey(context: &context::Context, timeout_s: u64) -> Result
 }
 
 /// Tells of the processes of this machine how often they have ended by themselves, and why.
-fn add_ends(rows: &mut [ProcessRow], ends: &[Ends]) {
+fn add_ends(rows: &mut [ProcessRow], ends: &[ExitHistory]) {
     for row in rows {
         if let Some(ends) = ends.iter().find(|ends| ends.endpoint == row.endpoint) {
             row.ends = Some(ends.times);
@@ -202,7 +202,7 @@ async fn ask_all(
     let (mut answers, mut waiting) = (BTreeMap::new(), named);
     while !waiting.is_empty() {
         let asked = std::mem::take(&mut waiting).into_iter().map(async |(kind, endpoint)| {
-            let answer = ask::ask(credentials, kind, &endpoint, timeout).await;
+            let answer = probe::ask(credentials, kind, &endpoint, timeout).await;
             ((kind, endpoint), answer)
         });
         answers.extend(join_all(asked).await);
@@ -231,7 +231,7 @@ fn rows(answers: &BTreeMap<(Kind, String), Answer>) -> Vec<ProcessRow> {
         let is_only = answers.keys().filter(|(of, _)| of == kind).count() == 1;
         row.why += match row.health {
             Health::NoAnswer if is_known && !members.contains(place) => {
-                "; it is no member of the cluster: take it out of the context (photon context update)"
+                "; it is not a member of the cluster: take it out of the context (photon context update)"
             }
             Health::NoAnswer if is_only && matches!(kind, Kind::ChainFire | Kind::FlareDb) => {
                 "; the context names no other node to ask: add them all (photon context update)"
@@ -245,7 +245,7 @@ fn rows(answers: &BTreeMap<(Kind, String), Answer>) -> Vec<ProcessRow> {
 
 #[cfg(test)]
 mod tests {
-    use super::{ask::Seen, *};
+    use super::{probe::Seen, *};
 
     fn node(id: u64, role: &str, applied: u64) -> Answer {
         let members = vec![format!("https://db{id}:1")];
@@ -298,10 +298,10 @@ mod tests {
         ]);
         let ends = r#"[{"endpoint": "https://dns:1", "times": 2, "in_a_row": 2, "at_s": 0, "why": "signal: 9 (SIGKILL)"}]"#;
         let mut rows = rows(&answers);
-        add_ends(&mut rows, &serde_json::from_str::<Vec<Ends>>(ends).unwrap());
+        add_ends(&mut rows, &serde_json::from_str::<Vec<ExitHistory>>(ends).unwrap());
         assert_eq!([rows[0].ends, rows[1].ends], [None, Some(2)]);
         let why = &rows[1].why;
-        assert!(why.starts_with("connection refused; it has ended 2 times by itself, last "), "{why}");
+        assert!(why.starts_with("connection refused; crashed 2 times, last "), "{why}");
         assert!(why.ends_with(" ago: signal: 9 (SIGKILL)"), "{why}");
     }
 

@@ -142,7 +142,7 @@ async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u6
         return join::create(&ticket, context, output, timeout_s).await;
     }
     let (Some(name), Some(role)) = (name, role) else {
-        return Err(Misuse("whose is it? Give a name and --role, or --join".to_owned()).into());
+        return Err(Misuse("give a name and --role, or --join".to_owned()).into());
     };
     if role == Role::Admin && project.is_some() {
         let words = "an admin works in all projects; leave out --project, or choose --role editor";
@@ -182,8 +182,9 @@ fn next(name: &str, context: &Context) -> String {
     let machines = context.plasmavmc_endpoint.iter().map(|url| format!(" --plasmavmc-endpoint {url}"));
     let others: String = balancing.chain(networking).chain(machines).collect();
     format!(
-        "The token is shown this once, and counts within seconds. Its owner saves it in a file that nobody else may read, and names that in a context:\n  \
-         photon context set {name} --lightningstor-endpoint {storage}{others} --ca {} --token-file {name}.token",
+        "The token is shown this once, and is valid within seconds. Its owner saves it in a file that nobody \
+         else may read, and names that in a context:\n  photon context set {name} --lightningstor-endpoint \
+         {storage}{others} --ca {} --token-file {name}.token",
         context.ca.display()
     )
 }

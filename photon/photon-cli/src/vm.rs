@@ -5,9 +5,9 @@
 
 mod backup;
 mod console;
+mod convert;
+pub(crate) mod details;
 mod exec;
-pub(crate) mod facts;
-pub(crate) mod given;
 mod group;
 mod hardware;
 mod instance;
@@ -17,6 +17,7 @@ pub(crate) mod machine;
 mod moves;
 mod operation;
 mod orphan;
+pub(crate) mod parse;
 mod power;
 mod screen;
 mod snapshot;
@@ -24,7 +25,6 @@ mod ssh;
 mod template;
 mod text_file;
 pub(crate) mod transfer;
-mod typed;
 mod volume;
 
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ use tonic::{Response, Status};
 use crate::{
     connect::{FiberLb, PlasmaVmc, PrismNet},
     lb::forward,
-    service::{self, Owner, Unserved, all, called, change, names, span::span},
+    service::{self, Owner, Unserved, all, called, change, duration::span, names},
 };
 
 const LAUNCH_EXAMPLES: &str = "Examples:
@@ -263,5 +263,5 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
 /// # Errors
 /// The call's status.
 pub(crate) fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    typed::WORDS.answer(answered, what)
+    convert::WORDS.answer(answered, what)
 }

@@ -71,7 +71,7 @@ impl Api {
         match self.is_operator(&request) {
             true => self.records().map(|_| request.into_inner()),
             false => {
-                Err(Status::permission_denied("this takes an operator's token, such as pki/admin.token"))
+                Err(Status::permission_denied("this needs an operator's token, such as pki/admin.token"))
             }
         }
     }
@@ -79,7 +79,7 @@ impl Api {
     fn records(&self) -> Result<&Records, Status> {
         self.records
             .as_ref()
-            .ok_or_else(|| Status::failed_precondition("this node is no voter; ask one that is"))
+            .ok_or_else(|| Status::failed_precondition("this node is not a voter; ask one that is"))
     }
 
     /// Runs on a thread of its own, as the editor's futures are not `Send`.

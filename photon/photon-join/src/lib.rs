@@ -1,10 +1,10 @@
 //! How a new machine gets into the cloud, and stays in it.
 //!
-//! An operator makes a [`JoinToken`], and types it at the new machine. That finds the cloud by it, knows the cloud by it ([`ask()`]), and proves
+//! An operator makes a [`JoinToken`], and types it at the new machine. That finds the cloud by it, knows the cloud by it ([`client()`]), and proves
 //! its secret to [`PhotonJoin`], a service that runs where the CA's key is. The answer is what the machine needs to start its part: its
 //! number, certificates for keys that it keeps, and the secrets that all machines share.
 //!
-//! From then on, the same service runs on that machine, and keeps its folder of [`Papers`]: it renews the certificates, and writes the
+//! From then on, the same service runs on that machine, and keeps its folder of [`CredentialStore`]: it renews the certificates, and writes the
 //! roster by which the other processes know whose certificates count. A voter does so by the CA's key and FlareDB; any other machine asks a voter.
 //!
 //! It also serves the control API for projects, tokens and nodes ([`cloud`]). In a cloud without an address, it does nothing else.
@@ -19,11 +19,11 @@
 //! # What it refuses to do
 //! It starts nothing, and adds nobody to FlareDB or ChainFire: that is `photon up`'s, by their own commands.
 
+mod admission;
 mod api;
-mod ask;
+mod client;
 mod config;
-mod door;
-mod papers;
+mod credentials;
 mod records;
 mod server;
 mod token;
@@ -33,14 +33,18 @@ mod worker;
 use std::net::{IpAddr, SocketAddr};
 
 pub use self::{
-    ask::{AskError, ask, is_removed},
+    client::{JoinError, ask, is_removed},
     config::{Config, JoinConfig},
-    papers::{Papers, PapersError, ROSTER, is_host_name},
+    credentials::{CredentialError, CredentialStore, ROSTER, is_host_name},
     server::PhotonJoin,
     token::{JoinToken, JoinTokenError},
 };
 pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
 pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{CredentialError as PapersError, CredentialStore as Papers, JoinError as AskError};
 
 /// The port at which machines are let in.
 pub const PORT: u16 = 7200;

@@ -2,12 +2,15 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use metadata_store::LateStore;
+use metadata_store::LazyStore;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
 use photon_projects::{Editor, Projects};
 use photon_runtime::{ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started};
 
-use crate::{api::Api, config::Config, door::Door, papers::Papers, records::Records, voter, worker::Worker};
+use crate::{
+    admission::Admission, api::Api, config::Config, credentials::CredentialStore, records::Records, voter,
+    worker::Worker,
+};
 
 /// Largest question.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -15,7 +18,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 const LIFETIMES_S: RangeInclusive<u64> = 15..=365 * 24 * 3_600;
 /// What a machine is told that no record knows.
 pub(crate) const REMOVED: &str =
-    "this machine was removed from the cloud; to have it back, join it again with a new token";
+    "this node was removed from the cloud; to have it back, join it again with a new token";
 
 /// Keeps a machine's certificates and roster, and lets machines in.
 #[derive(Debug)]
@@ -27,7 +30,7 @@ impl Service for PhotonJoin {
 
     fn validate(Config { join, .. }: &Config) -> Result<(), ConfigError> {
         if join.listen.ip().is_unspecified() {
-            let accepted = "the address by which other machines reach this one";
+            let accepted = "the address by which other nodes reach this one";
             return Err(ConfigError::invalid("join.listen", join.listen.to_string(), accepted));
         }
         if !LIFETIMES_S.contains(&join.certificate_lifetime_s) {
@@ -40,7 +43,7 @@ impl Service for PhotonJoin {
 
     /// All other processes of the machine may be waiting for this, and this one needs a certificate as well.
     async fn prepare(Config { join, .. }: &Config) -> Result<(), StartError> {
-        let papers = Papers::new(&join.credentials);
+        let papers = CredentialStore::new(&join.credentials);
         match papers.authority_key().exists() {
             true if join.name.is_empty() => {}
             true => voter::renew(&papers, join.lifetime())?,
@@ -50,7 +53,7 @@ impl Service for PhotonJoin {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        let papers = Papers::new(&config.join.credentials);
+        let papers = CredentialStore::new(&config.join.credentials);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
         let serve = |records| {
             let api = Api::new(records, &config.join.credentials, context.authenticator.clone());
@@ -61,7 +64,7 @@ impl Service for PhotonJoin {
             until_shutdown(&context, "roster", asking);
             return Ok(serve(None));
         }
-        let store = LateStore::default();
+        let store = LazyStore::default();
         let records = Records::new(Editor::new(Arc::new(store.clone())));
         let (started, join) = (serve(Some(records.clone())), config.join.clone());
         voter::start(config, store, records.clone(), &context)?;
@@ -69,7 +72,7 @@ impl Service for PhotonJoin {
             return Ok(started);
         }
         let port = OpenPort::introduce("join.listen", join.listen, &context).await?;
-        let door = Door { records, papers, lifetime: join.lifetime() };
+        let door = Admission { records, papers, lifetime: join.lifetime() };
         let service = JoiningServer::new(door).max_decoding_message_size(REQUEST_BYTES_MAX);
         let open = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
         Ok(started.open(port, open))

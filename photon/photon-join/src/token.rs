@@ -35,7 +35,7 @@ pub struct JoinToken {
 pub enum JoinTokenError {
     /// Something is missing, or a letter is wrong.
     #[error(
-        "it is no join token, or a part of it is missing; `photon token create --join` prints a whole one"
+        "it is not a join token, or a part of it is missing; `photon token create --join` prints a whole one"
     )]
     Malformed,
     /// A newer version has made it.

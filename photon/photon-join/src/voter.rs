@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use metadata_store::{Credentials, LateStore, OpenError};
+use metadata_store::{Credentials, LazyStore, OpenError};
 use photon_projects::{EditError, Machine, NAMESPACE, Newcomer, credentials};
 use photon_runtime::{Condition, Context, StartError, errors::chain};
 use tokio::time::sleep;
 
 use crate::{
     config::{Config, JoinConfig},
-    papers::{MACHINE_KEY, Papers, PapersError, ROSTER},
+    credentials::{CredentialError, CredentialStore, MACHINE_KEY, ROSTER},
     records::{Records, roster},
     server::{REMOVED, until_shutdown},
 };
@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 #[derive(Debug, thiserror::Error)]
 enum Stale {
     #[error(transparent)]
-    Papers(#[from] PapersError),
+    Papers(#[from] CredentialError),
     #[error(transparent)]
     Records(#[from] EditError),
     #[error("{REMOVED}")]
@@ -29,7 +29,7 @@ enum Stale {
 }
 
 /// Renews what is due.
-pub(crate) fn renew(papers: &Papers, lifetime: Duration) -> Result<(), PapersError> {
+pub(crate) fn renew(papers: &CredentialStore, lifetime: Duration) -> Result<(), CredentialError> {
     let renewed = papers.renew_own(lifetime)?;
     if !renewed.is_empty() {
         tracing::info!(certificates = renewed.join(", "), "renewed");
@@ -40,12 +40,12 @@ pub(crate) fn renew(papers: &Papers, lifetime: Duration) -> Result<(), PapersErr
 /// Starts both. The store is opened as an operator: services only read what is there.
 pub(crate) fn start(
     config: Config,
-    store: LateStore,
+    store: LazyStore,
     records: Records,
     context: &Context,
 ) -> Result<(), StartError> {
     let Config { metadata, join, .. } = config;
-    let papers = Papers::new(&join.credentials);
+    let papers = CredentialStore::new(&join.credentials);
     let is_alone = join.name.is_empty();
     if !is_alone {
         let renewing =
@@ -78,7 +78,7 @@ pub(crate) fn start(
     Ok(())
 }
 
-async fn keep_certificates(papers: Papers, lifetime: Duration, condition: Condition) {
+async fn keep_certificates(papers: CredentialStore, lifetime: Duration, condition: Condition) {
     loop {
         match renew(&papers, lifetime) {
             Ok(()) => condition.ok(),
@@ -90,7 +90,7 @@ async fn keep_certificates(papers: Papers, lifetime: Duration, condition: Condit
 }
 
 /// Has this machine's record name the keys that are here, and the roster those of all records.
-async fn look(join: &JoinConfig, papers: &Papers, records: &Records) -> Result<(), Stale> {
+async fn look(join: &JoinConfig, papers: &CredentialStore, records: &Records) -> Result<(), Stale> {
     let keys = papers.keys()?;
     let own = |machines: &Arc<[Machine]>| {
         machines.iter().find(|machine| machine.keys.get(MACHINE_KEY) == keys.get(MACHINE_KEY)).cloned()

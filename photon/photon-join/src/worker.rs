@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 use crate::{
     SERVICES,
-    papers::{BYTES_MAX, MACHINE_KEY, Papers, PapersError},
+    credentials::{BYTES_MAX, CredentialError, CredentialStore, MACHINE_KEY},
     reached_at,
 };
 
@@ -28,7 +28,7 @@ const START_S: u64 = 3;
 #[derive(Debug, thiserror::Error)]
 enum Stale {
     #[error(transparent)]
-    Papers(#[from] PapersError),
+    Papers(#[from] CredentialError),
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("{voter}: {words}")]
@@ -40,7 +40,7 @@ enum Stale {
 /// Asks for a machine.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    papers: Papers,
+    papers: CredentialStore,
     tls: ClientTls,
     /// Who has answered last.
     voter: Option<(IpAddr, Channel)>,
@@ -52,13 +52,13 @@ pub(crate) fn signed(unix_ms: u64) -> Vec<u8> {
 }
 
 impl Worker {
-    pub(crate) fn new(papers: Papers) -> Result<Self, PapersError> {
+    pub(crate) fn new(papers: CredentialStore) -> Result<Self, CredentialError> {
         let tls = ClientTls { ca_pem: Some(papers.authority_pem()?.into_bytes()), ..ClientTls::default() };
         Ok(Self { papers, tls, voter: None })
     }
 
     /// Asks for as long as a certificate has expired. Voters may start much later than this machine.
-    pub(crate) async fn until_certified(mut self) -> Result<(), PapersError> {
+    pub(crate) async fn until_certified(mut self) -> Result<(), CredentialError> {
         let mut told = String::new();
         while self.keys()?.iter().any(|key| key.expires_unix_s < unix_ms() / 1_000 + START_S) {
             let why = self.refresh().await.err().map(|error| chain(&error).to_string());
@@ -132,14 +132,14 @@ impl Worker {
         Ok(answer.map_err(|status| self.tls.explain(&status))?.into_inner().files)
     }
 
-    fn request(&self) -> Result<RefreshRequest, PapersError> {
+    fn request(&self) -> Result<RefreshRequest, CredentialError> {
         let unix_ms = unix_ms();
         let signature = prove(&self.papers.text(&format!("{MACHINE_KEY}.key"))?, &signed(unix_ms))?;
         Ok(RefreshRequest { keys: self.keys()?, unix_ms, signature: signature.into() })
     }
 
     /// The keys that this machine has joined with.
-    fn keys(&self) -> Result<Vec<Key>, PapersError> {
+    fn keys(&self) -> Result<Vec<Key>, CredentialError> {
         let keys = self.papers.certificates()?.into_iter().filter_map(|(name, it)| {
             let service = name.strip_suffix("-1").filter(|service| SERVICES.contains(service))?.to_owned();
             Some(Key { service, public_key: it.public_key.into(), expires_unix_s: it.expires_unix_s })

@@ -9,12 +9,12 @@ use anyhow::{Result, ensure};
 use photon_runtime::output::remark;
 
 use crate::{
-    Options,
+    Options, deployment,
     files::{PLAIN, read, write},
     machine::{Machine, Part, called, checked, is_alone},
-    place::Place,
+    paths::Paths,
     plan::{self, plan},
-    preflight, readiness, recovery, site,
+    preflight, readiness, recovery,
 };
 
 /// What the node of a cloud without an address is called. Its instances and ports have this name in their records.
@@ -31,12 +31,12 @@ pub(crate) fn tls_san(text: &str) -> Result<String, &'static str> {
 }
 
 /// Checks what `photon up` is told about this node, and only then writes it down.
-pub(crate) fn choose(place: &Place, options: &Options) -> Result<()> {
+pub(crate) fn choose(place: &Paths, options: &Options) -> Result<()> {
     let (kept, name) = (Machine::read(place)?, options.name.as_deref());
     let pending = read(&place.data.join(PENDING))?.and_then(|address| address.parse().ok());
     let address =
         options.address.or(pending).map(checked).transpose()?.or_else(|| Some(kept.as_ref()?.address));
-    ensure!(name.is_none() || address.is_some(), "--name is for a machine that others reach; add --address");
+    ensure!(name.is_none() || address.is_some(), "--name is for a node that others reach; add --address");
     let is_worker = kept.as_ref().is_some_and(|kept| kept.part == Part::Worker);
     ensure!(
         options.tls_san.is_empty() || !is_worker,
@@ -51,7 +51,7 @@ pub(crate) fn choose(place: &Place, options: &Options) -> Result<()> {
         let old = kept.unwrap_or_else(|| Machine::first(SOLE_NODE.to_owned(), Ipv4Addr::LOCALHOST.into()));
         ensure!(
             name.is_none_or(|name| name == old.name),
-            "this machine is {} in its cloud, and stays so; leave out --name",
+            "this node is {} in its cloud, and stays so; leave out --name",
             old.name
         );
         preflight::bind(&[SocketAddr::new(address, 0)])?;
@@ -67,7 +67,7 @@ pub(crate) fn choose(place: &Place, options: &Options) -> Result<()> {
 }
 
 /// Certificates, the roster and the configuration follow at this start, and each service corrects its own records.
-fn change(place: &Place, node: &Machine) -> Result<()> {
+fn change(place: &Paths, node: &Machine) -> Result<()> {
     ensure!(
         place.papers().roster()?.machines.len() <= 1,
         "other nodes know {0} at its old address; type `photon node remove {0}` at a voter, and join it again with the new one",
@@ -75,10 +75,10 @@ fn change(place: &Place, node: &Machine) -> Result<()> {
     );
     ensure!(
         plan::kept(&place.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
-        "a cloud of --nodes is for this machine alone; back it up, and type: photon restore --rebuild --address {}",
+        "a cloud of --nodes is for this node alone; back it up, and type: photon restore --rebuild --address {}",
         node.address
     );
-    let (_lock, old) = (site::lock(&place.data)?, plan(place, None)?);
+    let (_lock, old) = (deployment::lock(&place.data)?, plan(place, None)?);
     ensure!(
         !old.databases.iter().any(|store| readiness::answers(store.admin_port)),
         "stop the cloud before you change its address: photon down"

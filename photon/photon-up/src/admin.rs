@@ -16,7 +16,7 @@ use crate::{
     binaries::{Binaries, Servers},
     files::private_folder,
     layout::{Database, Layout},
-    place::Place,
+    paths::Paths,
     plan::plan,
     process::Process,
     readiness,
@@ -28,7 +28,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// A private folder for one backup or restore, inside the cloud's own. It is removed when this is dropped.
 #[derive(Debug)]
 pub struct Workspace {
-    pub(crate) place: Place,
+    pub(crate) place: Paths,
     pub(crate) servers: Servers,
     binaries: Binaries,
     _lock: fs::File,
@@ -53,7 +53,7 @@ impl Workspace {
     /// # Errors
     /// When that cannot be written.
     pub fn open(data: Option<&Path>, servers: Servers) -> Result<Self> {
-        let place = Place::find(data)?;
+        let place = Paths::find(data)?;
         let lock = fs::create_dir_all(&place.data).and_then(|()| fs::File::open(&place.data));
         let lock = lock.with_context(|| format!("{} cannot be opened", place.data.display()))?;
         if lock.try_lock().is_err() {

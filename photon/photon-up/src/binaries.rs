@@ -53,7 +53,7 @@ impl Binaries {
             };
             ensure!(
                 file.exists(),
-                "{} is not there, and this `photon` was built without the servers",
+                "{} does not exist, and this `photon` was built without the servers",
                 file.display()
             );
             replace(&folder.join(name), &file)?;

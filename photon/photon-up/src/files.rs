@@ -59,7 +59,7 @@ impl Configs {
         let verdict = judge(found.as_deref(), base.as_deref(), text, self.is_own);
         ensure!(
             verdict != Verdict::Foreign,
-            "{} is there, and `photon up` has not written it; choose another folder with --data, or move the file away",
+            "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
             file.display()
         );
         if verdict == Verdict::Written {
@@ -159,6 +159,6 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), "a = 3\n");
         let other = folder.path().join("flashdns.toml");
         fs::write(&other, "b = 1\n").unwrap();
-        assert!(configs.put(&other, "b = 2\n", PLAIN).unwrap_err().to_string().contains("is there"));
+        assert!(configs.put(&other, "b = 2\n", PLAIN).unwrap_err().to_string().contains("exists"));
     }
 }

@@ -20,12 +20,12 @@ use nix::{
 
 use crate::{
     binaries::Servers,
-    ends,
+    deployment::Deployment,
+    exits,
     files::{PLAIN, private_folder, write},
     layout::{Layout, Process},
-    place::Place,
+    paths::Paths,
     screen,
-    site::Site,
     starting::Wait,
     units::{self, BACKUPS, GUESTS, PROMOTION, TARGET, USER},
 };
@@ -47,7 +47,7 @@ const OPERATORS: [&str; 5] =
 /// # Errors
 /// When this is not root, or systemd does not run this machine, or a process does not become ready.
 pub(crate) fn run(
-    place: &Place,
+    place: &Paths,
     nodes: Option<u16>,
     photon: &Path,
     servers: Servers,
@@ -55,7 +55,7 @@ pub(crate) fn run(
 ) -> Result<()> {
     let started = Instant::now();
     check(place, servers)?;
-    let site = Site::prepare(place, nodes, &for_units(photon)?, servers)?;
+    let site = Deployment::prepare(place, nodes, &for_units(photon)?, servers)?;
     make_user()?;
     let processes = site.layout.processes();
     give(&site.layout, &processes)?;
@@ -107,7 +107,7 @@ pub(crate) fn run(
 ///
 /// # Errors
 /// When there are units for it.
-pub(crate) fn refuse_second(place: &Place) -> Result<()> {
+pub(crate) fn refuse_second(place: &Paths) -> Result<()> {
     ensure!(
         !is_installed(place),
         "systemd runs the cloud in {}: `systemctl start {TARGET}` starts it, and `photon status` shows it",
@@ -117,7 +117,7 @@ pub(crate) fn refuse_second(place: &Place) -> Result<()> {
 }
 
 /// Whether systemd runs the cloud in this place.
-pub(crate) fn is_installed(place: &Place) -> bool {
+pub(crate) fn is_installed(place: &Paths) -> bool {
     is_of(&fs::read_to_string(unit_file("flashdns")).unwrap_or_default(), place)
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn installed_units() -> Vec<String> {
 }
 
 /// Whether a unit is of the cloud in this place.
-fn is_of(unit: &str, place: &Place) -> bool {
+fn is_of(unit: &str, place: &Paths) -> bool {
     let bin = place.data.join("bin/flashdns").display().to_string();
     unit.lines().any(|line| line.strip_prefix("ExecStart=").is_some_and(|command| command.starts_with(&bin)))
 }
@@ -143,13 +143,13 @@ fn is_of(unit: &str, place: &Place) -> bool {
 ///
 /// # Errors
 /// When it cannot.
-pub(crate) fn check(place: &Place, servers: Servers) -> Result<()> {
-    ensure!(geteuid().is_root(), "--install takes root: sudo photon up --install");
+pub(crate) fn check(place: &Paths, servers: Servers) -> Result<()> {
+    ensure!(geteuid().is_root(), "--install needs root: sudo photon up --install");
     ensure!(
         Path::new(BOOTED).exists(),
-        "systemd does not run this machine; without --install, the cloud runs until you press Ctrl-C"
+        "systemd does not run this node; without --install, the cloud runs until you press Ctrl-C"
     );
-    ensure!(servers == Servers::Within, "--install takes a `photon` that has the servers in it");
+    ensure!(servers == Servers::Within, "--install needs a `photon` that has the servers in it");
     check_folder(&place.data)
 }
 
@@ -211,7 +211,7 @@ fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
             }
         }
     }
-    fs::create_dir_all(ends::folder(&layout.folder))?;
+    fs::create_dir_all(exits::folder(&layout.folder))?;
     // They read what is there, and put nothing in its place.
     chown(&pki, Some(0), Some(user.gid.as_raw()))?;
     fs::set_permissions(&pki, Permissions::from_mode(0o750))?;
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn cloud_that_systemd_runs_is_known_by_its_units() {
-        let place = |data: &str| Place { data: data.into(), configs: "/etc/photon".into() };
+        let place = |data: &str| Paths { data: data.into(), configs: "/etc/photon".into() };
         let unit =
             "[Service]\nExecStart=/var/lib/photon/bin/flashdns serve --config /etc/photon/flashdns.toml\n";
         assert!(is_of(unit, &place("/var/lib/photon")));

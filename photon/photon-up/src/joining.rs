@@ -19,18 +19,18 @@ use photon_runtime::{
 
 use crate::{
     Options,
-    ends::now_ms,
+    deployment::lock,
+    exits::now_ms,
     machine::{Machine, Part, called, checked, is_alone},
-    place::Place,
+    paths::Paths,
     preflight, recovery,
-    site::lock,
 };
 
 /// Joins, unless this machine is a member. One that was removed sets its old keys and databases aside.
 ///
 /// # Errors
 /// When this machine cannot be a part of the cloud, or the cloud does not take it.
-pub(crate) fn join(place: &Place, token: &JoinToken, options: &Options) -> Result<()> {
+pub(crate) fn join(place: &Paths, token: &JoinToken, options: &Options) -> Result<()> {
     let kept = Machine::read(place)?;
     let authority = fs::read(place.pki().join("ca.crt")).ok().and_then(|ca| authority_sha256(&ca));
     ensure!(
@@ -39,7 +39,7 @@ pub(crate) fn join(place: &Place, token: &JoinToken, options: &Options) -> Resul
         place.data.display()
     );
     if let Some(kept) = kept.as_ref().filter(|_| !is_removed(token, place.papers())) {
-        remark(&format!("this machine has joined already, as {}", kept.name));
+        remark(&format!("this node has joined already, as {}", kept.name));
         return Ok(());
     }
     let address = checked(options.address.map_or_else(|| own_address(token), Ok)?)?;
@@ -49,7 +49,7 @@ pub(crate) fn join(place: &Place, token: &JoinToken, options: &Options) -> Resul
     if kept.is_some() {
         let _lock = lock(&place.data)?;
         preflight::bind(&probed)
-            .context("this machine was removed; stop it before it joins again: photon down")?;
+            .context("this node was removed; stop it before it joins again: photon down")?;
         recovery::set_aside(place)?;
     }
     preflight::check(place, Some(&wanted), options)?;
@@ -80,7 +80,7 @@ fn own_address(token: &JoinToken) -> Result<IpAddr> {
     // Nothing is sent: the kernel chooses the way, and so the address.
     let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
     let way = socket.connect(cloud).and_then(|()| socket.local_addr());
-    Ok(way.with_context(|| format!("there is no way from this machine to {cloud}"))?.ip())
+    Ok(way.with_context(|| format!("there is no route from this node to {cloud}"))?.ip())
 }
 
 /// What is said to the cloud, but for the secret. Keys that are there already are used again.
@@ -100,15 +100,12 @@ fn request(folder: &Path, machine: &Machine) -> Result<JoinRequest> {
 }
 
 /// Writes down what the cloud has answered. The last file is the one by which this machine knows that it has joined.
-fn settle(place: &Place, wanted: Machine, answer: &JoinResponse) -> Result<()> {
+fn settle(place: &Paths, wanted: Machine, answer: &JoinResponse) -> Result<()> {
     place.papers().keep(&answer.files)?;
     let part = if answer.voter { wanted.part } else { Part::Worker };
     let machine = Machine { number: answer.number, part, ..wanted };
     machine.write(place)?;
-    remark(&format!(
-        "this machine is number {} of the cloud, and is called {}",
-        machine.number, machine.name
-    ));
+    remark(&format!("this node is number {} of the cloud, and is called {}", machine.number, machine.name));
     Ok(())
 }
 
@@ -128,7 +125,7 @@ mod tests {
         let advice = "`ss -ltnp` shows by whom, and --port moves DNS, S3, EC2, Neutron or Octavia";
         assert_eq!(refused, format!("{address} is taken on this machine; {advice}"));
         let foreign = preflight::bind(&["192.0.2.1:7001".parse().unwrap()]).unwrap_err().to_string();
-        assert!(foreign.starts_with("192.0.2.1 is no address of this machine"), "{foreign}");
+        assert!(foreign.starts_with("192.0.2.1 is not an address of this node"), "{foreign}");
         drop(taken);
         preflight::bind(&[address]).unwrap();
     }
@@ -153,7 +150,7 @@ mod tests {
     #[test]
     fn answer_is_written_beside_the_keys_and_nowhere_else() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place { data: folder.path().to_owned(), configs: folder.path().join("config") };
+        let place = Paths { data: folder.path().to_owned(), configs: folder.path().join("config") };
         fs::create_dir(place.pki()).unwrap();
         let part = Part::NEW_VOTER;
         let wanted = Machine {

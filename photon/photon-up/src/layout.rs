@@ -7,8 +7,8 @@ mod balancers;
 mod configs;
 mod credentials;
 mod dns;
-mod door;
 mod hosts;
+mod join;
 mod listens;
 mod nets;
 mod storage;
@@ -24,12 +24,16 @@ use std::{
 pub use self::{
     balancers::Balancer,
     dns::Dns,
-    door::Door,
     hosts::{FIRST_USER, Host, QEMU, USERS},
+    join::JoinService,
     nets::Net,
     storage::Storage,
     stores::{Agent, Database, Member},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::JoinService as Door;
 
 pub(crate) use self::stores::AGENT;
 
@@ -54,7 +58,7 @@ pub struct Layout {
     /// S3, EC2, Neutron and Octavia are also served at its address, by TLS.
     pub is_public: bool,
     /// Keeps this machine in a cloud of several, and on a voter lets others in.
-    pub door: Option<Door>,
+    pub door: Option<JoinService>,
     /// Gossips for a machine without a node of ChainFire.
     pub agent: Option<Agent>,
     /// ChainFire's nodes.

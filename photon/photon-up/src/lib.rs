@@ -12,17 +12,17 @@
 mod address;
 pub mod admin;
 mod binaries;
-pub mod ends;
+mod deployment;
+pub mod exits;
 mod files;
 mod guests;
 mod install;
 mod joining;
-mod keeper;
 pub mod layout;
 pub mod logs;
 mod machine;
 mod membership;
-mod place;
+mod paths;
 mod plan;
 mod ports;
 mod preflight;
@@ -33,9 +33,9 @@ pub mod recovery;
 pub mod schedule;
 mod screen;
 mod signals;
-mod site;
 mod starting;
 pub mod stop;
+mod supervisor;
 mod unit;
 mod units;
 
@@ -50,7 +50,11 @@ use nix::sys::{
 use photon_join::JoinToken;
 
 pub use self::{binaries::Servers, unit::UnitEvent};
-use crate::{keeper::Keeper, place::Place, site::Site, starting::Wait};
+use crate::{deployment::Deployment, paths::Paths, starting::Wait, supervisor::Supervisor};
+
+// Released names.
+#[doc(hidden)]
+pub use self::exits as ends;
 
 /// How to start the cloud.
 #[derive(Clone, Debug, Args)]
@@ -94,9 +98,9 @@ pub struct Options {
 pub fn run(options: &Options, servers: Servers) -> Result<()> {
     // From here on there is something to end.
     let (signals, started) = (signals::listen()?, Instant::now());
-    let place = Place::find(options.data.as_deref())?;
+    let place = Paths::find(options.data.as_deref())?;
     recovery::ensure_finished(&place)?;
-    let photon = env::current_exe().context("this program does not know where it is")?;
+    let photon = env::current_exe().context("cannot determine the path of this program")?;
     if options.install {
         // Before this machine joins anything.
         install::check(&place, servers)?;
@@ -113,25 +117,25 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     if options.install {
         return install::run(&place, options.nodes, &photon, servers, &signals);
     }
-    let mut site = Site::prepare(&place, options.nodes, &photon, servers)?;
+    let mut site = Deployment::prepare(&place, options.nodes, &photon, servers)?;
     let _supervisor = stop::announce(&place);
     logs::start_rotation(site.layout.logs())?;
-    let mut keeper = Keeper::new(&site.layout, &site.binaries)?;
-    let outcome = start(&site, &mut keeper, &signals).and_then(|is_ready| {
+    let mut supervisor = Supervisor::new(&site.layout, &site.binaries)?;
+    let outcome = start(&site, &mut supervisor, &signals).and_then(|is_ready| {
         if !is_ready {
             return Ok(());
         }
         screen::show(&site, started.elapsed(), "Ctrl-C stops everything.")?;
         schedule::start(&place, &site)?;
-        promotion::watch(&mut site, &mut keeper, &signals)
+        promotion::watch(&mut site, &mut supervisor, &signals)
     });
     if signals::keeps_guests() {
-        let ended = keeper.end_for_restart();
+        let ended = supervisor.end_for_restart();
         return outcome.and(ended);
     }
     let (instances, _) = site.layout.data_folders("plasmavmc");
     guests::shut_down(&instances, || signals.try_recv() == Ok(Signal::SIGINT));
-    let ended = keeper.end();
+    let ended = supervisor.end();
     // One may have been starting.
     guests::power_off(&instances);
     // Why it stopped matters more than how.
@@ -140,7 +144,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
 }
 
 /// Starts all processes, those last that need a word with others, and says whether they are ready; false when the person stopped it before.
-fn start(site: &Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result<bool> {
+fn start(site: &Deployment, supervisor: &mut Supervisor, signals: &Receiver<Signal>) -> Result<bool> {
     let processes = site.layout.processes();
     // Guests with `--recovers` only outlive a short absence of PlasmaVMC, so it waits for the others only when it needs its key.
     let is_restart = site.has_run() && site.layout.images_key().exists();
@@ -149,20 +153,20 @@ fn start(site: &Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result
     }
     let (first, last) =
         processes.split_at(processes.len() - if is_restart { 0 } else { site.layout.hosts.len() });
-    first.iter().try_for_each(|process| keeper.add(process))?;
+    first.iter().try_for_each(|process| supervisor.add(process))?;
     site.add_database()?;
     let log = format!("its log is in {}", site.layout.logs().display());
     let wait = Wait { log: &log, is_for_others: !site.layout.voters.is_empty(), is_tolerant: site.has_run() };
-    let crashed = |keeper: &mut Keeper| {
-        if wait.is_tolerant { keeper.crashed() } else { keeper.all_run().map(|()| Vec::new()) }
+    let crashed = |supervisor: &mut Supervisor| {
+        if wait.is_tolerant { supervisor.crashed() } else { supervisor.all_run().map(|()| Vec::new()) }
     };
-    if !wait.until_ready(first, signals, || crashed(keeper))? {
+    if !wait.until_ready(first, signals, || crashed(supervisor))? {
         return Ok(false);
     }
     if is_restart {
         return Ok(true);
     }
     site.prepare_hosts()?;
-    last.iter().try_for_each(|process| keeper.add(process))?;
-    wait.until_ready(last, signals, || crashed(keeper))
+    last.iter().try_for_each(|process| supervisor.add(process))?;
+    wait.until_ready(last, signals, || crashed(supervisor))
 }

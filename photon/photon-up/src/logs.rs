@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use crate::{install, place::Place};
+use crate::{install, paths::Paths};
 
 const BYTES_MAX: u64 = 16 << 20;
 const GENERATIONS: u8 = 3;
@@ -42,7 +42,7 @@ impl Logs {
     /// # Errors
     /// When there is no such log.
     pub fn run(&self) -> Result<()> {
-        let place = Place::find(self.data.as_deref())?;
+        let place = Paths::find(self.data.as_deref())?;
         let (is_installed, folder) = (install::is_installed(&place), place.data.join("logs"));
         let all = match is_installed {
             true => install::installed_units(),

@@ -3,14 +3,14 @@
 use std::{fs, io, net::IpAddr, path::PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::Papers;
+use photon_join::CredentialStore;
 use photon_runtime::{Identity, machine::host};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     files::{PLAIN, write},
     layout::{Agent, CLUSTER, Layout},
-    place::Place,
+    paths::Paths,
 };
 
 /// A machine among others.
@@ -63,7 +63,7 @@ impl Machine {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub(crate) fn read(place: &Place) -> Result<Option<Self>> {
+    pub(crate) fn read(place: &Paths) -> Result<Option<Self>> {
         let file = file(place);
         match fs::read_to_string(&file) {
             Ok(text) => {
@@ -77,7 +77,7 @@ impl Machine {
     }
 
     /// The same, with what the cloud has said since.
-    fn by(self, papers: &Papers) -> Result<Self> {
+    fn by(self, papers: &CredentialStore) -> Result<Self> {
         let voters = papers.roster()?.voters().filter(|voter| *voter != self.address).collect();
         let is_promoted = self.part == Part::Worker && papers.authority_key().exists();
         Ok(Self { voters, part: if is_promoted { Part::NEW_VOTER } else { self.part }, ..self })
@@ -87,7 +87,7 @@ impl Machine {
     ///
     /// # Errors
     /// When the folder cannot be written.
-    pub(crate) fn write(&self, place: &Place) -> Result<()> {
+    pub(crate) fn write(&self, place: &Paths) -> Result<()> {
         let file = file(place);
         fs::create_dir_all(&place.data).with_context(|| {
             format!("{} cannot be made; --data chooses another folder", place.data.display())
@@ -116,12 +116,12 @@ impl Machine {
     }
 }
 
-fn file(place: &Place) -> PathBuf {
+fn file(place: &Paths) -> PathBuf {
     place.data.join("machine.json")
 }
 
 /// Whether a folder has a cloud of one machine.
-pub(crate) fn is_alone(place: &Place) -> bool {
+pub(crate) fn is_alone(place: &Paths) -> bool {
     place.data.join("nodes").exists()
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn is_alone(place: &Place) -> bool {
 pub(crate) fn checked(address: IpAddr) -> Result<IpAddr> {
     ensure!(
         !address.is_loopback() && !address.is_unspecified() && !address.is_multicast(),
-        "other machines do not reach this one at {address}; give its address in their network with --address"
+        "other nodes do not reach this one at {address}; give its address in their network with --address"
     );
     Ok(address)
 }
@@ -146,7 +146,7 @@ pub(crate) fn called(name: Option<&str>) -> Result<String> {
         name.map(str::to_owned).or_else(host).context("this host has no name; give one with --name")?;
     ensure!(
         Identity::new(CLUSTER, "photon", &name).is_ok(),
-        "{name:?} cannot be the name of a machine: it has up to 63 letters, digits, '.', '_' and '-'; choose one with --name"
+        "{name:?} cannot be the name of a node: it has up to 63 letters, digits, '.', '_' and '-'; choose one with --name"
     );
     Ok(name)
 }
@@ -156,8 +156,8 @@ mod tests {
     use super::*;
     use crate::plan;
 
-    fn place(folder: &tempfile::TempDir) -> Place {
-        Place { data: folder.path().join("data"), configs: folder.path().join("data/config") }
+    fn place(folder: &tempfile::TempDir) -> Paths {
+        Paths { data: folder.path().join("data"), configs: folder.path().join("data/config") }
     }
 
     fn machine(part: Part) -> Machine {

@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::{
     binaries::Binaries,
     machine::{Machine, Part},
-    place::Place,
+    paths::Paths,
     signals,
 };
 
@@ -34,7 +34,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// When ChainFire does not answer, or refuses it.
-pub(crate) fn register(place: &Place, binaries: &Binaries) -> Result<()> {
+pub(crate) fn register(place: &Paths, binaries: &Binaries) -> Result<()> {
     let Some(mut machine) = Machine::read(place)? else { return Ok(()) };
     let Part::Voter { member: None, is_added } = machine.part else { return Ok(()) };
     let chainfire = |words: &[&str]| {
@@ -55,10 +55,10 @@ pub(crate) fn register(place: &Place, binaries: &Binaries) -> Result<()> {
 ///
 /// # Errors
 /// When the node does not answer, or the others refuse it.
-pub(crate) fn add_database(place: &Place, binaries: &Binaries) -> Result<()> {
+pub(crate) fn add_database(place: &Paths, binaries: &Binaries) -> Result<()> {
     let Some(mut machine) = Machine::read(place)? else { return Ok(()) };
     let Part::Voter { member, is_added: false } = machine.part else { return Ok(()) };
-    remark("this machine gets the data of FlareDB");
+    remark("this node gets the data of FlareDB");
     let (number, own) = (machine.number.to_string(), url(machine.address, DATABASE));
     let words = ["--timeout-s", ANSWER_WITHIN_S, "member", "add", &number, &own];
     patiently(|| binaries.run("flaredb", &command(&machine.voters, DATABASE, &credentials(place), &words)))?;
@@ -72,13 +72,13 @@ fn patiently<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
     loop {
         match attempt() {
             Err(_) if started.elapsed() < JOIN_TIMEOUT && !signals::has_come() => sleep(RETRY_PAUSE),
-            done => return done.context("this node is no voter yet; `photon up` continues from here"),
+            done => return done.context("this node is not a voter yet; `photon up` continues from here"),
         }
     }
 }
 
 /// Who calls: the operator of the cloud, from a process of this machine.
-fn credentials(place: &Place) -> Vec<(&'static str, PathBuf)> {
+fn credentials(place: &Paths) -> Vec<(&'static str, PathBuf)> {
     let file = |name| place.pki().join(name);
     vec![
         ("--ca", file("ca.crt")),

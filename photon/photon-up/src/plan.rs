@@ -7,16 +7,16 @@ use nix::unistd::geteuid;
 
 use crate::{
     files::{PLAIN, write},
-    layout::{Balancer, Database, Dns, Door, FIRST_USER, Host, Layout, Member, Net, QEMU, Storage},
+    layout::{Balancer, Database, Dns, FIRST_USER, Host, JoinService, Layout, Member, Net, QEMU, Storage},
     machine::Machine,
-    place::Place,
+    paths::Paths,
 };
 
 /// The cloud that a folder holds or shall hold.
 ///
 /// # Errors
 /// When it holds one with another number of nodes than wanted.
-pub(crate) fn plan(place: &Place, wanted: Option<u16>) -> Result<Layout> {
+pub(crate) fn plan(place: &Paths, wanted: Option<u16>) -> Result<Layout> {
     let file = place.data.join("nodes");
     let kept = kept(&file)?;
     if let (Some(kept), Some(wanted)) = (kept, wanted) {
@@ -60,7 +60,7 @@ fn on_path(program: &str) -> bool {
 }
 
 /// Every service of a cloud with so many nodes of its stores. Ports are plugged in and machines run where that can be.
-pub(crate) fn layout(place: &Place, nodes: u16, is_plugged_in: bool, runs_machines: bool) -> Layout {
+pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machines: bool) -> Layout {
     let databases = (1..=nodes)
         .map(|number| Database { id: u64::from(number), port: 7000 + number, admin_port: 7100 + number })
         .collect();
@@ -97,7 +97,7 @@ pub(crate) fn layout(place: &Place, nodes: u16, is_plugged_in: bool, runs_machin
             has_machine: is_plugged_in,
         }],
         hosts: vec![host],
-        door: Some(Door::USUAL),
+        door: Some(JoinService::USUAL),
         ..Layout::empty(&place.data)
     }
 }
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn cloud_keeps_the_number_of_its_nodes() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place { data: folder.path().to_owned(), configs: folder.path().join("config") };
+        let place = Paths { data: folder.path().to_owned(), configs: folder.path().join("config") };
         let nodes = |wanted| plan(&place, wanted).map(|layout| layout.databases.len());
         assert_eq!(nodes(Some(3)).unwrap(), 3);
         assert_eq!(nodes(None).unwrap(), 3);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     files::{PLAIN, read, write},
     layout::Layout,
-    place::Place,
+    paths::Paths,
 };
 
 const FILE: &str = "ports.json";
@@ -31,7 +31,7 @@ pub(crate) fn parse(text: &str) -> Result<(Api, u16), &'static str> {
     }
 }
 
-fn chosen(place: &Place, given: &[(Api, u16)]) -> Result<BTreeMap<Api, u16>> {
+fn chosen(place: &Paths, given: &[(Api, u16)]) -> Result<BTreeMap<Api, u16>> {
     let file = place.data.join(FILE);
     let kept = serde_json::from_str::<BTreeMap<_, _>>(read(&file)?.as_deref().unwrap_or("{}"));
     Ok(kept
@@ -41,7 +41,7 @@ fn chosen(place: &Place, given: &[(Api, u16)]) -> Result<BTreeMap<Api, u16>> {
         .collect())
 }
 
-pub(crate) fn remember(place: &Place, given: &[(Api, u16)]) -> Result<()> {
+pub(crate) fn remember(place: &Paths, given: &[(Api, u16)]) -> Result<()> {
     if given.is_empty() {
         return Ok(());
     }
@@ -50,7 +50,7 @@ pub(crate) fn remember(place: &Place, given: &[(Api, u16)]) -> Result<()> {
 }
 
 /// A layout with the ports that were remembered, and those that are `given` now.
-pub(crate) fn apply(place: &Place, given: &[(Api, u16)], mut layout: Layout) -> Result<Layout> {
+pub(crate) fn apply(place: &Paths, given: &[(Api, u16)], mut layout: Layout) -> Result<Layout> {
     for (api, port) in chosen(place, given)? {
         match api {
             Api::Dns => layout.dns.iter_mut().for_each(|dns| dns.dns_port = port),

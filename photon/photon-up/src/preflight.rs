@@ -8,10 +8,12 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use photon_runtime::output::remark;
 
-use crate::{Options, ends::now_s, files::read, layout::Layout, machine::Machine, place::Place, plan, ports};
+use crate::{
+    Options, exits::now_s, files::read, layout::Layout, machine::Machine, paths::Paths, plan, ports,
+};
 
 /// Checks the ports and the configuration folder of a new node.
-pub(crate) fn check(place: &Place, node: Option<&Machine>, options: &Options) -> Result<()> {
+pub(crate) fn check(place: &Paths, node: Option<&Machine>, options: &Options) -> Result<()> {
     let mut layout =
         ports::apply(place, &options.ports, plan::layout(place, options.nodes.unwrap_or(1), true, true))?;
     if let Some(node) = node {
@@ -26,19 +28,19 @@ pub(crate) fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>> {
     let bind = |address: &SocketAddr| match TcpListener::bind(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             bail!(
-                "{address} is taken on this machine; `ss -ltnp` shows by whom, and --port moves DNS, S3, EC2, Neutron or Octavia"
+                "{address} is in use on this node; `ss -ltnp` shows by which process, and --port moves DNS, S3, EC2, Neutron or Octavia"
             )
         }
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-            bail!("{} is no address of this machine; give the right one with --address", address.ip())
+            bail!("{} is not an address of this node; give the right one with --address", address.ip())
         }
-        bound => bound.with_context(|| format!("{address} cannot be listened at")),
+        bound => bound.with_context(|| format!("cannot listen on {address}")),
     };
     addresses.iter().map(bind).collect()
 }
 
 /// Renames the configuration of a node whose data folder was deleted. Anybody else's is an error.
-fn clear_leftovers(place: &Place, layout: &Layout) -> Result<()> {
+fn clear_leftovers(place: &Paths, layout: &Layout) -> Result<()> {
     let own = layout.ca().display().to_string();
     let mut leftovers = Vec::new();
     let files = fs::read_dir(&place.configs).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -49,7 +51,7 @@ fn clear_leftovers(place: &Place, layout: &Layout) -> Result<()> {
         let is_leftover = (is_needed || is_of_store) && read(&file)?.is_some_and(|text| text.contains(&own));
         ensure!(
             is_leftover || !is_needed,
-            "{} is there, and `photon up` has not written it; choose another folder with --data, or move the file away",
+            "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
             file.display()
         );
         leftovers.extend(is_leftover.then_some(file));

@@ -11,7 +11,7 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 use photon_runtime::output::remark;
 
-use crate::{keeper::Keeper, site::Site};
+use crate::{deployment::Deployment, supervisor::Supervisor};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -20,34 +20,38 @@ const PAUSE: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// When no process can be kept.
-pub(crate) fn watch(site: &mut Site, keeper: &mut Keeper, signals: &Receiver<Signal>) -> Result<()> {
-    if !keeper.watch(signals, || site.is_promoted())? {
+pub(crate) fn watch(
+    site: &mut Deployment,
+    supervisor: &mut Supervisor,
+    signals: &Receiver<Signal>,
+) -> Result<()> {
+    if !supervisor.watch(signals, || site.is_promoted())? {
         return Ok(());
     }
-    remark("this machine becomes a voter");
-    while let Err(error) = promote(site, keeper) {
-        remark(&format!("it is no voter yet, and tries again in {} s: {error:#}", PAUSE.as_secs()));
+    remark("this node becomes a voter");
+    while let Err(error) = promote(site, supervisor) {
+        remark(&format!("it is not a voter yet, and tries again in {} s: {error:#}", PAUSE.as_secs()));
         let failed = Instant::now();
-        if !keeper.watch(signals, || failed.elapsed() >= PAUSE)? {
+        if !supervisor.watch(signals, || failed.elapsed() >= PAUSE)? {
             return Ok(());
         }
     }
-    remark("this machine holds the data of FlareDB and ChainFire");
-    keeper.watch(signals, || false).map(drop)
+    remark("this node holds the data of FlareDB and ChainFire");
+    supervisor.watch(signals, || false).map(drop)
 }
 
-fn promote(site: &mut Site, keeper: &mut Keeper) -> Result<()> {
+fn promote(site: &mut Deployment, supervisor: &mut Supervisor) -> Result<()> {
     if site.is_promoted() {
         site.renew()?;
     }
-    if keeper.has("chainfire-agent") {
+    if supervisor.has("chainfire-agent") {
         // ChainFire's node gossips at the agent's port, and only a new photon-join lets machines in.
-        keeper.remove("photon-join")?;
-        keeper.remove("chainfire-agent")?;
+        supervisor.remove("photon-join")?;
+        supervisor.remove("chainfire-agent")?;
     }
     for process in site.layout.processes() {
-        if !keeper.has(&process.name) {
-            keeper.add(&process)?;
+        if !supervisor.has(&process.name) {
+            supervisor.add(&process)?;
         }
     }
     site.add_database()

@@ -17,14 +17,14 @@ use photon_runtime::output::remark;
 pub use self::edits::ConfigEdits;
 use crate::{
     admin::{Admin, Workspace},
-    ends::now_s,
+    deployment::{self, Deployment},
+    exits::now_s,
     files::{PLAIN, private_folder, write},
     layout::{CLUSTER, Layout},
     machine::{self, Machine},
-    place::Place,
+    paths::Paths,
     plan::layout,
     preflight,
-    site::{self, Site},
 };
 
 /// Holds the command that finishes the recovery.
@@ -36,7 +36,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Rebuild<'a> {
     /// The node's name and address; `None`: a cloud for this host alone.
     pub node: Option<(&'a str, IpAddr)>,
-    /// See [`photon_join::Papers::cloud_keys`].
+    /// See [`photon_join::CredentialStore::cloud_keys`].
     pub keys: &'a [photon_join::File],
     /// What was changed by hand in the configuration.
     pub edits: &'a ConfigEdits,
@@ -51,11 +51,11 @@ pub struct Rebuild<'a> {
 pub struct Recovery {
     /// Its operator.
     pub admin: Admin,
-    site: Site,
+    site: Deployment,
 }
 
 /// Refuses a node whose recovery was interrupted.
-pub(crate) fn ensure_finished(place: &Place) -> Result<()> {
+pub(crate) fn ensure_finished(place: &Paths) -> Result<()> {
     let command = fs::read_to_string(place.data.join(UNFINISHED)).unwrap_or_default();
     ensure!(command.is_empty(), "a recovery of this node was interrupted; run `{command}` again");
     Ok(())
@@ -78,7 +78,7 @@ impl Recovery {
         private_folder(&place.pki())?;
         place.papers().keep(from.keys)?;
         node.iter().try_for_each(|node| node.write(place))?;
-        let site = Site::prepare(place, None, &env::current_exe()?, workspace.servers)?;
+        let site = Deployment::prepare(place, None, &env::current_exe()?, workspace.servers)?;
         site.prepare_hosts()?;
         from.edits.apply(&site.layout)?;
         let admin = workspace.admin()?;
@@ -116,7 +116,7 @@ impl Recovery {
         roster.machines.retain(|other| !other.voter || other.name == node.name);
         write(&old.roster(), &roster.text(), PLAIN)?;
         force_new_clusters(&old)?;
-        let site = Site::prepare(place, None, &env::current_exe()?, workspace.servers)?;
+        let site = Deployment::prepare(place, None, &env::current_exe()?, workspace.servers)?;
         let admin = workspace.admin()?.with_database(&[])?;
         // Services on other nodes may know revisions that this replica never got. After a restore, they read everything anew.
         let snapshot = survivor_snapshot(&place.data);
@@ -165,8 +165,8 @@ fn survivor_snapshot(data: &Path) -> PathBuf {
 }
 
 /// Makes sure that nothing runs and that the address is this host's, and then keeps `photon up` away.
-fn begin(place: &Place, node: Option<&Machine>, command: &str) -> Result<()> {
-    let _lock = site::lock(&place.data)?;
+fn begin(place: &Paths, node: Option<&Machine>, command: &str) -> Result<()> {
+    let _lock = deployment::lock(&place.data)?;
     let alone = layout(place, 1, false, false);
     let address = node.map_or(alone.address, |node| node.address);
     let ports: Vec<_> =
@@ -177,7 +177,7 @@ fn begin(place: &Place, node: Option<&Machine>, command: &str) -> Result<()> {
 }
 
 /// Moves the node's databases, keys, configuration and cached records out of the way.
-pub(crate) fn set_aside(place: &Place) -> Result<()> {
+pub(crate) fn set_aside(place: &Paths) -> Result<()> {
     let names = |folder: PathBuf| {
         fs::read_dir(folder)
             .into_iter()

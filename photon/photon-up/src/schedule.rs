@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use photon_runtime::output::remark;
 use serde_json::Value;
 
-use crate::{ends::now_s, place::Place, process::Process, site::Site};
+use crate::{deployment::Deployment, exits::now_s, paths::Paths, process::Process};
 
 /// The schedule in the data folder. `photon backup` writes it, and says in `next_unix_s` when it wants to be run.
 pub const FILE: &str = "backup-schedule.json";
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Watches the schedule for as long as this process lives.
-pub(crate) fn start(place: &Place, site: &Site) -> Result<()> {
+pub(crate) fn start(place: &Paths, site: &Deployment) -> Result<()> {
     let (file, log) = (place.data.join(FILE), site.layout.logs().join("backup.log"));
     let photon = site.binaries.path("photon").display().to_string();
     let arguments = [vec!["backup".to_owned(), "run-schedule".to_owned()], place.arguments()].concat();

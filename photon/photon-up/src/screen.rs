@@ -8,13 +8,13 @@ use std::{
 
 use photon_runtime::output::line;
 
-use crate::{layout::Layout, readiness, site::Site};
+use crate::{deployment::Deployment, layout::Layout, readiness};
 
 /// Prints the endpoints and commands to try; `end` says how the cloud is stopped.
 ///
 /// # Errors
 /// When stdout cannot be written.
-pub(crate) fn show(site: &Site, took: Duration, end: &str) -> io::Result<()> {
+pub(crate) fn show(site: &Deployment, took: Duration, end: &str) -> io::Result<()> {
     line(&text(&site.layout, &shortest(&site.binaries.photon()), took, end))?;
     let mut unready =
         site.layout.processes().into_iter().filter(|process| !readiness::is_ready(process.admin_port));
@@ -123,12 +123,11 @@ fn commands(layout: &Layout, photon: &str) -> Vec<String> {
 fn missing(layout: &Layout) -> impl Iterator<Item = &'static str> {
     let are_plugged_in = layout.nets.iter().all(|net| net.has_machine);
     let run = layout.hosts.iter().all(|host| host.has_machine);
-    let plugged_in =
-        "Networks can be made, but nothing is plugged into them on this machine: that takes root.";
+    let plugged_in = "Networks can be made, but nothing is plugged into them on this node: that needs root.";
     let running = if are_plugged_in {
-        "Virtual machines do not run on this machine: QEMU is not installed (apt-get install qemu-system-x86 qemu-utils)."
+        "Virtual machines do not run on this node: QEMU is not installed (apt-get install qemu-system-x86 qemu-utils)."
     } else {
-        "Virtual machines do not run on this machine: that takes root."
+        "Virtual machines do not run on this node: that needs root."
     };
     let both = [(!are_plugged_in, plugged_in), (!run, running)];
     both.into_iter().filter_map(|(is_missing, why)| is_missing.then_some(why))
@@ -150,10 +149,10 @@ fn shortest(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{place::Place, plan};
+    use crate::{paths::Paths, plan};
 
     fn shown(is_plugged_in: bool, runs_machines: bool) -> String {
-        let place = Place { data: "/cloud".into(), configs: "/etc/photon".into() };
+        let place = Paths { data: "/cloud".into(), configs: "/etc/photon".into() };
         let layout = plan::layout(&place, 1, is_plugged_in, runs_machines);
         text(&layout, Path::new("photon"), Duration::from_millis(1234), "Ctrl-C stops everything.")
     }
@@ -193,7 +192,7 @@ mod tests {
 
     #[test]
     fn examples_publish_no_files_and_keep_the_key_private() {
-        let place = Place { data: "/cloud".into(), configs: "/cloud/config".into() };
+        let place = Paths { data: "/cloud".into(), configs: "/cloud/config".into() };
         let commands = commands(&plan::layout(&place, 1, true, true), "photon");
         let with = |word| commands.iter().find(|command| command.contains(word)).unwrap();
         assert!(with("http.server").contains("--bind 127.0.0.1 --directory \"$(mktemp -d)\""));

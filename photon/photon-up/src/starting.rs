@@ -57,7 +57,7 @@ impl Wait<'_> {
                     break;
                 }
                 ensure!(self.is_for_others, words);
-                remark(&format!("{words}. Waiting for the other machines"));
+                remark(&format!("{words}. Waiting for the other nodes"));
                 since = Instant::now();
             }
             if signals.recv_timeout(LOOK_EVERY).is_ok() {

@@ -19,12 +19,11 @@ use rustix::{
 };
 
 use crate::{
-    guests, install,
+    deployment, guests, install,
     machine::is_alone,
-    place::Place,
+    paths::Paths,
     plan::plan,
     signals::KEEP_GUESTS,
-    site,
     units::{GUESTS, TARGET},
 };
 
@@ -46,12 +45,12 @@ pub struct Down {
 }
 
 /// Lets `photon down` find this process while the file is open. On a full disk, Ctrl-C has to do.
-pub(crate) fn announce(place: &Place) -> Option<File> {
+pub(crate) fn announce(place: &Paths) -> Option<File> {
     let file = File::create(place.data.join(SUPERVISOR)).ok()?;
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| file)
 }
 
-fn supervisor(place: &Place) -> Option<Pid> {
+fn supervisor(place: &Paths) -> Option<Pid> {
     let file = File::open(place.data.join(SUPERVISOR)).ok()?;
     let holder = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).ok()??.pid?;
     Some(Pid::from_raw(holder.as_raw_nonzero().get()))
@@ -63,7 +62,7 @@ impl Down {
     /// # Errors
     /// When the folder holds no node, or it does not stop.
     pub fn run(&self) -> Result<&'static str> {
-        let place = Place::find(self.data.as_deref())?;
+        let place = Paths::find(self.data.as_deref())?;
         ensure!(
             is_alone(&place),
             "{} holds no node; use the user and the --data of `photon up`",
@@ -74,7 +73,7 @@ impl Down {
             return Ok("stopped until the next boot, or: systemctl start photon.target");
         }
         let Some(pid) = supervisor(&place) else {
-            let _lock = site::lock(&place.data)?;
+            let _lock = deployment::lock(&place.data)?;
             let left = guests::count(&plan(&place, None)?.data_folders("plasmavmc").0);
             ensure!(
                 left == 0 || self.keep_guests,
@@ -85,7 +84,8 @@ impl Down {
         kill(pid, if self.keep_guests { KEEP_GUESTS } else { Signal::SIGTERM })
             .context("`photon up` cannot be signalled")?;
         let started = Instant::now();
-        while site::lock(&place.data).is_err() && supervisor(&place).is_none_or(|holder| holder == pid) {
+        while deployment::lock(&place.data).is_err() && supervisor(&place).is_none_or(|holder| holder == pid)
+        {
             ensure!(
                 started.elapsed() < STOP_TIMEOUT,
                 "`photon up` (pid {pid}) has not ended; see: photon logs"
@@ -112,7 +112,7 @@ pub fn uninstall() -> Result<&'static str> {
     if units.is_empty() {
         return Ok("no units of `photon up --install` are installed");
     }
-    ensure!(geteuid().is_root(), "this takes root: sudo photon uninstall");
+    ensure!(geteuid().is_root(), "this needs root: sudo photon uninstall");
     stop_units(false)?;
     units.iter().try_for_each(|unit| install::retire(unit))?;
     install::run_command("systemctl", &["daemon-reload"])?;

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 
 use crate::{
-    ends::{self, Ends},
+    exits::{self, ExitHistory},
     guests,
 };
 
@@ -47,7 +47,7 @@ impl UnitEvent {
     pub fn run(&self) -> Result<()> {
         match self.event {
             Event::Starts => {
-                let left = ends::read(&self.file).map(|ends| ends.pause_left(ends::now_s()));
+                let left = exits::read(&self.file).map(|ends| ends.pause_left(exits::now_s()));
                 thread::sleep(left.unwrap_or_default());
                 Ok(())
             }
@@ -71,9 +71,9 @@ impl UnitEvent {
         match why(&result, &code, &status) {
             None => forget(&self.file),
             Some(why) => {
-                let mut ends = ends::read(&self.file).unwrap_or_else(|| Ends::none(&self.endpoint));
-                ends.add(ends::now_s(), why);
-                ends::note(&self.file, &ends)
+                let mut ends = exits::read(&self.file).unwrap_or_else(|| ExitHistory::none(&self.endpoint));
+                ends.add(exits::now_s(), why);
+                exits::note(&self.file, &ends)
             }
         }
     }
@@ -119,7 +119,7 @@ mod tests {
     fn note_of_a_process_that_somebody_has_stopped_is_gone() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("flaredb-1.json");
-        ends::note(&file, &Ends::none("https://127.0.0.1:7001")).unwrap();
+        exits::note(&file, &ExitHistory::none("https://127.0.0.1:7001")).unwrap();
         forget(&file).unwrap();
         forget(&file).unwrap();
         let starts = UnitEvent { event: Event::Starts, file, endpoint: String::new() };

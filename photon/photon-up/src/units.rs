@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     binaries::Binaries,
-    ends, guests,
+    exits, guests,
     layout::{self, Layout},
-    place::Place,
+    paths::Paths,
 };
 
 /// What all processes of the cloud are a part of: they are started and stopped by it.
@@ -168,7 +168,7 @@ impl Unit<'_> {
 /// The unit of a process of a cloud.
 pub(crate) fn of_cloud(process: &layout::Process, layout: &Layout, binaries: &Binaries) -> String {
     let photon = binaries.path("photon").display().to_string();
-    let ends = ends::file(&layout.folder, &process.name).display().to_string();
+    let ends = exits::file(&layout.folder, &process.name).display().to_string();
     let writes = writes(process, layout).map(|folder| folder.display().to_string());
     let (own, disks) = layout.data_folders(&process.name);
     let configured =
@@ -210,7 +210,7 @@ fn writes(process: &layout::Process, layout: &Layout) -> impl Iterator<Item = Pa
 }
 
 /// Names and texts of the units that install a worker's part anew when it gets the key of the CA.
-pub(crate) fn promotion(place: &Place, binaries: &Binaries) -> [(&'static str, String); 2] {
+pub(crate) fn promotion(place: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
     let about = "[Unit]\nDescription=PhotonCloud, makes this machine a voter when the cloud asks for that\n";
     let key = place.papers().authority_key();
     let path = format!("{about}\n[Path]\nPathExists={}\n\n[Install]\nWantedBy={TARGET}\n", key.display());
@@ -226,7 +226,7 @@ pub(crate) fn promotion(place: &Place, binaries: &Binaries) -> [(&'static str, S
 
 /// Names and texts of the units that shut guests down and take backups. The first is no part of the target: guests outlive its restart.
 pub(crate) fn maintenance(
-    place: &Place,
+    place: &Paths,
     layout: &Layout,
     binaries: &Binaries,
 ) -> [(&'static str, String); 3] {
@@ -257,7 +257,7 @@ fn after(processes: impl Iterator<Item = layout::Process>) -> String {
     )
 }
 
-fn data_option(place: &Place) -> String {
+fn data_option(place: &Paths) -> String {
     place.arguments().iter().flat_map(|word| [" ", word]).collect()
 }
 

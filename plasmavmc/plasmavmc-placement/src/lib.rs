@@ -13,8 +13,12 @@ use uuid::Uuid;
 
 pub use self::{
     place::place,
-    refusals::{Lack, Reason, Refusals},
+    refusals::{Reason, Refusals, Shortage},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{PlacementRequest as Wish, Shortage as Lack};
 
 /// What virtual machines have, or machines have for them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +49,7 @@ pub struct Machine {
 
 /// What is wanted for a virtual machine.
 #[derive(Debug, Clone, Default)]
-pub struct Wish<'a> {
+pub struct PlacementRequest<'a> {
     /// What it is to have.
     pub resources: Resources,
     /// Only this machine will do.

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use crate::{
-    Domain, Group, Machine, Resources, Rule, Wish,
-    refusals::{Lack, Reason, Refusals},
+    Domain, Group, Machine, PlacementRequest, Resources, Rule,
+    refusals::{Reason, Refusals, Shortage},
 };
 
 /// Machines are near equals if the same number of such parts of them would be left.
@@ -16,7 +16,11 @@ const PARTS: u64 = 16;
 ///
 /// # Errors
 /// No machine will do. [`Refusals`] says for each why not.
-pub fn place(machines: &BTreeMap<String, Machine>, wish: &Wish<'_>, salt: u64) -> Result<String, Refusals> {
+pub fn place(
+    machines: &BTreeMap<String, Machine>,
+    wish: &PlacementRequest<'_>,
+    salt: u64,
+) -> Result<String, Refusals> {
     let search = Search::new(machines, wish);
     let fitting = search.candidates().filter(|(name, machine)| search.obstacle(name, machine).is_none());
     let best = fitting.enumerate().max_by_key(|(index, (name, machine))| {
@@ -31,7 +35,7 @@ pub fn place(machines: &BTreeMap<String, Machine>, wish: &Wish<'_>, salt: u64) -
 /// What is wanted, and of whom.
 struct Search<'a> {
     machines: &'a BTreeMap<String, Machine>,
-    wish: &'a Wish<'a>,
+    wish: &'a PlacementRequest<'a>,
     others: Option<Others<'a>>,
 }
 
@@ -50,7 +54,7 @@ struct Supply {
 }
 
 impl<'a> Search<'a> {
-    fn new(machines: &'a BTreeMap<String, Machine>, wish: &'a Wish<'a>) -> Self {
+    fn new(machines: &'a BTreeMap<String, Machine>, wish: &'a PlacementRequest<'a>) -> Self {
         Self { machines, wish, others: wish.group.map(|group| Others::new(group, machines)) }
     }
 
@@ -150,9 +154,9 @@ fn supplies(machine: &Machine, wanted: &Resources) -> [Supply; 3] {
 }
 
 impl Supply {
-    fn lack(&self) -> Option<Lack> {
+    fn lack(&self) -> Option<Shortage> {
         let Self { wanted, free, .. } = *self;
-        (wanted > free).then_some(Lack { wanted, free })
+        (wanted > free).then_some(Shortage { wanted, free })
     }
 }
 

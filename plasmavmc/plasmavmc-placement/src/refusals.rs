@@ -14,16 +14,16 @@ pub enum Reason {
     /// The rule of its group, and what is one place there.
     Group(Rule, Domain),
     /// Too few virtual processors.
-    Cpus(Lack),
+    Cpus(Shortage),
     /// Too little memory, in MiB.
-    Memory(Lack),
+    Memory(Shortage),
     /// Too little room on its disks, in GiB.
-    Disk(Lack),
+    Disk(Shortage),
 }
 
 /// How much is wanted, and how much less there is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lack {
+pub struct Shortage {
     /// For the virtual machine.
     pub wanted: u64,
     /// At the machine.
@@ -79,7 +79,7 @@ impl fmt::Display for Refusals {
         if reasons.is_empty() {
             let machine = machine.as_ref().map(|machine| format!(" {machine:?}")).unwrap_or_default();
             let zone = zone.as_ref().map(|zone| format!(" in zone {zone:?}")).unwrap_or_default();
-            return write!(f, "there is no machine{machine}{zone}");
+            return write!(f, "there is no node{machine}{zone}");
         }
         if let Some(zone) = zone {
             write!(f, "in zone {zone:?}, ")?;
@@ -97,7 +97,7 @@ impl fmt::Display for Alike<'_> {
         let is_one = *count == 1;
         match is_one {
             true => f.write_str(first)?,
-            false => write!(f, "{} machines", digits(*count as u64))?,
+            false => write!(f, "{} nodes", digits(*count as u64))?,
         }
         let either = |one: &'static str, many: &'static str| if is_one { one } else { many };
         let (has, is) = (either("has", "have"), either("is", "are"));
@@ -114,7 +114,7 @@ impl fmt::Display for Alike<'_> {
             Reason::Group(Rule::Together, Domain::Zone) => write!(f, " {is} not in the zone of the group"),
             Reason::Cpus(lack) => write!(f, " {has} too few processors: {}", lack.words("", is_one)),
             Reason::Memory(lack) => write!(f, " {has} too little memory: {}", lack.words(" MiB", is_one)),
-            Reason::Disk(lack) => write!(f, " {has} too little room on disk: {}", lack.words(" GiB", is_one)),
+            Reason::Disk(lack) => write!(f, " {has} too little disk space: {}", lack.words(" GiB", is_one)),
         }
     }
 }
@@ -129,7 +129,7 @@ impl Reason {
     }
 }
 
-impl Lack {
+impl Shortage {
     fn words(self, unit: &str, is_one: bool) -> String {
         let are = |count| if count == 1 { "is" } else { "are" };
         let Self { wanted, free } = self;
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn machines_with_the_same_reason_are_named_together() {
-        let memory = |free| Reason::Memory(Lack { wanted: 2_048, free });
+        let memory = |free| Reason::Memory(Shortage { wanted: 2_048, free });
         let reasons = [
             ("node-1", memory(0)),
             ("node-2", memory(512)),
@@ -179,34 +179,34 @@ mod tests {
         ];
         assert_eq!(
             told(&reasons),
-            "3 machines have too little memory: 2,048 MiB are wanted, at most 512 are free; node-4 takes no new instances"
+            "3 nodes have too little memory: 2,048 MiB are wanted, at most 512 are free; node-4 takes no new instances"
         );
     }
 
     #[test]
     fn each_reason_is_a_sentence_for_one_and_for_many() {
-        let lack = |wanted, free| Lack { wanted, free };
+        let lack = |wanted, free| Shortage { wanted, free };
         for (reason, one, many) in [
-            (Reason::Dead, "a does not answer", "2 machines do not answer"),
+            (Reason::Dead, "a does not answer", "2 nodes do not answer"),
             (
                 Reason::Group(Rule::Apart, Domain::Machine),
                 "a has an instance of the group already",
-                "2 machines have an instance of the group already",
+                "2 nodes have an instance of the group already",
             ),
             (
                 Reason::Group(Rule::Together, Domain::Zone),
                 "a is not in the zone of the group",
-                "2 machines are not in the zone of the group",
+                "2 nodes are not in the zone of the group",
             ),
             (
                 Reason::Cpus(lack(8, 1)),
                 "a has too few processors: 8 are wanted, 1 is free",
-                "2 machines have too few processors: 8 are wanted, at most 1 is free",
+                "2 nodes have too few processors: 8 are wanted, at most 1 is free",
             ),
             (
                 Reason::Disk(lack(1_234_567, 0)),
-                "a has too little room on disk: 1,234,567 GiB are wanted, none is free",
-                "2 machines have too little room on disk: 1,234,567 GiB are wanted, none is free",
+                "a has too little disk space: 1,234,567 GiB are wanted, none is free",
+                "2 nodes have too little disk space: 1,234,567 GiB are wanted, none is free",
             ),
         ] {
             assert_eq!(told(&[("a", reason)]), one);
@@ -220,8 +220,8 @@ mod tests {
             Refusals { machine: machine.map(str::to_owned), zone: zone.map(str::to_owned), reasons }
                 .to_string()
         };
-        assert_eq!(refused(None, None, BTreeMap::new()), "there is no machine");
-        assert_eq!(refused(Some("a"), Some("b"), BTreeMap::new()), r#"there is no machine "a" in zone "b""#);
+        assert_eq!(refused(None, None, BTreeMap::new()), "there is no node");
+        assert_eq!(refused(Some("a"), Some("b"), BTreeMap::new()), r#"there is no node "a" in zone "b""#);
         let reasons = BTreeMap::from([("a".to_owned(), Reason::Dead)]);
         assert_eq!(refused(None, Some("b"), reasons), r#"in zone "b", a does not answer"#);
     }

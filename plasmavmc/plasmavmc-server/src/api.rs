@@ -4,11 +4,12 @@
 mod backups;
 mod consoles;
 mod copies;
+mod detached;
 pub(crate) mod ec2;
-mod errands;
 mod failure;
 mod groups;
 mod guests;
+mod image_gc;
 mod images;
 mod instances;
 mod key_pairs;
@@ -16,7 +17,6 @@ mod machines;
 mod operations;
 mod peers;
 mod projects;
-mod remains;
 mod snapshots;
 mod templates;
 mod transfers;
@@ -29,14 +29,14 @@ use photon_records::Listed;
 use tonic::Status;
 use uuid::Uuid;
 
-pub(crate) use self::{ec2::Spot, errands::Errands, peers::Peers, remains::clear};
+pub(crate) use self::{detached::DetachedTasks, ec2::InstanceLocation, image_gc::clear, peers::Peers};
 use crate::{
     backups::Targets,
     editor::{EditError, Editor, Stored},
     images::Images,
-    keeper::Keeper,
     metadata::keys::{self, Kind},
     networks::Networks,
+    reconciler::Reconciler,
     status::Guests,
 };
 
@@ -51,10 +51,10 @@ pub(crate) struct Api {
     pub(crate) images: Images,
     pub(crate) networks: Networks,
     /// The machine that this process drives, if it drives one.
-    pub(crate) keeper: Option<Keeper>,
+    pub(crate) reconciler: Option<Reconciler>,
     pub(crate) peers: Peers,
-    pub(crate) errands: Errands,
-    pub(crate) spot: Spot,
+    pub(crate) errands: DetachedTasks,
+    pub(crate) spot: InstanceLocation,
     pub(crate) backups: Targets,
 }
 

@@ -216,7 +216,7 @@ impl NodeConfig {
         if let Some(address) =
             self.address.filter(|address| address.is_unspecified() || address.is_multicast())
         {
-            let accepted = "the address of one of the machine's interfaces";
+            let accepted = "the address of one of the node's interfaces";
             return Err(ConfigError::invalid("node.address", address.to_string(), accepted));
         }
         let capacity = [
@@ -228,11 +228,12 @@ impl NodeConfig {
             return Err(ConfigError::invalid(key, "0", "at least 1"));
         }
         if !(USERS..=FIRST_USER_MAX).contains(&self.first_user) {
-            let accepted = format!("{USERS} to {FIRST_USER_MAX}, the first of {USERS} that nobody else has");
+            let accepted =
+                format!("{USERS} to {FIRST_USER_MAX}, the first of {USERS} that are otherwise unused");
             return Err(ConfigError::invalid("node.first_user", self.first_user.to_string(), accepted));
         }
         if !data_dir.is_absolute() {
-            let accepted = "a folder's path from / on: each guest runs in a folder of its own";
+            let accepted = "an absolute path: each guest runs in a folder of its own";
             return Err(ConfigError::invalid("data_dir", format!("{data_dir:?}"), accepted));
         }
         Ok(())
@@ -249,7 +250,7 @@ impl ImagesConfig {
         check_url("images.endpoint", &self.endpoint)?;
         let is_char = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
         if !BUCKET_BYTES.contains(&self.bucket.len()) || !self.bucket.bytes().all(is_char) {
-            let accepted = "3 to 63 small letters, digits, '-' and '.'";
+            let accepted = "3 to 63 lowercase letters, digits, '-' and '.'";
             return Err(ConfigError::invalid("images.bucket", format!("{:?}", self.bucket), accepted));
         }
         let is_set = [

@@ -7,7 +7,7 @@
 mod files;
 mod retention;
 mod transfer;
-mod ways;
+mod tunnels;
 
 use std::{collections::BTreeSet, io, net::IpAddr, sync::Arc};
 
@@ -20,7 +20,7 @@ use uuid::Uuid;
 use self::files::Files;
 pub(crate) use self::{
     retention::Released,
-    ways::{Ways, hex},
+    tunnels::{Tunnels, hex},
 };
 use crate::{
     editor::{EditError, Editor, Stored},
@@ -122,16 +122,18 @@ impl Copies {
         if (&owner.machine, owner.epoch, record.instance) != (machine, *epoch, Some(*instance))
             || record.machine.as_ref() != Some(machine)
         {
-            let why = format!("volume {volume} belongs to another machine than {machine} by now");
+            let why = format!("volume {volume} belongs to another node than {machine} by now");
             return Err(Status::failed_precondition(why));
         }
         if record.twin.as_deref() != Some(&**own) {
-            let why = format!("volume {volume} has no copy at machine {own}");
+            let why = format!("volume {volume} has no copy at node {own}");
             return Err(Status::failed_precondition(why));
         }
         match (record.copies.contains(&**own), is_new) {
-            (true, true) => Err(Status::failed_precondition("the copy counts, and would be lost")),
-            (false, false) => Err(Status::failed_precondition("the copy does not have everything")),
+            (true, true) => {
+                Err(Status::failed_precondition("the copy is an active replica, and would be lost"))
+            }
+            (false, false) => Err(Status::failed_precondition("the copy is incomplete")),
             (true, false) | (false, true) => Ok((record.size_bytes, stored.version)),
         }
     }

@@ -5,9 +5,9 @@
 //! there: so nothing is oversold, whatever each process knows.
 
 mod attachments;
+mod capacity;
 mod copies;
 mod disks;
-mod draft;
 mod groups;
 mod hardware;
 mod host_names;
@@ -24,26 +24,27 @@ mod recovery;
 mod removal;
 mod requests;
 mod rollback;
-mod room;
 mod schedules;
 mod snapshots;
 mod templates;
+mod transaction;
 mod volume_moves;
 mod volumes;
 
 use metadata_store::{StoreError, Version};
-use photon_records::{CommitError, Desk, PageError};
+pub(crate) use photon_records::Stored;
+use photon_records::{CommitError, PageError, TransactionRunner};
 use plasmavmc_placement::Refusals;
 use uuid::Uuid;
 
-use self::draft::Draft;
+use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, PutVolume, ReleaseVolume},
     copies::{CountCopy, PlaceCopy},
     groups::{CreateGroup, DeleteGroup},
-    host_names::Prospect,
+    host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     instances::{CreateInstance, Created, UpdateInstance},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
@@ -64,64 +65,55 @@ pub(crate) use self::{
     volumes::{CreateVolume, DeleteVolume, UpdateVolume},
 };
 use crate::{
-    holdings::Withheld,
     hosts::Hosts,
     metadata::{FlareDbMetadataStore, keys::Kind},
+    quota::QuotaError,
     spec::{Invalid, quoted},
 };
-
-/// Something in a project, as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stored<E> {
-    pub(crate) project: String,
-    pub(crate) id: Uuid,
-    pub(crate) version: Version,
-    pub(crate) record: E,
-}
 
 /// Why something was not changed, or not found.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
-    #[error("volume {volume} is no orphan on node {machine}; see: photon vm orphan list")]
+    #[error("volume {volume} is not an orphan on node {machine}; see: photon vm orphan list")]
     NoOrphan { volume: Uuid, machine: String },
     #[error(transparent)]
     Invalid(#[from] Invalid),
     #[error("there is no {} {} in the project", kind.word(), quoted(named))]
     Missing { kind: Kind, named: String },
-    #[error("there is no machine {}", quoted(machine))]
+    #[error("there is no node {}", quoted(machine))]
     NoMachine { machine: String },
-    #[error("the project has {} {name:?} already", one(*kind))]
+    #[error("the project already has {} {name:?}", one(*kind))]
     Exists { kind: Kind, name: String },
-    #[error("{name:?} is the name of several; take the id of one")]
+    #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
     #[error("client_token: {token:?} came with another request before; each request needs one of its own")]
     OtherRequest { token: String },
     #[error("the {} is in use by {by} {user}{}", kind.word(), instead(*kind, by))]
     InUse { kind: Kind, by: &'static str, user: String },
-    #[error("machine {machine} has {count} instance{}, to be deleted first", if *count == 1 { "" } else { "s" })]
+    #[error("node {machine} has {count} instance{}, which must be deleted first", if *count == 1 { "" } else { "s" })]
     MachineInUse { machine: String, count: usize },
     #[error("the {} is being deleted", .0.word())]
     Going(Kind),
-    #[error("the instance is wanted; its records go when it was deleted")]
+    #[error("the instance has not been deleted, so its records must stay")]
     Wanted,
     #[error("the instance is off; start it first")]
     Off,
-    #[error("the instance has what it is to give back; stop it first, and start it again afterwards")]
+    #[error("a running instance cannot shrink; stop it first, and start it again afterwards")]
     Runs,
     #[error("the instance boots from volume {volume}, which goes with it")]
     BootsFrom { volume: Uuid },
     #[error("the instance does not have volume {volume}")]
     NotAttached { volume: Uuid },
-    #[error("the data of volume {volume} is at machine {machine}, and the instance would be at {other}")]
+    #[error("the data of volume {volume} is at node {machine}, and the instance would be at {other}")]
     Apart { volume: Uuid, machine: String, other: String },
-    #[error("snapshot {snapshot} is not there to be used{}", because(error))]
+    #[error("snapshot {snapshot} is not available{}", because(error))]
     NotReady { snapshot: Uuid, error: String },
-    #[error("the snapshot has nothing of volume {volume}, which the instance has; detach that first")]
+    #[error("the snapshot does not include volume {volume}, which the instance has; detach that first")]
     NotInSnapshot { volume: Uuid },
-    #[error("expected_version: it is {found} now, and not {expected}")]
+    #[error("expected_version: the current version is {found}, not {expected}")]
     Changed { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] Withheld),
+    Withheld(#[from] QuotaError),
     /// No machine takes it.
     #[error(transparent)]
     NoRoom(#[from] Refusals),
@@ -130,17 +122,15 @@ pub(crate) enum EditError {
     /// The state of something forbids it.
     #[error("{0}")]
     Precondition(&'static str),
-    #[error("there is no other machine")]
+    #[error("there is no other node")]
     Alone,
-    #[error("the instance is on its way to another machine; wait until it is there")]
+    #[error("the instance is moving to another node; wait until the move has finished")]
     Moving,
-    #[error(
-        "there is too much in one request; some hundred things are accepted, and more can be added afterwards"
-    )]
+    #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
     TooMuch,
-    #[error("others have changed the same, again and again; try again")]
+    #[error("too many concurrent changes to the same resource; try again")]
     Contended,
-    #[error("earlier changes of the project take too long; nothing was changed; try again")]
+    #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
     Busy,
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -162,7 +152,7 @@ fn instead(kind: Kind, by: &str) -> &'static str {
     match (kind, by) {
         (Kind::Volume, "instance") => "; detach it first",
         (Kind::Group, "instance") => "; delete that first",
-        (Kind::Instance, "snapshot") => ", which stays at its machine; delete that first",
+        (Kind::Instance, "snapshot") => ", which stays at its node; delete that first",
         _ => "",
     }
 }
@@ -186,7 +176,7 @@ impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
             PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "what a list of this kind has told").into()
+                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
             }
             PageError::Store(error) => error.into(),
         }
@@ -199,21 +189,23 @@ pub(crate) trait Change: Sync {
     type Made: Send;
 
     /// Puts the change together.
-    fn decide(&self, draft: &mut Draft<'_, '_>)
-    -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    fn decide(
+        &self,
+        transaction: &mut Transaction<'_, '_>,
+    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
 }
 
 /// Reads and changes what projects have. Clones share the queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
-    desk: Desk,
+    runner: TransactionRunner,
     hosts: Hosts,
     promised: host_names::Promised,
 }
 
 impl Editor {
     pub(crate) fn new(store: FlareDbMetadataStore, hosts: Hosts) -> Self {
-        Self { desk: Desk::new(store), hosts, promised: host_names::Promised::default() }
+        Self { runner: TransactionRunner::new(store), hosts, promised: host_names::Promised::default() }
     }
 
     /// All machines.
@@ -228,7 +220,7 @@ impl Editor {
         author: &Author,
         change: &C,
     ) -> Result<(C::Made, Version), EditError> {
-        self.desk.edit(project, &Edit { editor: self, project, author, change }).await
+        self.runner.edit(project, &Edit { editor: self, project, author, change }).await
     }
 }
 
@@ -244,10 +236,10 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
     type Made = C::Made;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Draft<'_>) -> Result<C::Made, EditError> {
-        let mut draft = Draft::new(self.editor, (self.project, self.author), records).await?;
-        let made = self.change.decide(&mut draft).await?;
-        draft.finish().await?;
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
+        let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
+        let made = self.change.decide(&mut transaction).await?;
+        transaction.finish().await?;
         Ok(made)
     }
 }

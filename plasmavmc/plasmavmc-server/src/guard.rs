@@ -6,17 +6,17 @@
 //!
 //! It waits for as long as the guest runs, once for each guest, so it is small: it knows no networks, no records, and nobody to report to.
 
-#[path = "guard/charge.rs"]
-mod charge;
 #[path = "guard/lease.rs"]
 mod lease;
-#[path = "guard/vigil.rs"]
-mod vigil;
-#[path = "guard/ward.rs"]
-mod ward;
+#[path = "guard/protocol.rs"]
+mod protocol;
+#[path = "guard/supervise.rs"]
+mod supervise;
+#[path = "guard/watchdog.rs"]
+mod watchdog;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ward::stand()
+    supervise::stand()
 }

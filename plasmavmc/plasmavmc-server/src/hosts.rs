@@ -3,7 +3,7 @@
 //! It is a hint that keeps the choice of a machine quick, however many there are: the commit that puts an instance somewhere compares what is
 //! reserved there. So it does not matter how old this is. Whoever finds out that it is, says so.
 
-mod known;
+mod inventory;
 
 use std::{
     collections::BTreeMap,
@@ -15,11 +15,11 @@ use std::{
 use metadata_store::{
     Event, Follow, MetadataStore as _, Page, Record, Revision, StoreError, Update, Version,
 };
-use plasmavmc_placement::{Refusals, Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Refusals, Resources};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
-use self::known::Known;
-pub(crate) use self::known::{Found, total};
+use self::inventory::Inventory;
+pub(crate) use self::inventory::{Found, total};
 use crate::metadata::{
     FlareDbMetadataStore, keys,
     records::{HostRecord, ReservedRecord},
@@ -49,7 +49,7 @@ pub(crate) struct Hosts(Arc<Followed>);
 
 struct Followed {
     store: FlareDbMetadataStore,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Inventory>>,
     /// How many of [`PREFIXES`] were listed.
     listed: watch::Receiver<usize>,
     /// Ends when it is dropped.
@@ -62,7 +62,7 @@ impl Hosts {
         store: &FlareDbMetadataStore,
         is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>,
     ) -> Self {
-        let known = Arc::new(Mutex::new(Known::new(is_dead)));
+        let known = Arc::new(Mutex::new(Inventory::new(is_dead)));
         let (count, listed) = watch::channel(0);
         let mut tasks = JoinSet::new();
         for prefix in PREFIXES {
@@ -85,7 +85,7 @@ impl Hosts {
     /// Where an instance would be put, as far as this process knows.
     pub(crate) async fn find(
         &self,
-        wish: &Wish<'_>,
+        wish: &PlacementRequest<'_>,
         salt: u64,
     ) -> Result<Result<Found, Refusals>, StoreError> {
         Ok(self.known().await?.find(wish, salt))
@@ -115,12 +115,12 @@ impl Hosts {
     }
 
     /// What is known, once there was a first look.
-    async fn known(&self) -> Result<MutexGuard<'_, Known>, StoreError> {
+    async fn known(&self) -> Result<MutexGuard<'_, Inventory>, StoreError> {
         let mut listed = self.0.listed.clone();
         let all = timeout(KNOWN_WITHIN, listed.wait_for(|count| *count >= PREFIXES.len())).await;
         match all {
             Ok(Ok(_all)) => Ok(lock(&self.0.known)),
-            _ => Err(StoreError::unavailable("the machines are not known yet")),
+            _ => Err(StoreError::unavailable("the nodes are not known yet")),
         }
     }
 }
@@ -131,12 +131,12 @@ impl fmt::Debug for Hosts {
     }
 }
 
-fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
+fn lock(known: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
     // Half of a change is as good as any other hint.
     known.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn keep(mut follow: Follow, known: Arc<Mutex<Known>>, count: watch::Sender<usize>) {
+async fn keep(mut follow: Follow, known: Arc<Mutex<Inventory>>, count: watch::Sender<usize>) {
     let (mut listing, mut is_listed): (Vec<Record>, bool) = (Vec::new(), false);
     loop {
         match follow.next().await {

@@ -13,44 +13,44 @@ mod accelerator;
 mod adopt;
 mod agent;
 mod arguments;
-mod boards;
 mod capabilities;
 mod cdrom;
-#[path = "guard/charge.rs"]
-mod charge;
 mod clone;
 mod commands;
 mod console;
 mod devices;
+mod error;
 #[cfg(test)]
 mod examples;
 mod exports;
 mod files;
 mod folder;
 mod guest;
+mod guest_spec;
 mod kvm;
 mod launch;
 #[path = "guard/lease.rs"]
 mod lease;
 mod leased;
 mod limits;
+mod machine_types;
 mod memory;
 mod migration;
+mod mirrors;
 mod monitor;
-mod order;
-mod pairs;
 mod parts;
 mod peripherals;
+#[path = "guard/protocol.rs"]
+mod protocol;
 mod record;
 mod snapshots;
+#[path = "guard/supervise.rs"]
+mod supervise;
 mod template;
 mod tpm;
-mod trouble;
 mod users;
-#[path = "guard/vigil.rs"]
-mod vigil;
-#[path = "guard/ward.rs"]
-mod ward;
+#[path = "guard/watchdog.rs"]
+mod watchdog;
 mod wire;
 
 use std::{
@@ -70,27 +70,27 @@ use uuid::Uuid;
 
 use self::{
     accelerator::Accelerator,
-    boards::Boards,
-    charge::{Charge, INCOMING},
     files::Open,
     folder::{DEPARTING, FROZEN, Folder},
     launch::Guard,
     limits::{Limits, Share},
+    machine_types::MachineTypes,
     memory::Memory,
+    protocol::{GuardConfig, INCOMING},
     record::{Record, Seats},
     users::Users,
 };
 pub(crate) use self::{
     agent::{Outcome, Program},
-    charge::Ending,
     console::Console,
+    error::HypervisorError,
     guest::{Activity, Guest},
+    guest_spec::{Boot, Disk, Format, GuestSpec, Nic},
     lease::since_boot,
     migration::{Layout, MigrationProgress},
-    order::{Boot, Disk, Format, Nic, Order},
-    pairs::{Pair, Way},
+    mirrors::{MirrorState, MirrorTarget},
+    protocol::GuestExit,
     template::{DISK as TEMPLATE_DISK, Template},
-    trouble::Trouble,
 };
 use crate::{
     config::{Accelerate, NodeConfig},
@@ -103,7 +103,7 @@ const SAYS_WHY_WITHIN: Duration = Duration::from_secs(2);
 /// The whole `main` of `plasmavmc-guard`, for a program that has several in it.
 #[must_use]
 pub fn guard() -> ExitCode {
-    ward::stand()
+    supervise::stand()
 }
 
 /// The machine's guests. Clones are of the same.
@@ -113,7 +113,7 @@ pub(crate) struct Hypervisor(Arc<Parts>);
 #[derive(Debug)]
 struct Parts {
     qemu: PathBuf,
-    boards: Boards,
+    boards: MachineTypes,
     capabilities: Capabilities,
     ovmf_dir: PathBuf,
     accelerator: Accelerator,
@@ -135,10 +135,11 @@ impl Hypervisor {
     /// No guest could run here, and the message says what to do.
     pub(crate) async fn find(node: &NodeConfig, data_dir: &Path) -> Result<Self, StartError> {
         if !geteuid().is_root() {
-            let why = "virtual machines take root, as each one runs as a user of its own; without [node], only the API is served";
+            let why = "virtual machines need root, as each one runs as a user of its own; without [node], only the API is served";
             return Err(StartError::new(why));
         }
-        let (boards, accelerator) = tokio::join!(Boards::find(&node.qemu), accelerate(node.accelerator));
+        let (boards, accelerator) =
+            tokio::join!(MachineTypes::find(&node.qemu), accelerate(node.accelerator));
         let (boards, accelerator) = (boards?, accelerator?);
         tracing::info!(
             accelerator = accelerator.name,
@@ -169,16 +170,16 @@ impl Hypervisor {
     }
 
     /// Starts a guest. On return, its processors run, unless the order says otherwise.
-    pub(crate) async fn start(&self, order: &Order) -> Result<Guest, Trouble> {
+    pub(crate) async fn start(&self, order: &GuestSpec) -> Result<Guest, HypervisorError> {
         self.begin(order, None).await
     }
 
     /// The same for a guest that shares its memory. Nobody may have it yet.
-    async fn begin(&self, order: &Order, memory: Option<Memory>) -> Result<Guest, Trouble> {
-        let order = &Order { has_vhost: self.offers_vhost(order), ..order.clone() };
+    async fn begin(&self, order: &GuestSpec, memory: Option<Memory>) -> Result<Guest, HypervisorError> {
+        let order = &GuestSpec { has_vhost: self.offers_vhost(order), ..order.clone() };
         let folder = Arc::new(Folder::make(self.place(order.id))?);
         if folder.is_inhabited()? {
-            return Err(Trouble::Runs);
+            return Err(HypervisorError::Runs);
         }
         folder.forget_ending()?;
         folder.forget_release()?;
@@ -187,8 +188,12 @@ impl Hypervisor {
         let board = self.0.boards.choose(before.as_ref().map(|before| before.board.as_str()));
         let seats = Seats::arrange(&before.map(|before| before.seats).unwrap_or_default(), order);
         folder.set_mark(INCOMING, false)?;
-        let record =
-            Record { order: Order { seed: None, ..order.clone() }, board, seats, is_migrated_clone: false };
+        let record = Record {
+            order: GuestSpec { seed: None, ..order.clone() },
+            board,
+            seats,
+            is_migrated_clone: false,
+        };
         self.spawn(folder, order.clone(), record, memory).await
     }
 
@@ -196,10 +201,10 @@ impl Hypervisor {
     async fn spawn(
         &self,
         folder: Arc<Folder>,
-        order: Order,
+        order: GuestSpec,
         record: Record,
         memory: Option<Memory>,
-    ) -> Result<Guest, Trouble> {
+    ) -> Result<Guest, HypervisorError> {
         [DEPARTING, FROZEN].into_iter().try_for_each(|mark| folder.set_mark(mark, false))?;
         tpm::stop(&folder).await?;
         folder.write_record(&record)?;
@@ -212,9 +217,9 @@ impl Hypervisor {
             tpm::stop(&folder).await?;
         }
         match met {
-            Err(Trouble::Ended) => match folder.ending()? {
-                Some(Ending::Failed(why)) => Err(Trouble::Start(why)),
-                _ => Err(Trouble::Ended),
+            Err(HypervisorError::Ended) => match folder.ending()? {
+                Some(GuestExit::Failed(why)) => Err(HypervisorError::Start(why)),
+                _ => Err(HypervisorError::Ended),
             },
             met => met,
         }
@@ -258,10 +263,10 @@ impl Parts {
     fn launch(
         &self,
         folder: &Folder,
-        order: &Order,
+        order: &GuestSpec,
         record: &Record,
         memory: Option<Memory>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), HypervisorError> {
         let (mut open, mut files) = Open::all(folder, order)?;
         files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
         if let Some((code, _)) = order.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
@@ -276,7 +281,7 @@ impl Parts {
                 .collect::<Result<_, _>>()?;
         }
         files.shared = memory.map(|memory| open.share(folder, memory)).transpose()?;
-        let charge = Charge {
+        let config = GuardConfig {
             program: self.qemu.clone(),
             arguments: arguments::arguments(record, &self.accelerator, &files),
             files: open.0.iter().map(|file| file.as_raw_fd()).collect(),
@@ -285,7 +290,7 @@ impl Parts {
             lease: order.is_leased.then(|| self.lease.clone()),
         };
         let settle = |guard| self.limits.set(order.id, guard, Share::of(order));
-        Ok(self.guard.start(folder, order.id, (&charge, open.0), settle)?)
+        Ok(self.guard.start(folder, order.id, (&config, open.0), settle)?)
     }
 }
 

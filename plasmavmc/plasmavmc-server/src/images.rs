@@ -8,16 +8,16 @@
 //! - What may name other files is opened by no program but QEMU's, which runs as a user that owns nothing, and only after its header was read.
 
 mod archive;
-mod arrival;
+mod conversion;
 mod copies;
 mod fetch;
 pub(crate) mod files;
 pub(crate) mod headers;
-mod kept;
 mod refusal;
 mod storage;
 pub(crate) mod tools;
 mod truncation;
+mod upload;
 mod writer;
 
 use std::{
@@ -39,12 +39,12 @@ use uuid::Uuid;
 
 pub(crate) use self::refusal::Refusal;
 use self::{
-    arrival::{Named, Sent, receive},
+    conversion::{ConvertedImage, keep},
     copies::Copies,
     headers::Kind,
-    kept::{Kept, keep},
     storage::Storage,
     tools::ToolError,
+    upload::{Named, Uploaded, receive},
 };
 use crate::{
     ImagesConfig,
@@ -91,14 +91,14 @@ pub(crate) enum ImageError {
     #[error("the image is compressed, and {0} is not installed here; unpack it first: {0} -dk FILE")]
     Packed(&'static str),
     /// Its sender has stopped.
-    #[error("the image did not arrive as a whole")]
+    #[error("the image upload is incomplete")]
     Ended(#[source] Status),
     /// The configuration names none.
     #[error("there is no object storage for images; name one in the configuration of plasmavmc: [images]")]
     NoStorage,
-    #[error("object storage does not do what images need")]
+    #[error("object storage failed a request for an image")]
     Storage(#[from] S3Error),
-    #[error("the image cannot be written to the disk of this machine")]
+    #[error("the image cannot be written to the disk of this node")]
     Disk(#[from] io::Error),
     #[error("the image cannot be checked")]
     Tool(#[from] ToolError),
@@ -177,10 +177,10 @@ impl Images {
         spec: &ImageSpec,
         file: std::fs::File,
     ) -> Result<ImageRecord, ImageError> {
-        self.store(id, spec, Sent { image: writer::Written::read(file).await?, initrd: None }).await
+        self.store(id, spec, Uploaded { image: writer::Written::read(file).await?, initrd: None }).await
     }
 
-    async fn store(&self, id: Uuid, spec: &ImageSpec, sent: Sent) -> Result<ImageRecord, ImageError> {
+    async fn store(&self, id: Uuid, spec: &ImageSpec, sent: Uploaded) -> Result<ImageRecord, ImageError> {
         let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         let sha256 = sent.image.sha256.clone();
         let kept = keep(sent, kind(spec.format()), &spec.member, &self.data_dir).await?;
@@ -254,7 +254,7 @@ fn kind(named: ImageFormat) -> Option<Kind> {
     }
 }
 
-fn record(spec: &ImageSpec, sha256: String, kept: &Kept) -> ImageRecord {
+fn record(spec: &ImageSpec, sha256: String, kept: &ConvertedImage) -> ImageRecord {
     let part = |(name, part): &(&str, writer::Written)| {
         ((*name).to_owned(), PartRecord { bytes: part.bytes, sha256: part.sha256.clone() })
     };

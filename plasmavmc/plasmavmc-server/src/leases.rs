@@ -8,14 +8,14 @@
 //! - While a machine's guests may run, nobody else has its lease.
 //! - A machine that has lost its lease ends those guests before it writes it anew.
 
-mod sightings;
-mod tenure;
+mod holder;
+mod observations;
 
 use std::time::Duration;
 
 pub(crate) use self::{
-    sightings::Sightings,
-    tenure::{Duty, Tenure},
+    holder::{LeaseAction, LeaseHolder},
+    observations::Observations,
 };
 
 /// How long guests may run after their machine has begun to write its lease.

@@ -3,7 +3,7 @@
 //! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit: `api` (gRPC shells, and EC2's
 //! API over them) → `spec` (what is accepted, pure) → `editor` (reads, decides, commits, and decides again when somebody was first); where an
 //! instance is put, `plasmavmc-placement` chooses. The **machine half** turns records into processors that run: `wanted` (the records that the
-//! machine works by) → `plan` (its instances, each with all that it is made of) → `keeper` (a task for each instance, which compares what is wanted
+//! machine works by) → `plan` (its instances, each with all that it is made of) → `reconciler` (a task for each instance, which compares what is wanted
 //! with what there is, and does the next step) → `hypervisor` (QEMU), `images` (from object storage to the machine's disk), `volumes` (files that
 //! are disks), `seed` (what a guest is told when it boots for the first time) and `networks` (ports, which are PrismNET's). What a machine makes of
 //! an instance, it writes down by `reports`, and `status` explains it to people.
@@ -16,32 +16,29 @@
 
 mod api;
 mod backups;
-#[cfg(test)]
-#[path = "../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod config;
 mod copies;
 mod deletions;
+mod desired_state;
 mod editor;
 mod hardware;
-mod holdings;
 mod hosts;
 mod hypervisor;
 mod images;
-mod keeper;
 mod leases;
 mod metadata;
 mod networks;
 mod open_ssh;
 mod plan;
 mod progress;
+mod quota;
+mod reconciler;
 mod reports;
 mod seed;
 mod server;
 mod spec;
 mod status;
 mod volumes;
-mod wanted;
 
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig};
 pub use hypervisor::guard;

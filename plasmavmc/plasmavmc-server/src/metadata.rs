@@ -6,10 +6,10 @@ pub(crate) mod backups;
 pub(crate) mod keys;
 pub(crate) mod records;
 
-use metadata_store::{LateStore, Namespace};
+use metadata_store::{LazyStore, Namespace};
 
 /// The namespace, by the table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "plasmavmc", prefix: keys::PREFIX };
 
 /// PlasmaVMC's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LateStore;
+pub(crate) type FlareDbMetadataStore = LazyStore;

@@ -1,11 +1,11 @@
 //! PrismNET's API, as far as instances need it: a port for each of their network interfaces.
 //!
 //! Ports are made before there is an instance, and deleted after its guest has ended. What is left if whoever makes them dies in between is
-//! found by who they say they are for ([`leftovers::Leftover`]).
+//! found by who they say they are for ([`orphans::OrphanPort`]).
 
 pub(crate) mod device;
-mod leftovers;
 mod lookup;
+mod orphans;
 mod plugs;
 mod ports;
 
@@ -72,7 +72,7 @@ fn gone(answered: Result<(), Status>) -> Result<(), Status> {
 
 /// Part of an answer.
 fn read<T: FromStr>(what: &str, text: &str) -> Result<T, Status> {
-    text.parse().map_err(|_none| Status::internal(format!("PrismNET says {what} {text:?}, which is none")))
+    text.parse().map_err(|_none| Status::internal(format!("PrismNET returned an invalid {what}: {text:?}")))
 }
 
 #[cfg(test)]

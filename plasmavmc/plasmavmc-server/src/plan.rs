@@ -12,11 +12,11 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
+    desired_state::{DesiredState, Owned},
     metadata::{
         keys,
         records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
     },
-    wanted::{Owned, Wanted},
 };
 
 /// All that a machine works by.
@@ -28,7 +28,7 @@ pub(crate) struct Plan {
     /// The volumes whose data is here, attached or not.
     pub(crate) volumes: BTreeMap<Uuid, Arc<VolumeRecord>>,
     /// Those that the machine has or is to have, and those of its instances.
-    pub(crate) templates: BTreeMap<Uuid, Mold>,
+    pub(crate) templates: BTreeMap<Uuid, TemplateSource>,
     /// The volumes whose files the machine is to delete.
     pub(crate) deletions: BTreeSet<Uuid>,
     machine: String,
@@ -36,7 +36,7 @@ pub(crate) struct Plan {
 
 /// A template, and what it boots.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Mold {
+pub(crate) struct TemplateSource {
     pub(crate) template: Arc<TemplateRecord>,
     pub(crate) image: Arc<ImageRecord>,
 }
@@ -66,7 +66,7 @@ impl Plan {
     }
 
     /// The same instance as before, if it is the same.
-    fn instance(&self, id: Uuid, owned: &Arc<Owned>, wanted: &Wanted) -> Arc<Instance> {
+    fn instance(&self, id: Uuid, owned: &Arc<Owned>, wanted: &DesiredState) -> Arc<Instance> {
         let next = Instance::new(id, Arc::clone(owned), wanted);
         match self.instances.get(&id) {
             Some(before) if **before == next => Arc::clone(before),
@@ -75,8 +75,8 @@ impl Plan {
     }
 }
 
-impl photon_records::Plan<Wanted> for Plan {
-    fn next(&self, wanted: &Wanted) -> Self {
+impl photon_records::Plan<DesiredState> for Plan {
+    fn next(&self, wanted: &DesiredState) -> Self {
         let here = wanted.instances.of(&self.machine);
         let volumes = wanted.volumes.of(&self.machine);
         let instances: BTreeMap<Uuid, Arc<Instance>> =
@@ -86,7 +86,7 @@ impl photon_records::Plan<Wanted> for Plan {
         let mold = |id: Uuid| {
             let template = Arc::clone(wanted.templates.get(id)?);
             let image = Arc::clone(wanted.images.get(template.image)?);
-            Some((id, Mold { template, image }))
+            Some((id, TemplateSource { template, image }))
         };
         let ordered = keys::deletions(&self.machine);
         let deletions = wanted.deletions.iter().filter(|key| key.starts_with(&ordered));
@@ -102,7 +102,7 @@ impl photon_records::Plan<Wanted> for Plan {
 }
 
 impl Instance {
-    pub(crate) fn new(id: Uuid, owned: Arc<Owned>, wanted: &Wanted) -> Self {
+    pub(crate) fn new(id: Uuid, owned: Arc<Owned>, wanted: &DesiredState) -> Self {
         let of_snapshots = wanted.snapshots.of(&id).map(|(id, snapshot)| (id, Arc::clone(snapshot)));
         let snapshots: BTreeMap<Uuid, Arc<SnapshotRecord>> = of_snapshots.collect();
         let own = owned.record.disks.iter().map(|disk| disk.volume);

@@ -98,7 +98,7 @@ impl Reports {
         leaving.run_until_cancelled(store.opened()).await;
         while !leaving.is_cancelled() {
             if let Err(error) = self.keep(machine, store, leaving).await {
-                tracing::warn!(error = %chain(&error), "how instances do could not be written yet");
+                tracing::warn!(error = %chain(&error), "could not report instance status yet");
                 leaving.run_until_cancelled(sleep(RETRY)).await;
             }
         }

@@ -22,15 +22,15 @@ use plasmavmc_proto::{
 };
 
 use crate::{
-    api::{self, Api, Errands, Peers, Spot, ec2::Ec2},
+    api::{self, Api, DetachedTasks, InstanceLocation, Peers, ec2::Ec2},
     backups::Targets,
     config::{Config, Ec2Config},
     editor::Editor,
     hosts::Hosts,
     images::Images,
-    keeper::{Keeper, Parts},
     metadata::{FlareDbMetadataStore, NAMESPACE},
     networks::Networks,
+    reconciler::{Parts, Reconciler},
     status::Guests,
 };
 
@@ -132,23 +132,23 @@ pub(crate) async fn start(
         });
     }
     let networks = Networks::new(&config.networks, context)?;
-    let keeper = match &config.node {
+    let reconciler = match &config.node {
         Some(node) => {
             let (editor, images, networks) = (editor.clone(), images.clone(), networks.clone());
             let parts = Parts { node, config, editor, images, networks, context };
-            Some(Keeper::start(parts).await?)
+            Some(Reconciler::start(parts).await?)
         }
         None => None,
     };
     let (guests, peers) = (Guests::follow(store, hosts), Peers::new(context));
-    let (errands, spot) = (Errands::new(context.tasks.clone()), Spot::new(config));
+    let (errands, spot) = (DetachedTasks::new(context.tasks.clone()), InstanceLocation::new(config));
     Ok(Api {
         editor,
         guests,
         projects,
         images,
         networks,
-        keeper,
+        reconciler,
         peers,
         errands,
         spot,

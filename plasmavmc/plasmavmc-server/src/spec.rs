@@ -68,7 +68,7 @@ pub(crate) fn quoted(text: &str) -> String {
 /// What requests may name something by. One that reads as an id would never be found.
 fn name(wanted: &str) -> Result<String, Invalid> {
     match Uuid::try_parse(wanted) {
-        Ok(_id) => Err(Invalid::new("name", quoted(wanted), "a name that is not written like an id")),
+        Ok(_id) => Err(Invalid::new("name", quoted(wanted), "a name that does not look like an id")),
         Err(_name) => text("name", wanted),
     }
 }

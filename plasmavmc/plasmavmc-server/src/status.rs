@@ -9,14 +9,14 @@ mod operation;
 use plasmavmc_proto::v1::State;
 
 pub(crate) use self::{
-    guests::{Guests, Sight},
+    guests::{Guests, Observation},
     operation::{Operation, Order, Outcome, Remedy},
 };
 use crate::metadata::records::{GuestRecord, GuestState, InstanceRecord};
 
 /// What an instance does.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct InstanceStatus {
     pub(crate) state: State,
     /// Why, or what is being done; empty: there is nothing to say.
     pub(crate) reason: String,
@@ -30,14 +30,14 @@ pub(crate) struct Standing {
     pub(crate) percent: u8,
 }
 
-impl Standing {
+impl InstanceStatus {
     /// By what its machine says of it, if it says anything, and if the machine is there.
     pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_there: bool) -> Self {
         let machine = &record.machine;
         let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms }) = guest else {
             let reason = match (is_there, record.is_going) {
-                (true, _) => format!("machine {machine} is about to begin"),
-                (false, false) => format!("machine {machine} is away; it begins when it is back"),
+                (true, _) => format!("waiting for node {machine} to begin"),
+                (false, false) => format!("node {machine} is down; it begins when it is back"),
                 (false, true) => undeleted(machine),
             };
             let state = if record.is_going { State::Deleting } else { State::Preparing };
@@ -73,7 +73,7 @@ fn shown(state: GuestState) -> State {
 /// Why an instance is still being deleted whose machine is away, and what an operator can do about it.
 fn undeleted(machine: &str) -> String {
     format!(
-        "machine {machine} is away; it deletes the instance when it is back. If it never is: photon vm machine remove {machine}"
+        "node {machine} is down; it deletes the instance when it is back. If it is lost for good: photon vm machine remove {machine}"
     )
 }
 

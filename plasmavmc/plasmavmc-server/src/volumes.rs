@@ -8,9 +8,9 @@
 //! - What is acknowledged outlives a power cut.
 //! - Whoever changes a file here has looked at its header before. A guest that runs has its disks to itself: QEMU's locks say so.
 
-mod begun;
 mod content;
 mod files;
+mod markers;
 mod nbd;
 mod trash;
 
@@ -54,14 +54,14 @@ pub(crate) enum VolumeError {
     #[error("the volume's file cannot be used")]
     Disk(#[from] io::Error),
     /// Somebody has changed it who should not.
-    #[error("the volume's header is not as it was left")]
+    #[error("the volume's header was modified unexpectedly")]
     Header(#[from] Refusal),
     #[error("the volume cannot be changed")]
     Tool(#[from] ToolError),
     #[error("the volume has no snapshot {0}")]
     NoSnapshot(Uuid),
     /// It is gone, and the volume has nothing to go on from.
-    #[error("the image that the volume was made of is not on this machine any more")]
+    #[error("the image that the volume was made of is not on this node any more")]
     NoImage,
 }
 

@@ -17,13 +17,13 @@ pub enum Error {
     #[error("{} is not in a file system of type bpf; `mount -t bpf bpf /sys/fs/bpf` mounts one", .0.display())]
     NoPins(PathBuf),
     /// The kernel is too old, or the process has no right to load programs.
-    #[error("the program cannot be loaded; that takes Linux 6.1, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN")]
+    #[error("cannot load the eBPF program; it needs Linux 6.1, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN")]
     Load(#[source] Box<EbpfError>),
     /// The same, of one of its parts.
-    #[error("the program cannot be loaded; that takes Linux 6.1, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN")]
+    #[error("cannot load the eBPF program; it needs Linux 6.1, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN")]
     Program(#[source] Box<ProgramError>),
     /// It does not run at an interface, which may be gone by now.
-    #[error("the program cannot run at interface {interface}")]
+    #[error("cannot attach the eBPF program to interface {interface}")]
     Attach {
         /// What the kernel calls it.
         interface: u32,
@@ -32,16 +32,16 @@ pub enum Error {
         source: Box<ProgramError>,
     },
     /// What keeps the program at an interface cannot be kept itself.
-    #[error("the program cannot outlive the process")]
+    #[error("cannot pin the eBPF program")]
     Link(#[from] LinkError),
     /// The same.
-    #[error("the program cannot outlive the process")]
+    #[error("cannot pin the eBPF program")]
     Pin(#[from] PinError),
     /// The program and this crate are not of the same version.
     #[error("the program has no {0}")]
     Missing(&'static str),
     /// A table cannot be read or written; it may be full.
-    #[error("the program's table of {table} cannot be used")]
+    #[error("cannot access the eBPF map of {table}")]
     Table {
         /// What is in it.
         table: &'static str,

@@ -16,11 +16,11 @@ use prismnet_fabric::{
 };
 
 use crate::{
-    Error, Hook, Look, Records, Trial,
+    Error, Hook, Inspector, Records, TestRun,
     hooks::Hooks,
     layout::{FLOW_FORMAT, FORMAT},
     tables::{NAMES, OWN_NAMES, Tables, take},
-    trial::{Steps, Way},
+    test_run::{Steps, Way},
 };
 
 /// Carries packets in the kernel. When this is dropped, the program goes on.
@@ -85,13 +85,13 @@ impl Kernel {
     ///
     /// # Errors
     /// A table is not where it should be.
-    pub fn look(&mut self) -> Result<Option<Look>, Error> {
+    pub fn look(&mut self) -> Result<Option<Inspector>, Error> {
         self.hooks.doubt();
         self.tables.look(&self.folder.join(rows_folder()))
     }
 
     /// Whether nothing was applied since a look began. Else what it has found may be that.
-    pub fn is_as_in(&self, look: &Look) -> bool {
+    pub fn is_as_in(&self, look: &Inspector) -> bool {
         self.tables.are_as_in(look)
     }
 
@@ -142,7 +142,7 @@ impl Kernel {
     ///
     /// # Errors
     /// The kernel does not try it.
-    pub fn try_sent(&mut self, interface: u32, frame: &[u8]) -> Result<Trial, Error> {
+    pub fn try_sent(&mut self, interface: u32, frame: &[u8]) -> Result<TestRun, Error> {
         self.steps.follow(&self.program, Way::Sent(interface), frame)
     }
 
@@ -150,7 +150,7 @@ impl Kernel {
     ///
     /// # Errors
     /// The kernel does not try it.
-    pub fn try_received(&mut self, machine: IpAddr, network: Vni, frame: &[u8]) -> Result<Trial, Error> {
+    pub fn try_received(&mut self, machine: IpAddr, network: Vni, frame: &[u8]) -> Result<TestRun, Error> {
         self.steps.follow(&self.program, Way::Received(machine, network), frame)
     }
 

@@ -15,14 +15,14 @@
 
 mod error;
 mod hooks;
+mod inspect;
 mod kernel;
 mod layout;
-mod look;
 mod merge;
 mod records;
 mod table;
 mod tables;
-mod trial;
+mod test_run;
 
 #[cfg(test)]
 mod tests;
@@ -30,8 +30,12 @@ mod tests;
 pub use self::{
     error::Error,
     hooks::Hook,
+    inspect::Inspector,
     kernel::Kernel,
-    look::Look,
     records::{Event, Record, Records, Traffic},
-    trial::{Decision, Fate, Step, Trial},
+    test_run::{Decision, Disposition, Step, TestRun},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{Disposition as Fate, Inspector as Look, TestRun as Trial};

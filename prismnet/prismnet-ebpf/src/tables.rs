@@ -12,7 +12,7 @@ use prismnet_fabric::{
 };
 
 use crate::{
-    Error, Look,
+    Error, Inspector,
     layout::{self, Prefix, Settings},
     merge::differences,
     table::{Coded, Kept, Table},
@@ -148,14 +148,14 @@ impl Tables {
     }
 
     /// Lets another thread look through the tables, which are in a folder. `None`: nobody knows what they are to say.
-    pub(crate) fn look(&self, folder: &Path) -> Result<Option<Look>, Error> {
+    pub(crate) fn look(&self, folder: &Path) -> Result<Option<Inspector>, Error> {
         let Some(parts) = self.written.clone() else { return Ok(None) };
         let tables = self.kept.iter().map(|table| table.twin(folder)).collect::<Result<Vec<_>, _>>()?;
-        Ok(Some(Look { tables, parts }))
+        Ok(Some(Inspector { tables, parts }))
     }
 
     /// Whether the tables are still to say what they were when a look began.
-    pub(crate) fn are_as_in(&self, look: &Look) -> bool {
+    pub(crate) fn are_as_in(&self, look: &Inspector) -> bool {
         self.written.as_ref().is_some_and(|written| {
             let mut pairs = written.iter().zip(&look.parts);
             let is_same =

@@ -13,8 +13,8 @@ use std::{
 };
 
 use prismnet_fabric::{
-    Content, Device, Direction, Fabric, Family, Float, Fragment, Group, Here, Hop, Ip, Mac, Network, Packet,
-    Payload, Port, REASONS, Reason, Remote, Rule, blocks, rows::Rows,
+    Content, Device, Direction, Fabric, Family, Float, Fragment, Group, Hop, Ip, LocalState, Mac, Network,
+    Packet, Payload, Port, REASONS, Reason, Remote, Rule, blocks, rows::Rows,
 };
 use uuid::Uuid;
 
@@ -83,10 +83,10 @@ fn town() -> Fabric {
     }
 }
 
-fn here() -> Here {
+fn here() -> LocalState {
     let devices = [(ANN, ANNS), (BEN, BENS)];
     let devices = devices.map(|(id, interface)| (id, Device { interface, is_namespace: true }));
-    Here { devices: BTreeMap::from(devices), outsides: BTreeMap::from([(4, OUTSIDE)]) }
+    LocalState { devices: BTreeMap::from(devices), outsides: BTreeMap::from([(4, OUTSIDE)]) }
 }
 
 /// The machine of the town.

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use uuid::Uuid;
 
 use crate::{
-    Device, Fabric, Float, Here, Hop, Mac, Network, Port, Vni,
+    Device, Fabric, Float, Hop, LocalState, Mac, Network, Port, Vni,
     lists::Lists,
     rows::{self, Endpoint, Rows, SetNumber, Site, Way},
     sets::set_number,
@@ -30,7 +30,7 @@ impl Fabric {
     }
 
     /// All that a machine knows of a network: its own rows, and those of its ports.
-    pub fn network_rows(&self, vni: Vni, here: &Here) -> Rows {
+    pub fn network_rows(&self, vni: Vni, here: &LocalState) -> Rows {
         let Some(network) = self.networks.get(&vni) else { return Rows::default() };
         let mut all = network.own_rows(vni, here);
         for some in network.ports.sheets() {
@@ -45,7 +45,7 @@ impl Fabric {
 
 impl Network {
     /// A network without its ports, as a machine knows it: the rows of [`rows::Part::Network`]. One that is disabled has none.
-    pub fn own_rows(&self, vni: Vni, here: &Here) -> Rows {
+    pub fn own_rows(&self, vni: Vni, here: &LocalState) -> Rows {
         if !self.is_enabled {
             return Rows::default();
         }
@@ -65,7 +65,7 @@ impl Network {
     /// Some ports of the network, as a machine knows them: the rows of [`rows::Part::Ports`]. Those of a network that is disabled have none.
     ///
     /// A port that is plugged in here is in `here`, whatever its record says.
-    pub fn port_rows(&self, vni: Vni, some: &[(Uuid, Arc<Port>)], here: &Here) -> Rows {
+    pub fn port_rows(&self, vni: Vni, some: &[(Uuid, Arc<Port>)], here: &LocalState) -> Rows {
         let (mut known, mut sets) = (Rows::default(), BTreeMap::new());
         for (id, port) in some.iter().filter(|(_, port)| self.is_enabled && port.is_enabled) {
             let groups = port.groups.as_ref();

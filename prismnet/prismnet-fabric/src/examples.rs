@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 pub use self::packets::{packet, reply};
 use crate::{
-    Device, Direction, Fabric, Family, Float, Group, Here, Hop, Mac, Network, Port, Remote, Rule, Vni,
+    Device, Direction, Fabric, Family, Float, Group, Hop, LocalState, Mac, Network, Port, Remote, Rule, Vni,
 };
 
 /// Where the machines get packets at which ports are plugged in.
@@ -45,12 +45,12 @@ pub fn fabric(dice: &mut StdRng) -> Fabric {
 }
 
 /// What is at one of [`MACHINES`]. Interfaces of ports have numbers from 100 on.
-pub fn here(fabric: &Fabric, machine: IpAddr) -> Here {
+pub fn here(fabric: &Fabric, machine: IpAddr) -> LocalState {
     let ports = fabric.networks.values().flat_map(|network| &network.ports);
     let own = ports.filter(|(_, port)| port.machine == Some(machine)).zip(100..);
     let devices =
         own.map(|((id, _), interface)| (*id, Device { interface, is_namespace: interface % 2 == 0 }));
-    Here { devices: devices.collect(), outsides: BTreeMap::from([(OUTSIDE, 99)]) }
+    LocalState { devices: devices.collect(), outsides: BTreeMap::from([(OUTSIDE, 99)]) }
 }
 
 fn network(dice: &mut StdRng, vni: Vni, groups: &[Uuid]) -> Network {

@@ -6,23 +6,23 @@
 #![forbid(unsafe_code)]
 
 mod addresses;
-mod answers;
-mod asides;
 mod blocks;
 mod compile;
+mod control_traffic;
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;
 mod flows;
-mod here;
-mod judge;
+mod forwarding;
 mod lists;
+mod local;
 mod mac;
-pub mod many;
 mod network;
 mod packet;
-mod places;
+pub mod persistent_map;
 mod reason;
+mod replies;
 pub mod reserved;
+mod routing;
 pub mod rows;
 mod rules;
 mod sets;
@@ -33,12 +33,16 @@ pub use self::{
     addresses::SERVICES,
     blocks::blocks,
     flows::Flows,
-    here::{Device, Here},
+    local::{Device, LocalState},
     mac::{Mac, NoMac},
-    many::{Many, Sheet},
     network::{Direction, Fabric, Family, Float, Group, Hop, Network, Port, Remote, Rule, Vni},
     packet::{Arp, Content, Fragment, Ip, Packet, Payload},
+    persistent_map::{Chunk, PersistentMap},
     reason::{REASONS, Reason},
     sets::set_number,
     verdict::{Explanation, Verdict},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{Chunk as Sheet, LocalState as Here, PersistentMap as Many, persistent_map as many};

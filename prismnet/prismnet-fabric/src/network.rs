@@ -10,7 +10,7 @@ use std::{
 use ipnet::IpNet;
 use uuid::Uuid;
 
-use crate::{Mac, Many};
+use crate::{Mac, PersistentMap};
 
 /// The number of a network, by which packets between machines are told apart (VXLAN).
 pub type Vni = u32;
@@ -32,7 +32,7 @@ pub struct Network {
     /// Most bytes of an IP packet.
     pub mtu: u16,
     /// By their ids.
-    pub ports: Many<Port>,
+    pub ports: PersistentMap<Port>,
     /// Addresses where the network answers itself: those of its subnets' gateways.
     pub gateways: BTreeSet<IpAddr>,
     /// Where what is for nobody in the network goes. The longest prefix counts. That of a subnet leads to the network itself: there, nobody has the

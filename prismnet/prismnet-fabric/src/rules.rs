@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use crate::{Fabric, Family, Remote, Rule, flows::Question, places::Party};
+use crate::{Fabric, Family, Remote, Rule, flows::Question, routing::Party};
 
 impl Fabric {
     /// The first rule, by its id, with which a port's security groups allow something.

@@ -12,11 +12,11 @@ mod machines;
 mod members;
 mod networks;
 pub(crate) mod neutron;
-mod open;
 mod peers;
 mod ports;
 mod projects;
 mod routers;
+mod shared_networks;
 mod subnets;
 mod traces;
 mod tunnels;
@@ -31,11 +31,11 @@ use uuid::Uuid;
 pub(crate) use self::peers::Peers;
 use crate::{
     editor::{Change, EditError, Editor, Stored},
-    keeper::Witness,
     metadata::{
         keys::{self, Kind},
         records::MachineRecord,
     },
+    reconciler::Witness,
     spec::Invalid,
 };
 
@@ -121,7 +121,7 @@ impl Api {
 /// The specification of a request, which has to have one.
 fn given<T>(spec: Option<T>) -> Result<T, Status> {
     spec.ok_or_else(|| {
-        EditError::from(Invalid::new("spec", "nothing", "what is to be made or changed")).into()
+        EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
     })
 }
 

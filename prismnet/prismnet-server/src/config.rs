@@ -149,7 +149,7 @@ impl NodeConfig {
         if let Some(address) =
             self.address.filter(|address| address.is_unspecified() || address.is_multicast())
         {
-            let accepted = "the address of one of the machine's interfaces";
+            let accepted = "the address of one of the node's interfaces";
             return Err(ConfigError::invalid("node.address", address.to_string(), accepted));
         }
         if let Some(resolver) =
@@ -183,7 +183,7 @@ impl NodeConfig {
         for (network, interface) in &self.physical {
             if if_nametoindex(interface.as_str()).is_err() {
                 let key = format!("node.physical.{network}");
-                let accepted = "an interface that the machine has";
+                let accepted = "an interface that the node has";
                 return Err(ConfigError::invalid(key, format!("{interface:?}"), accepted));
             }
         }

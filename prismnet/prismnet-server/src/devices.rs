@@ -5,31 +5,32 @@
 //! interfaces by their group ([`mark_of`]), and touches no others. [`Devices::arrange`] makes them, and [`Devices::open`] puts them up once the
 //! program knows who is there. Whatever somebody deletes comes back by the next call.
 
-mod arrange;
-mod graves;
+mod activate;
+mod addressing;
+mod configure;
+mod create;
+mod deletion_queue;
+mod error;
 mod host;
-mod inside;
 mod links;
-mod make;
+mod monitor;
 mod namespace;
 mod nat;
 mod netlink;
-mod news;
-mod open;
 pub(crate) mod probe;
-mod room;
+mod service_namespace;
 mod steps;
 mod tap;
-mod trouble;
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use prismnet_fabric::{Here, Vni};
+use prismnet_fabric::{LocalState, Vni};
 use uuid::Uuid;
 
-use self::{graves::Graves, links::Links, namespace::Identity, netlink::Netlink};
+use self::{deletion_queue::DeletionQueue, links::Links, namespace::Identity, netlink::Netlink};
 pub(crate) use self::{
-    host::survey, links::News, nat::TO_NAT, news::Ear, room::Room, steps::Purpose, trouble::Trouble,
+    error::DeviceError, host::survey, links::LinkEvents, monitor::LinkMonitor, nat::TO_NAT,
+    service_namespace::ServiceNamespace, steps::Purpose,
 };
 use crate::{metadata::records::PlugRecord, plan::Plug};
 
@@ -42,7 +43,7 @@ const TO_ROOM: &str = "pn-services";
 const OWN_MTU: u32 = 65_000;
 
 /// Why some interfaces are missing.
-pub(crate) type Troubles = BTreeMap<Purpose, Trouble>;
+pub(crate) type DeviceErrors = BTreeMap<Purpose, DeviceError>;
 
 /// The interfaces of this machine.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ pub(crate) struct Devices {
     /// The group that its own interfaces are in. Those that are being deleted are in the next one.
     mark: u32,
     links: Links,
-    graves: Graves,
+    graves: DeletionQueue,
     /// Ports as they were given away.
     settled: BTreeMap<Uuid, Settled>,
     /// The interface that leads to where guests are answered. One of an earlier process leads to where nobody is.
@@ -70,17 +71,17 @@ struct Settled {
 
 /// What the machine is to have.
 #[derive(Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct DeviceSpecs {
     pub(crate) plugs: BTreeMap<Uuid, Arc<Plug>>,
     /// How networks are reached that are there without the cloud.
     pub(crate) outsides: BTreeMap<Vni, Outside>,
     /// Where guests are answered; `None`: nowhere.
-    pub(crate) room: Option<Arc<Room>>,
+    pub(crate) room: Option<Arc<ServiceNamespace>>,
     /// `None`: the usual one.
     pub(crate) vxlan_port: Option<u16>,
 }
 
-impl Wishes {
+impl DeviceSpecs {
     pub(crate) fn vxlan_port(&self) -> u16 {
         self.vxlan_port.unwrap_or(VXLAN_PORT)
     }
@@ -108,12 +109,12 @@ pub(crate) struct Outside {
 /// What the machine has.
 #[derive(Debug, Default)]
 pub(crate) struct Arranged {
-    pub(crate) here: Here,
+    pub(crate) here: LocalState,
     /// `None`: the machine cannot exchange packets with others.
     pub(crate) overlay: Option<u32>,
     /// The way to where guests are answered; `None`: they are not.
     pub(crate) services: Option<u32>,
-    pub(crate) troubles: Troubles,
+    pub(crate) errors: DeviceErrors,
     /// The ports of load balancers, by the node's own ends of them.
     pub(crate) vips: BTreeMap<u32, Uuid>,
     /// The node's own addresses, if it has uplinks.
@@ -124,7 +125,7 @@ pub(crate) struct Arranged {
 impl Arranged {
     /// Leaves out an interface at which the program does not run, so that [`Devices::open`] does not put it up.
     pub(crate) fn leave_out(&mut self, interface: u32, error: prismnet_ebpf::Error) {
-        let Here { devices, outsides } = &mut self.here;
+        let LocalState { devices, outsides } = &mut self.here;
         let port = devices.iter().find(|(_, device)| device.interface == interface).map(|(id, _)| *id);
         let outside = outsides.iter().find(|(_, index)| **index == interface).map(|(vni, _)| *vni);
         let purpose = if let Some(id) = port.or_else(|| self.vips.remove(&interface)) {
@@ -140,7 +141,7 @@ impl Arranged {
             self.services = None;
             Purpose::Services
         };
-        self.troubles.insert(purpose, Trouble::NoProgram(error));
+        self.errors.insert(purpose, DeviceError::NoProgram(error));
     }
 }
 
@@ -159,7 +160,7 @@ impl Devices {
             links: Links::read(&mut kernel)?,
             kernel,
             mark: mark_of(machine),
-            graves: Graves::default(),
+            graves: DeletionQueue::default(),
             settled: BTreeMap::new(),
             to_room: None,
             nat: nat::Nat::default(),
@@ -167,12 +168,12 @@ impl Devices {
     }
 
     /// Whether there is something in the news that is not known already.
-    pub(crate) fn is_new(&self, news: &News) -> bool {
+    pub(crate) fn is_new(&self, news: &LinkEvents) -> bool {
         news.is_new(&self.links)
     }
 
     /// Takes over what has happened.
-    pub(crate) fn learn(&mut self, news: News) -> io::Result<()> {
+    pub(crate) fn learn(&mut self, news: LinkEvents) -> io::Result<()> {
         if self.links.learn(news) { self.read() } else { Ok(()) }
     }
 

@@ -4,17 +4,17 @@
 //! if somebody else was first. What only one can have (an address, a MAC address, the number of a network) is a key that the commit creates,
 //! so no two processes give it out, whatever each of them knows.
 
+mod address_cache;
 mod address_groups;
 mod addresses;
-mod belongings;
-mod draft;
+mod dependencies;
 mod floating_ips;
 mod groups;
 mod hosts;
 mod interfaces;
-mod known;
 mod networks;
 mod outside;
+mod port_claims;
 mod ports;
 mod projects;
 mod read;
@@ -22,26 +22,27 @@ mod routers;
 mod rules;
 mod subnets;
 mod targets;
-mod uses;
+mod transaction;
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use metadata_store::{StoreError, Version};
-use photon_records::{CommitError, Desk, PageError};
+pub(crate) use photon_records::Stored;
+use photon_records::{CommitError, PageError, TransactionRunner};
 use prismnet_fabric::Mac;
 use uuid::Uuid;
 
-use self::draft::Draft;
+use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
+    address_cache::AddressCache,
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
     groups::{CreateGroup, CreateUsualGroup, DeleteGroup, UpdateGroup},
     hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
-    known::Known,
     networks::{CreateNetwork, DeleteNetwork, UpdateNetwork},
     ports::{CreatePort, DeletePort, PlugPort, UpdatePort},
     projects::{CloseProject, LimitProject},
@@ -50,22 +51,13 @@ pub(crate) use self::{
     subnets::{CreateSubnet, DeleteSubnet, UpdateSubnet},
 };
 use crate::{
-    holdings::Withheld,
     metadata::{
         FlareDbMetadataStore,
         keys::{self, Kind},
     },
+    quota::QuotaError,
     spec::{Invalid, quoted},
 };
-
-/// Something in a project, as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stored<E> {
-    pub(crate) project: String,
-    pub(crate) id: Uuid,
-    pub(crate) version: Version,
-    pub(crate) record: E,
-}
 
 /// Why something was not changed, or not found.
 #[derive(Debug, thiserror::Error)]
@@ -74,37 +66,35 @@ pub(crate) enum EditError {
     Invalid(#[from] Invalid),
     #[error("there is no {} {named:?} in the project", kind.word())]
     Missing { kind: Kind, named: String },
-    #[error("the project has a {} {name:?} already", kind.word())]
+    #[error("the project already has a {} {name:?}", kind.word())]
     Exists { kind: Kind, name: String },
     #[error("the security group allows this already, by rule {rule}")]
     SameRule { rule: Uuid },
-    #[error("two of the new rules say the same, which is {said}; one is enough")]
+    #[error("two of the new rules are identical: {said}")]
     RuleTwice { said: String },
-    #[error("{name:?} is the name of several; take the id of one")]
+    #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
     #[error("the {} is in use by {}{}", kind.word(), whom(by, user), instead(*kind, by))]
     InUse { kind: Kind, by: String, user: String },
-    #[error("expected_version: it is {found} now, and not {expected}")]
+    #[error("expected_version: the current version is {found}, not {expected}")]
     Changed { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] Withheld),
+    Withheld(#[from] QuotaError),
     #[error("{0}")]
     Conflict(&'static str),
-    #[error("somebody in the network has {address} already")]
+    #[error("{address} is already in use in the network")]
     AddressTaken { address: IpAddr },
     #[error("a port of the network has the MAC address {mac} already")]
     MacTaken { mac: Mac },
     #[error("the subnet {subnet} has no address left")]
     NoneLeft { subnet: IpNet },
-    #[error("{cidr} has addresses in common with {other}, which is there already")]
+    #[error("{cidr} overlaps {other}, which already exists")]
     Overlaps { cidr: IpNet, other: IpNet },
-    #[error(
-        "there is too much in one request; some hundred things are accepted, and more can be added afterwards"
-    )]
+    #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
     TooMuch,
-    #[error("others have changed the same, again and again; try again")]
+    #[error("too many concurrent changes to the same resource; try again")]
     Contended,
-    #[error("earlier changes of the project take too long; nothing was changed; try again")]
+    #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
     Busy,
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -118,14 +108,12 @@ fn whom(by: &str, user: &str) -> String {
 /// What to do about a use that is not obvious.
 fn instead(kind: Kind, by: &str) -> &'static str {
     match (kind, by) {
-        (Kind::Port, "router") => {
-            "; disconnect the subnet from it, or take its external network away, instead"
-        }
+        (Kind::Port, "router") => "; disconnect the subnet from it, or remove its external network, instead",
         (Kind::Port, "floating IP") => "; change or delete that instead",
         (Kind::Port, "machine") => "; unplug it first",
-        (Kind::Subnet, "route") => "; take that from the router first",
+        (Kind::Subnet, "route") => "; remove that from the router first",
         (Kind::Subnet, "a router's port") => "; disconnect the subnet from the router first",
-        (Kind::Router, "floating IP") => "; release that, or give it to nobody, first",
+        (Kind::Router, "floating IP") => "; release or disassociate that first",
         (Kind::Group | Kind::AddressGroup, "rule") => "; delete that first",
         _ => "",
     }
@@ -146,7 +134,7 @@ impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
             PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "what a list of this kind has told").into()
+                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
             }
             PageError::Store(error) => error.into(),
         }
@@ -179,22 +167,24 @@ pub(crate) trait Change: Sync {
     }
 
     /// Puts the change together.
-    fn decide(&self, draft: &mut Draft<'_, '_>)
-    -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    fn decide(
+        &self,
+        transaction: &mut Transaction<'_, '_>,
+    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
 }
 
 /// Reads and changes what projects have. Clones share the queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
-    desk: Desk,
-    known: Known,
+    runner: TransactionRunner,
+    known: AddressCache,
     /// Several things of a kind may have the same name.
     is_neutrons: bool,
 }
 
 impl Editor {
-    pub(crate) fn new(store: FlareDbMetadataStore, known: Known) -> Self {
-        Self { desk: Desk::new(store), known, is_neutrons: false }
+    pub(crate) fn new(store: FlareDbMetadataStore, known: AddressCache) -> Self {
+        Self { runner: TransactionRunner::new(store), known, is_neutrons: false }
     }
 
     /// The same, as Neutron has it: several things of a kind may have the same name.
@@ -209,7 +199,7 @@ impl Editor {
         author: &Author,
         change: &C,
     ) -> Result<(C::Made, Version), EditError> {
-        self.desk.edit(project, &Edit { editor: self, project, author, change }).await
+        self.runner.edit(project, &Edit { editor: self, project, author, change }).await
     }
 }
 
@@ -225,13 +215,13 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
     type Made = C::Made;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Draft<'_>) -> Result<C::Made, EditError> {
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
         let mut wanted = self.change.wants(self.project);
         wanted.push(keys::project(self.project));
         records.fetch(wanted).await?;
-        let mut draft = Draft::new(self.editor, (self.project, self.author), records).await?;
-        let made = self.change.decide(&mut draft).await?;
-        draft.finish()?;
+        let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
+        let made = self.change.decide(&mut transaction).await?;
+        transaction.finish()?;
         Ok(made)
     }
 }

@@ -17,7 +17,7 @@ use prometheus_client::metrics::counter::Counter;
 
 pub(crate) use self::{
     files::{Page, Position},
-    line::{Happening, Line},
+    line::{EventKind, Line},
     recorder::Recorder,
 };
 

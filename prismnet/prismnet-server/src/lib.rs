@@ -3,7 +3,7 @@
 //! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit: `api` (gRPC shells, and
 //! Neutron's REST API in `api::neutron`) → `spec` (what is accepted, pure) → `editor` (reads, decides, commits, and decides again when somebody
 //! was first); which address a port gets, `ipam` chooses. The **machine half** turns records into packets that arrive: `wanted` (the records that
-//! packets are handled by) → `plan` (networks as `prismnet-fabric` has them, and the tables that this makes) → `keeper` (compares with what the
+//! packets are handled by) → `plan` (networks as `prismnet-fabric` has them, and the tables that this makes) → `reconciler` (compares with what the
 //! kernel has, and changes what differs) → `devices` (interfaces) and `prismnet-ebpf` (the program and its tables). What guests ask the network
 //! itself, `services` answers. What a machine makes of it, it writes down by `reports`, and `status` explains it to people; which flows its ports
 //! have had, `flows` writes down. Who reaches whom, and what stops packets, `why` tells by the same networks as machines have them, or by the program
@@ -17,20 +17,20 @@
 
 mod api;
 mod config;
+mod desired_state;
 mod devices;
 mod editor;
 mod flows;
-mod holdings;
 mod ipam;
-mod keeper;
 mod metadata;
 mod plan;
+mod quota;
+mod reconciler;
 mod reports;
 mod server;
 mod services;
 mod spec;
 mod status;
-mod wanted;
 mod why;
 
 pub use config::{Config, NeutronConfig, NodeConfig};

@@ -6,10 +6,10 @@ pub(crate) mod keys;
 pub(crate) mod owners;
 pub(crate) mod records;
 
-use metadata_store::{LateStore, Namespace};
+use metadata_store::{LazyStore, Namespace};
 
 /// The namespace, by the table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "prismnet", prefix: keys::PREFIX };
 
 /// PrismNET's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LateStore;
+pub(crate) type FlareDbMetadataStore = LazyStore;

@@ -11,10 +11,10 @@ mod groups;
 pub(crate) mod hosts;
 mod net;
 mod outdated;
-mod outline;
 mod plug;
 mod sets;
 mod site;
+mod topology;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,9 +29,9 @@ use prismnet_fabric::{
 };
 use uuid::Uuid;
 
-use self::{groups::Groups, outline::Outlines, sets::Sets};
-pub(crate) use self::{net::Net, outline::Outline, plug::Plug, site::Site};
-use crate::wanted::{Records, Wanted};
+use self::{groups::Groups, sets::Sets, topology::Topologies};
+pub(crate) use self::{net::Net, plug::Plug, site::Site, topology::Topology};
+use crate::desired_state::{DesiredState, Records};
 
 /// All that a machine handles packets by.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub(crate) version: Version,
     pub(crate) fabric: Fabric,
     /// Networks that matter here, by their numbers.
-    pub(crate) needed: BTreeMap<Vni, (Arc<Outline>, Arc<Net>)>,
+    pub(crate) needed: BTreeMap<Vni, (Arc<Topology>, Arc<Net>)>,
     /// Networks of which only those addresses matter here that floating IPs stand for.
     pub(crate) targets: BTreeMap<Vni, (Arc<Net>, BTreeSet<IpAddr>)>,
     /// Whose the ports are.
@@ -50,7 +50,7 @@ pub(crate) struct Plan {
     /// Ports that this program cannot read as they are wanted, and what is to be said of them.
     pub(crate) outdated: BTreeMap<Uuid, String>,
     site: Arc<Site>,
-    outlines: Outlines,
+    outlines: Topologies,
     /// By their ids.
     nets: BTreeMap<Uuid, Arc<Net>>,
     groups: Groups,
@@ -69,7 +69,7 @@ impl Plan {
             machines: BTreeSet::new(),
             outdated: BTreeMap::new(),
             site: Arc::new(site),
-            outlines: Outlines::default(),
+            outlines: Topologies::default(),
             nets: BTreeMap::new(),
             groups: Groups::default(),
             sets: Sets::new(),
@@ -116,9 +116,14 @@ impl Plan {
         &self.site.blocks
     }
 
-    fn nets(&self, outlines: &Outlines, site: &Arc<Site>, wanted: &Wanted) -> BTreeMap<Uuid, Arc<Net>> {
+    fn nets(
+        &self,
+        outlines: &Topologies,
+        site: &Arc<Site>,
+        wanted: &DesiredState,
+    ) -> BTreeMap<Uuid, Arc<Net>> {
         let none = Records::default();
-        let net = |(id, outline): (&Uuid, &Arc<Outline>)| {
+        let net = |(id, outline): (&Uuid, &Arc<Topology>)| {
             let known = self.outlines.all.get(id).is_some_and(|known| Arc::ptr_eq(known, outline));
             let is_framed = known && Arc::ptr_eq(site, &self.site);
             let source = wanted.ports.get(id).unwrap_or(&none);
@@ -128,13 +133,13 @@ impl Plan {
     }
 }
 
-impl photon_records::Plan<Wanted> for Plan {
-    fn next(&self, wanted: &Wanted) -> Self {
+impl photon_records::Plan<DesiredState> for Plan {
+    fn next(&self, wanted: &DesiredState) -> Self {
         let site = self.site.next(&wanted.hosts).map_or_else(|| Arc::clone(&self.site), Arc::new);
         let outlines = self.outlines.next(wanted);
         let nets = self.nets(&outlines, &site, wanted);
         let groups = self.groups.next(wanted);
-        let by_number = |(id, outline): (&Uuid, &Arc<Outline>)| {
+        let by_number = |(id, outline): (&Uuid, &Arc<Topology>)| {
             nets.get(id).map(|net| (outline.vni, (Arc::clone(outline), Arc::clone(net))))
         };
         let mut needed: BTreeMap<Vni, _> = outlines.all.iter().filter_map(by_number).collect();
@@ -179,7 +184,7 @@ impl photon_records::Plan<Wanted> for Plan {
 type Targets = BTreeMap<Vni, BTreeSet<IpAddr>>;
 
 /// The networks of ports here and those where their routes lead; and in others, the addresses that floating IPs there stand for.
-fn reached(nets: &BTreeMap<Vni, (Arc<Outline>, Arc<Net>)>, fabric: &Fabric) -> (BTreeSet<Vni>, Targets) {
+fn reached(nets: &BTreeMap<Vni, (Arc<Topology>, Arc<Net>)>, fabric: &Fabric) -> (BTreeSet<Vni>, Targets) {
     let own = nets.iter().filter(|(_, (_, net))| !net.plugs.is_empty()).map(|(vni, _)| *vni);
     let mut reached: BTreeSet<Vni> = own.collect();
     let network = |vni: &Vni| fabric.networks.get(vni);

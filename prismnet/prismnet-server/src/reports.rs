@@ -14,7 +14,7 @@ use crate::metadata::records::{FailureRecord, MachineRecord};
 const MESSAGE_CHARS_MAX: usize = 300;
 /// Most reasons that are told. With the ids of all ports that a machine may have, they fit into a record.
 const MESSAGES_MAX: usize = 200;
-const OTHERS: &str = "it does not work, as many others there; the machine's log says why";
+const OTHERS: &str = "it has failed, like many other ports there; the node's log says why";
 
 /// Where the machine tells how it is.
 #[derive(Debug)]

@@ -28,9 +28,9 @@ use crate::{
         neutron::{Neutron, OFFERS},
     },
     config::{Config, NeutronConfig, NodeConfig},
-    editor::{Editor, Known},
-    keeper,
+    editor::{AddressCache, Editor},
     metadata::{FlareDbMetadataStore, NAMESPACE, keys},
+    reconciler,
 };
 
 /// The PrismNET server.
@@ -72,11 +72,12 @@ impl Service for PrismNet {
         };
         let store = FlareDbMetadataStore::default();
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
-        let editor = Editor::new(store.clone(), Known::follow(&store));
+        let editor = Editor::new(store.clone(), AddressCache::follow(&store));
         let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
         let node = config.node.as_ref();
-        let witness =
-            node.map(|node| keeper::start(node, &config, &editor, verdicts.clone(), &context)).transpose()?;
+        let witness = node
+            .map(|node| reconciler::start(node, &config, &editor, verdicts.clone(), &context))
+            .transpose()?;
         let machine = config.node.as_ref().map(NodeConfig::machine).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);

@@ -1,7 +1,7 @@
 //! What guests ask the network itself: addresses by DHCP and router advertisements, names, and metadata.
 //!
 //! Each of them is decided by a pure function of who asks and what it says (`dhcp4`, `dhcp6`, `adverts`, `names`, `metadata`). Around these are ordinary
-//! sockets in a network namespace of the process's own ([`Room`]), where a peer's address says which port asks. Who that is, is in the [`Book`], which
+//! sockets in a network namespace of the process's own ([`ServiceNamespace`]), where a peer's address says which port asks. Who that is, is in the [`GuestDirectory`], which
 //! the keeper writes. Nothing is remembered about guests, so a process that begins anew goes on at once.
 //!
 //! # What it refuses to do
@@ -9,18 +9,18 @@
 //! the name servers and the S3 that the configuration names. What PlasmaVMC knows of them, each is told of itself alone.
 
 mod adverts;
-mod book;
+mod concurrency_limit;
+mod context;
 mod datagrams;
 mod dhcp4;
 mod dhcp6;
+mod directory;
 mod hosts;
 mod identity;
 mod instances;
 mod lookups;
 mod metadata;
 mod names;
-mod places;
-mod reception;
 mod resolvers;
 mod s3;
 mod slow_path;
@@ -40,10 +40,10 @@ use photon_runtime::{Context, StartError, Tasks};
 use tokio::{net::TcpStream, sync::watch};
 
 pub(crate) use self::{
-    book::{Book, Guest},
+    context::ServiceContext,
+    directory::{Guest, GuestDirectory},
     hosts::{domain, host},
     instances::Instances,
-    reception::Reception,
 };
 use self::{
     lookups::Lookups,
@@ -51,7 +51,7 @@ use self::{
     resolvers::Resolvers,
     sockets::{Sockets, datagrams_of, streams_of},
 };
-use crate::{config::NodeConfig, devices::Room, editor::Editor};
+use crate::{config::NodeConfig, devices::ServiceNamespace, editor::Editor};
 
 /// Where guests ask, as `prismnet_fabric::SERVICES` has it.
 const OWN: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
@@ -69,8 +69,8 @@ struct Reply {
 
 /// What everybody has that answers guests.
 #[derive(Clone)]
-struct Desk {
-    reception: Reception,
+struct SharedState {
+    reception: ServiceContext,
     lookups: Arc<Lookups>,
     metadata: Arc<Metadata>,
     instances: Arc<Instances>,
@@ -82,40 +82,45 @@ struct Desk {
 /// # Errors
 /// When the process cannot have sockets there.
 pub(crate) fn start(
-    room: &Room,
-    books: watch::Receiver<Arc<Book>>,
+    room: &ServiceNamespace,
+    books: watch::Receiver<Arc<GuestDirectory>>,
     node: &NodeConfig,
     instances: Instances,
     editor: &Editor,
     context: &Context,
 ) -> Result<(), StartError> {
-    let reception = Reception::new(books, &context.metrics);
+    let reception = ServiceContext::new(books, &context.metrics);
     slow_path::start(room, &reception, editor, &context.tasks)?;
     listen(room, reception, node, instances, &context.tasks)
 }
 
 /// Opens the sockets of DHCP, DNS, metadata and S3.
 pub(crate) fn listen(
-    room: &Room,
-    reception: Reception,
+    room: &ServiceNamespace,
+    reception: ServiceContext,
     node: &NodeConfig,
     instances: Instances,
     tasks: &Tasks,
 ) -> Result<(), StartError> {
     let lookups = Lookups::new(reception.clone(), Resolvers::new(node.resolvers.clone()), node.zones);
     let metadata = Arc::new(Metadata::new(rand::random()));
-    let desk =
-        Desk { reception, lookups: Arc::new(lookups), metadata, instances: Arc::new(instances), s3: node.s3 };
+    let runner = SharedState {
+        reception,
+        lookups: Arc::new(lookups),
+        metadata,
+        instances: Arc::new(instances),
+        s3: node.s3,
+    };
     for ip in [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)] {
         match room.visit(|| Ok(Sockets::open(ip)))? {
-            Ok(sockets) => desk.serve(sockets, tasks)?,
-            Err(error) => tracing::warn!(%error, %ip, "guests are not answered by all addresses"),
+            Ok(sockets) => runner.serve(sockets, tasks)?,
+            Err(error) => tracing::warn!(%error, %ip, "guest services are unavailable at some addresses"),
         }
     }
     Ok(())
 }
 
-impl Desk {
+impl SharedState {
     /// Answers what comes to the sockets of one family, until the process ends.
     fn serve(&self, sockets: Sockets, tasks: &Tasks) -> io::Result<()> {
         let reception = &self.reception;
@@ -124,13 +129,13 @@ impl Desk {
         spawn(tasks, "DHCP", served);
         let served = Arc::clone(&self.lookups).serve(datagrams_of(sockets.names)?);
         spawn(tasks, "names", served);
-        let desk = self.clone();
-        let talk = move |stream, interface, guest| desk.clone().look_up(stream, interface, guest);
+        let runner = self.clone();
+        let talk = move |stream, interface, guest| runner.clone().look_up(stream, interface, guest);
         let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), streams::SHORT, talk);
         spawn(tasks, "long names", talks);
-        let desk = self.clone();
+        let runner = self.clone();
         let talk = move |stream, _interface, guest| {
-            let Desk { reception, metadata, instances, .. } = desk.clone();
+            let SharedState { reception, metadata, instances, .. } = runner.clone();
             streams::tell(stream, guest, metadata, instances, reception)
         };
         let talks = streams::accept(streams_of(sockets.metadata)?, reception.clone(), streams::SHORT, talk);

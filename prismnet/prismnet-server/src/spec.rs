@@ -27,7 +27,7 @@ pub(crate) use self::{
     group::group,
     limits::limits,
     network::{MTU_OF_IPV6, carries, fitting_mtu, network},
-    port::{GROUPS_MAX, Wish, groups, new_port, port, wishes},
+    port::{AddressRequest, GROUPS_MAX, groups, new_port, port, wishes},
     router::{ensure_same_address, floating_ip, router},
     rule::{Named, remote, rule},
     subnet::subnet,
@@ -83,7 +83,7 @@ pub(crate) fn address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_one);
-    address.ok_or_else(|| Invalid::new(field, quoted(text), "the IP address of a machine, such as 10.0.0.5"))
+    address.ok_or_else(|| Invalid::new(field, quoted(text), "the IP address of a node, such as 10.0.0.5"))
 }
 
 /// The same, if one is given.
@@ -116,7 +116,7 @@ fn prefix(field: &str, text: &str) -> Result<IpNet, Invalid> {
 fn name(wanted: Option<&str>, before: String) -> Result<String, Invalid> {
     match wanted {
         Some(wanted) if Uuid::try_parse(wanted).is_ok() => {
-            Err(Invalid::new("name", quoted(wanted), "a name that is not written like an id"))
+            Err(Invalid::new("name", quoted(wanted), "a name that does not look like an id"))
         }
         _ => text("name", wanted, before),
     }

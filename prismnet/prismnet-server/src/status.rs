@@ -13,8 +13,8 @@ use crate::{
     },
 };
 
-const ABSENT: &str = "it is plugged in there, and the machine is not there";
-const OLDER: &str = "the machine does not work by the last change yet";
+const ABSENT: &str = "it is plugged in on this node, which is down";
+const OLDER: &str = "this node has not applied the latest change yet";
 
 /// What all machines are, by their names.
 pub(crate) type MachineRecords = BTreeMap<String, MachineRecord>;
@@ -35,7 +35,7 @@ pub(crate) struct Subject<'a> {
 
 /// How a port does, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum PortHealth {
     /// It does not work somewhere, or is not to work.
     Down,
     /// Some machines do not work by the last change yet.
@@ -53,7 +53,7 @@ pub(crate) struct Finding {
 }
 
 /// How a port does at a machine, and why.
-type Reason<'a> = (Standing, &'a str);
+type Reason<'a> = (PortHealth, &'a str);
 
 impl<'a> Subject<'a> {
     pub(crate) fn new(port: &'a Stored<PortRecord>, network: &Stored<NetworkRecord>) -> Self {
@@ -69,9 +69,9 @@ impl<'a> Subject<'a> {
     }
 
     /// How it does altogether.
-    pub(crate) fn standing(self, machines: &MachineRecords) -> Standing {
+    pub(crate) fn standing(self, machines: &MachineRecords) -> PortHealth {
         // Where there are no machines, nothing is wrong with what is on all of them.
-        let without_machines = if self.unwanted().is_some() { Standing::Down } else { Standing::Well };
+        let without_machines = if self.unwanted().is_some() { PortHealth::Down } else { PortHealth::Well };
         self.reasons(machines).map(|(_, (standing, _))| standing).min().unwrap_or(without_machines)
     }
 
@@ -82,7 +82,7 @@ impl<'a> Subject<'a> {
             found.entry(reason).or_default().push(name.to_owned());
         }
         let findings = found.into_iter().map(|((standing, message), machines)| Finding {
-            is_well: standing == Standing::Well,
+            is_well: standing == PortHealth::Well,
             message: message.to_owned(),
             machines,
         });
@@ -91,24 +91,24 @@ impl<'a> Subject<'a> {
 
     /// What each machine that counts makes of it, by its name.
     fn reasons(self, machines: &'a MachineRecords) -> impl Iterator<Item = (&'a str, Reason<'a>)> {
-        let unwanted: Option<Reason<'a>> = self.unwanted().map(|why| (Standing::Down, why));
+        let unwanted: Option<Reason<'a>> = self.unwanted().map(|why| (PortHealth::Down, why));
         let there = machines
             .iter()
             .map(move |(name, machine)| (name.as_str(), unwanted.unwrap_or_else(|| self.at(name, machine))));
         // It may be plugged in at a machine that is dead, or was never there.
         let absent = self.machine.filter(|name| !machines.contains_key(*name));
-        there.chain(absent.map(|name| (name, unwanted.unwrap_or((Standing::Down, ABSENT)))))
+        there.chain(absent.map(|name| (name, unwanted.unwrap_or((PortHealth::Down, ABSENT)))))
     }
 
     /// What a machine makes of it if it is wanted.
     fn at(self, name: &str, machine: &'a MachineRecord) -> Reason<'a> {
         let failure = machine.failures.iter().find(|failure| failure.ports.contains(&self.port));
         match (failure, self.machine) {
-            _ if machine.version < self.version => (Standing::Behind, OLDER),
-            (Some(failure), _) => (Standing::Down, failure.message.as_str()),
-            (None, None) => (Standing::Well, "routers, floating IPs and load balancers are on all machines"),
-            (None, Some(place)) if place == name => (Standing::Well, "it is plugged in there"),
-            (None, Some(_)) => (Standing::Well, "the machine sends it packets"),
+            _ if machine.version < self.version => (PortHealth::Behind, OLDER),
+            (Some(failure), _) => (PortHealth::Down, failure.message.as_str()),
+            (None, None) => (PortHealth::Well, "routers, floating IPs and load balancers are on all nodes"),
+            (None, Some(place)) if place == name => (PortHealth::Well, "it is plugged in there"),
+            (None, Some(_)) => (PortHealth::Well, "the node sends it packets"),
         }
     }
 
@@ -119,7 +119,7 @@ impl<'a> Subject<'a> {
         } else if !self.is_enabled {
             Some("it is disabled")
         } else if self.machine.is_none() && !self.is_everywhere {
-            Some("it is plugged in nowhere")
+            Some("it is not plugged in")
         } else {
             None
         }
@@ -206,13 +206,13 @@ mod tests {
         let expected = [
             (false, OLDER, "c".to_owned()),
             (true, "it is plugged in there", "b".to_owned()),
-            (true, "the machine sends it packets", "a d".to_owned()),
+            (true, "the node sends it packets", "a d".to_owned()),
         ];
         assert_eq!(said(&findings), expected);
-        assert_eq!(subject.standing(&machines), Standing::Behind);
+        assert_eq!(subject.standing(&machines), PortHealth::Behind);
 
         machines.remove("c");
-        assert_eq!(subject.standing(&machines), Standing::Well);
+        assert_eq!(subject.standing(&machines), PortHealth::Well);
         let failure =
             FailureRecord { message: "there is no such namespace".to_owned(), ports: [port.id].into() };
         machines.get_mut("b").unwrap().failures.push(failure);
@@ -221,7 +221,7 @@ mod tests {
         machines.remove("b");
         let findings = subject.findings(&machines);
         assert_eq!(said(&findings)[0], (false, ABSENT, "b".to_owned()));
-        assert_eq!(subject.standing(&machines), Standing::Down);
+        assert_eq!(subject.standing(&machines), PortHealth::Down);
     }
 
     #[test]
@@ -233,7 +233,7 @@ mod tests {
             Subject::new(&port, &network).findings(&machines).remove(0).message
         };
         assert_eq!(why(|_, _| {}), OLDER);
-        assert_eq!(why(|_, port| port.binding = None), "it is plugged in nowhere");
+        assert_eq!(why(|_, port| port.binding = None), "it is not plugged in");
         assert_eq!(why(|_, port| port.is_enabled = false), "it is disabled");
         assert_eq!(why(|network, _| network.is_enabled = false), "its network is disabled");
     }
@@ -246,9 +246,9 @@ mod tests {
             Subject::new(port, &network).standing(machines)
         };
         let none = MachineRecords::new();
-        assert_eq!(standing(&port, &none), Standing::Down);
+        assert_eq!(standing(&port, &none), PortHealth::Down);
         owners::INTERFACE.clone_into(&mut port.record.device_owner);
-        assert_eq!(standing(&port, &none), Standing::Well);
-        assert_eq!(standing(&port, &machines([("a", 4), ("b", 3)])), Standing::Behind);
+        assert_eq!(standing(&port, &none), PortHealth::Well);
+        assert_eq!(standing(&port, &machines([("a", 4), ("b", 3)])), PortHealth::Behind);
     }
 }

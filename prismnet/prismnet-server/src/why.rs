@@ -1,16 +1,16 @@
 //! Whether somebody reaches somebody else in the networks, and what stops it. Pure.
 //!
 //! A packet is put to the same [`Fabric`](prismnet_fabric::Fabric) that machines handle packets by, made of the same records by the same code. So
-//! the answer is that of the machines, and nothing is sent. Of whom the caller may not know, [`Sight`] does not know either. What the program itself says
+//! the answer is that of the machines, and nothing is sent. Of whom the caller may not know, [`TenantView`] does not know either. What the program itself says
 //! of a packet, `tried` puts into words.
 
-mod fate;
-mod gaps;
+mod blockers;
 mod hosts;
-mod obstacles;
-mod sight;
-mod tried;
-mod trip;
+mod missing_routes;
+mod probe;
+mod report;
+mod trace;
+mod view;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
@@ -18,13 +18,13 @@ use prismnet_fabric::{Hop, Vni};
 use uuid::Uuid;
 
 use self::{
-    obstacles::Obstacle,
-    trip::{Trip, add_stranger},
+    blockers::Blocker,
+    probe::{Probe, add_stranger},
 };
 pub(crate) use self::{
-    sight::Sight,
-    tried::{Next, Stage},
-    trip::Traffic,
+    probe::Traffic,
+    trace::{Next, Stage},
+    view::TenantView,
 };
 use crate::{
     editor::EditError,
@@ -63,7 +63,7 @@ pub(crate) enum Outcome {
 
 /// The answer to a question.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct Diagnosis {
     pub(crate) outcome: Outcome,
     /// In a sentence.
     pub(crate) message: String,
@@ -91,12 +91,12 @@ struct Ends {
     traffic: Traffic,
 }
 
-impl Sight {
+impl TenantView {
     /// Answers a question.
     ///
     /// # Errors
     /// When an address is that of several ports, or the question makes no sense.
-    pub(crate) fn why(&self, question: &Question) -> Result<Told, EditError> {
+    pub(crate) fn why(&self, question: &Question) -> Result<Diagnosis, EditError> {
         let Question { from, to, traffic } = *question;
         let beside = match to {
             End::Port(id) => self.wanted.network_of(id),
@@ -130,7 +130,7 @@ impl Sight {
         (sender, own): (Uuid, Option<IpAddr>),
         to: End,
         traffic: Traffic,
-    ) -> Result<Told, EditError> {
+    ) -> Result<Diagnosis, EditError> {
         let port = self.found(sender)?;
         let (named, called, targets) = match to {
             End::Port(id) => (Some(id), self.port_name(id), self.targets(id)?),
@@ -138,7 +138,7 @@ impl Sight {
             End::Host => (None, "host".to_owned(), self.node_of(sender).into_iter().collect()),
         };
         if named == Some(sender) || port.addresses.iter().any(|own| to == End::Address(own.address)) {
-            return Err(Invalid::new("to", called, "somebody else than in from").into());
+            return Err(Invalid::new("to", called, "an endpoint other than from").into());
         }
         let ends = Ends { from: self.port_name(sender), to: called, traffic };
         if let Some(obstacle) = self.standing(sender).or_else(|| self.standing(named?)) {
@@ -148,21 +148,21 @@ impl Sight {
             let mut addresses = port.addresses.iter().map(|own| own.address);
             let is_like = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
             let from = own.map_or_else(|| addresses.find(is_like), |own| Some(own).filter(is_like))?;
-            Trip::new(&self.with_strangers(to), sender, (from, to), traffic)
+            Probe::new(&self.with_strangers(to), sender, (from, to), traffic)
         });
-        let trips: Vec<Trip> = trips.collect();
+        let trips: Vec<Probe> = trips.collect();
         let connected = trips.iter().find(|trip| named.is_some() && trip.receiver() == named);
         match connected.or_else(|| trips.first()) {
             Some(trip) => Ok(self.told(trip, self.fate(trip, named), &ends)),
             None => {
-                let why = "one of them has no address of IPv4, and the other one none of IPv6";
-                Ok(ends.stopped(Obstacle::new(why, &[])))
+                let why = "one has only IPv4 addresses, and the other only IPv6";
+                Ok(ends.stopped(Blocker::new(why, &[])))
             }
         }
     }
 
     /// From an address outside.
-    fn sent_from_outside(&self, address: IpAddr, to: End, traffic: Traffic) -> Result<Told, EditError> {
+    fn sent_from_outside(&self, address: IpAddr, to: End, traffic: Traffic) -> Result<Diagnosis, EditError> {
         let (id, typed) = self.receiver(to)?;
         let name = self.port_name(id);
         let called = typed.map_or_else(|| name.clone(), |typed| typed.to_string());
@@ -174,10 +174,10 @@ impl Sight {
         ways.retain(|(_, way)| way.is_ipv4() == address.is_ipv4() && typed.is_none_or(|typed| typed == *way));
         let Some((vni, way)) = ways.first().copied() else {
             let why = match typed {
-                Some(typed) => format!("outside, nobody knows port {name} by the address {typed}"),
+                Some(typed) => format!("port {name} is not reachable from outside at the address {typed}"),
                 None => format!("port {name} has no floating IP"),
             };
-            return Ok(ends.stopped(Obstacle::new(why, &["floating-ip", "create", "--port", &name])));
+            return Ok(ends.stopped(Blocker::new(why, &["floating-ip", "create", "--port", &name])));
         };
         if let Some(obstacle) = self.network(vni).and_then(|(network, _)| self.dead_end(network)) {
             return Ok(ends.stopped(obstacle));
@@ -185,14 +185,14 @@ impl Sight {
         let mut fabric = self.fabric.clone();
         let network = fabric.networks.get_mut(&vni);
         let stranger = network.map(|network| add_stranger(network, vni, BTreeSet::from([address])));
-        let trip = stranger.and_then(|stranger| Trip::new(&fabric, stranger, (address, way), traffic));
+        let trip = stranger.and_then(|stranger| Probe::new(&fabric, stranger, (address, way), traffic));
         let trip = trip.ok_or_else(|| missing(id))?;
         Ok(self.told(&trip, self.fate(&trip, Some(id)), &ends))
     }
 
     /// The port that somebody outside the networks is asked to reach, and the address that it was named by.
     fn receiver(&self, to: End) -> Result<(Uuid, Option<IpAddr>), EditError> {
-        let accepted = "a port of the project, since nobody in it has the address in from";
+        let accepted = "a port of the project, because the address in from belongs to none of its ports";
         match to {
             End::Port(id) => Ok((id, None)),
             End::Address(to) => {

@@ -8,11 +8,11 @@ mod chainfire;
 mod dns;
 mod echo;
 mod etcd;
-mod figures;
 mod flaredb;
 mod load;
 mod networks;
 mod plasmavmc;
+mod results;
 mod s3;
 mod start;
 mod udp;
@@ -25,7 +25,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use nix::sched::{CloneFlags, unshare};
 
-use self::figures::{Row, Side, Usage, print};
+use self::results::{Row, Side, Usage, print};
 pub(crate) use self::{
     balancing::{Speech, envoy, start_proxy},
     echo::echo,

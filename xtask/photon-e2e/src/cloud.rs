@@ -29,7 +29,7 @@ use crate::{
     etcd::Certificates,
     ports,
     process::Process,
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 /// How long a process may take from its start until it is ready.
@@ -439,7 +439,7 @@ fn photon<A: AsRef<std::ffi::OsStr>>(layout: &layout::Layout, arguments: &[A]) -
 }
 
 async fn until_ready(process: &mut Process, admin_port: u16) -> Result<()> {
-    let patience = Patience::new("it to be ready", READY_AT_MOST);
+    let patience = Timeout::new("it to be ready", READY_AT_MOST);
     while let Err(doubt) = readiness(admin_port).await {
         if let Some(status) = process.ended()? {
             bail!("it ended with {status}");

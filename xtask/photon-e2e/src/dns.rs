@@ -48,12 +48,12 @@ impl Query {
 
 /// A socket that asks one server.
 #[derive(Debug)]
-pub(crate) struct Asker {
+pub(crate) struct DnsClient {
     socket: UdpSocket,
     id: u16,
 }
 
-impl Asker {
+impl DnsClient {
     /// Asks the server on this loopback port and waits at most `timeout` for each answer.
     ///
     /// # Errors
@@ -93,7 +93,7 @@ impl Asking {
         let stop = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&stop);
         let task = tokio::task::spawn_blocking(move || {
-            let mut asker = Asker::new(port, budget::deadline(Duration::from_secs(1)))?;
+            let mut asker = DnsClient::new(port, budget::deadline(Duration::from_secs(1)))?;
             let mut answers = 0;
             while !seen.load(Ordering::Relaxed) {
                 let answer = asker.ask(&question)?;

@@ -15,7 +15,7 @@ use testcontainers::bollard;
 
 use crate::{
     process::Process,
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 const READY_AT_MOST: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ impl Docker {
         ];
         let daemon = Process::start("unshare", &words, &folder.join("dockerd.log"))?;
         let mut docker = Self { host, daemon };
-        let patience = Patience::new("the Docker daemon", READY_AT_MOST);
+        let patience = Timeout::new("the Docker daemon", READY_AT_MOST);
         while docker.ping().await.is_err() {
             if let Some(status) = docker.daemon.ended()? {
                 bail!("the Docker daemon ended with {status}: {}", docker.daemon.last_words());

@@ -22,7 +22,7 @@ use nix::{
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
 use self::chainfire::ClientPort;
-use crate::{ports, process::Process, wait::Patience};
+use crate::{ports, process::Process, wait::Timeout};
 
 const LEADER_AT_MOST: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -291,7 +291,7 @@ fn trusting(certificates: Option<&Certificates>) -> Result<ClientTls> {
 /// # Errors
 /// When nobody leads in time.
 pub(crate) async fn leader_of(credentials: &ClientTls, urls: &[String]) -> Result<String> {
-    let patience = Patience::new("a leader", LEADER_AT_MOST);
+    let patience = Timeout::new("a leader", LEADER_AT_MOST);
     loop {
         if let Some(leader) = leader_now(credentials, urls).await {
             return Ok(leader);

@@ -44,7 +44,7 @@ use self::{
     subject::{Load as _, Subject},
     v3::{Chainfire, Etcd, V3},
 };
-use crate::apart::Apart;
+use crate::isolated::Isolated;
 
 /// From so many seconds on, faults last as long as they can, the first of each kind.
 const LONG_S: u64 = 150;
@@ -271,8 +271,8 @@ pub(crate) enum Work {
 }
 
 /// Does it in a thread with namespaces of its own, for callers that live in the machine's.
-pub(crate) fn apart(work: Work, seed: u64, folder: PathBuf) -> Apart<Report> {
-    Apart::start(move || async move {
+pub(crate) fn apart(work: Work, seed: u64, folder: PathBuf) -> Isolated<Report> {
+    Isolated::start(move || async move {
         let mut report = Report::default();
         work.done(seed, &folder, &mut report).await?;
         Ok(report)

@@ -4,19 +4,19 @@
 //! a temporary folder on free loopback ports, and waits on conditions, never on time. The seed is printed, and the
 //! same seed makes the same choices again. Ctrl-C drops whatever is under way, and with it every process.
 
-mod apart;
 mod bench;
 mod budget;
+mod bulk_load;
 mod cloud;
 mod dns;
 mod docker;
 mod etcd;
 mod faults;
-mod filling;
 mod gossip;
+mod isolated;
 mod member;
 mod namespace;
-mod plants;
+mod planted_bugs;
 mod ports;
 mod process;
 mod report;
@@ -52,7 +52,7 @@ enum Verb {
     #[command(subcommand)]
     Bench(bench::Bench),
     /// See whether planted bugs are found; `cargo xtask e2e --plant` builds them.
-    Planted(plants::Options),
+    Planted(planted_bugs::Options),
     /// Load a DNS server from one core; a part of the DNS benchmark.
     #[command(hide = true)]
     DnsBlast(bench::Blast),
@@ -70,7 +70,7 @@ enum Verb {
     Containers(scenarios::containers::Options),
     /// Move records until a step, and be killed there; a part of the scenarios.
     #[command(hide = true)]
-    Migrator(Box<scenarios::migration::victim::Options>),
+    Migrator(Box<scenarios::migration::crash_point::Options>),
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a run looks for this line")]
@@ -102,7 +102,7 @@ fn run(verb: Verb) -> Result<ExitCode> {
         Verb::Containers(options) => {
             until_interrupted(async { scenarios::containers::run(options).await.map(|()| ExitCode::SUCCESS) })
         }
-        Verb::Migrator(options) => until_interrupted(scenarios::migration::victim::run(*options)),
+        Verb::Migrator(options) => until_interrupted(scenarios::migration::crash_point::run(*options)),
         Verb::Bench(bench) => {
             // Threads inherit the network namespace of the one that starts them, so it comes before the runtime.
             bench::enter_namespace(&bench)?;
@@ -121,7 +121,7 @@ fn run(verb: Verb) -> Result<ExitCode> {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Embedded, options))
         }
-        Verb::Planted(options) => plants::run(&options),
+        Verb::Planted(options) => planted_bugs::run(&options),
         Verb::Run(run::Options { what: Some(run::What::Gossip(options)), .. }) => {
             faults::enter()?;
             until_interrupted(gossip::run(options))

@@ -33,7 +33,7 @@ impl Namespace {
     /// When there is none of this name.
     pub(crate) fn named(name: &str) -> Result<Self> {
         let file = File::open(Path::new(NAMED).join(name));
-        Ok(Self(file.with_context(|| format!("there is no network namespace {name}"))?))
+        Ok(Self(file.with_context(|| format!("there is not a network namespace {name}"))?))
     }
 
     /// Does something on a thread that has entered the namespace, and ends.

@@ -2,7 +2,6 @@
 
 mod balancing;
 pub(crate) mod catalog;
-mod computer;
 mod conformance;
 pub(crate) mod containers;
 mod day_two;
@@ -43,6 +42,7 @@ mod signatures;
 mod suites;
 mod syscalls;
 mod systems;
+mod test_vm;
 mod typed;
 mod up;
 mod writers;

@@ -45,13 +45,13 @@ fn in_vain(what: &str, at_most: Duration) -> Error {
 
 /// The time that a condition has, for loops of their own.
 #[derive(Debug)]
-pub(crate) struct Patience<'a> {
+pub(crate) struct Timeout<'a> {
     what: &'a str,
     at_most: Duration,
     started: Instant,
 }
 
-impl<'a> Patience<'a> {
+impl<'a> Timeout<'a> {
     /// Starts now.
     pub(crate) fn new(what: &'a str, at_most: Duration) -> Self {
         Self { what, at_most: budget::deadline(at_most), started: Instant::now() }

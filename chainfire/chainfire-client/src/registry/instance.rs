@@ -49,7 +49,7 @@ pub enum Health {
 /// A record that is no instance's.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
-    #[error("it is no JSON of an instance")]
+    #[error("it is not a valid instance record")]
     Json(#[from] serde_json::Error),
     #[error("it names another instance than its key")]
     Misplaced,
@@ -106,7 +106,7 @@ impl Instance {
         serde_json::to_vec(self).map_err(|error| Error::Invalid {
             field: "instance",
             found: error.to_string(),
-            accepted: "what JSON can hold".to_owned(),
+            accepted: "a value that JSON can represent".to_owned(),
         })
     }
 

@@ -68,7 +68,7 @@ impl Resolver {
             if begun.elapsed() > Duration::from_secs(60) {
                 failures = 0;
             }
-            tracing::warn!(%error, service = self.service, "a service's instances are read anew");
+            tracing::warn!(%error, service = self.service, "reloading a service's instances");
             sleep(pause(failures, rand::random())).await;
             failures = failures.saturating_add(1);
         }

@@ -4,7 +4,7 @@ use chainfire_client::{Client, ClientConfig, Error, Tls, User};
 use chainfire_proto::etcdserverpb::{PutRequest, RangeRequest};
 use photon_runtime::ClientTls;
 
-use crate::cloud::{Cloud, PATIENCE, Running};
+use crate::cloud::{Cloud, Running, TIMEOUT};
 
 /// How to reach these nodes with these credentials, patiently.
 pub(crate) fn config(nodes: &[Running], credentials: ClientTls) -> ClientConfig {
@@ -12,7 +12,7 @@ pub(crate) fn config(nodes: &[Running], credentials: ClientTls) -> ClientConfig 
     ClientConfig {
         endpoints: nodes.iter().map(|node| format!("https://{}", node.config.client.listen)).collect(),
         tls: Some(tls),
-        request_timeout: PATIENCE,
+        request_timeout: TIMEOUT,
         ..ClientConfig::default()
     }
 }

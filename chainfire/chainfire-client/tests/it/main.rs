@@ -3,9 +3,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-#[allow(dead_code, reason = "the servers' own tests need more of it")]
-#[path = "../../../../flaredb/flaredb-node/tests/support/authority.rs"]
-mod authority;
 mod calls;
 #[allow(dead_code, reason = "the server's own tests need more of it")]
 #[path = "../../../chainfire-server/tests/it/cloud.rs"]

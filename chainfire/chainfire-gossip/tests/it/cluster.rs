@@ -20,7 +20,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// Longer than any machine needs; a test that works never waits so long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Running {
     id: u64,
@@ -87,7 +87,7 @@ impl Running {
         let seen = members.wait_for(|members| {
             members.iter().any(|member| member.identity.node == NodeId(id) && wanted(member))
         });
-        match tokio::time::timeout(PATIENCE, seen).await {
+        match tokio::time::timeout(TIMEOUT, seen).await {
             Ok(seen) => drop(seen.unwrap()),
             Err(_) => panic!(
                 "node {} does not see that of node {id}: {:?}",
@@ -155,7 +155,7 @@ async fn what_is_not_ours_is_counted_and_changes_nothing() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, counted).await.unwrap();
+    tokio::time::timeout(TIMEOUT, counted).await.unwrap();
     nodes[0].sees(2, Member::is_active).await;
 }
 
@@ -204,5 +204,5 @@ async fn node_answers_over_tcp_what_it_would_answer_over_udp() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, met).await.unwrap();
+    tokio::time::timeout(TIMEOUT, met).await.unwrap();
 }

@@ -1,7 +1,7 @@
 //! Whole clusters in simulated time: what the protocol promises, over many seeds.
 
 mod act;
-mod court;
+mod detector;
 mod net;
 mod node;
 mod report;

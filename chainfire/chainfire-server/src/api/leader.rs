@@ -16,10 +16,10 @@ use crate::status;
 /// How they say so.
 const REQUIRE_LEADER: &str = "hasleader";
 /// Streams end when there has been no leader for this long: to open them anew costs more than an election.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a leader is looked for that does what was asked; as etcd's.
-const LEADERS_PATIENCE: Duration = Duration::from_secs(7);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(7);
 /// Before one is asked again that did not.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -33,7 +33,7 @@ impl Api {
         if self.from == From::Peers {
             return ask(self.leader()?).await;
         }
-        let (mut leadership, deadline) = (self.leadership.clone(), Instant::now() + LEADERS_PATIENCE);
+        let (mut leadership, deadline) = (self.leadership.clone(), Instant::now() + LEADERS_TIMEOUT);
         loop {
             leadership.mark_unchanged();
             let asked = timeout_at(deadline, async { ask(self.leader()?).await });
@@ -77,7 +77,7 @@ impl NeededLeader {
             }
             let is_over = is_led.wait_for(|is_led| !is_led).await.is_err();
             let gone = *self.gone.get_or_insert_with(Instant::now);
-            if is_over || timeout_at(gone + PATIENCE, is_led.wait_for(|is_led| *is_led)).await.is_err() {
+            if is_over || timeout_at(gone + TIMEOUT, is_led.wait_for(|is_led| *is_led)).await.is_err() {
                 return status::refused(refusal::NO_LEADER);
             }
         }

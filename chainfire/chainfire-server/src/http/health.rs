@@ -50,7 +50,7 @@ pub(super) async fn health(State(source): State<Source>, RawQuery(query): RawQue
     let query = query.unwrap_or_default();
     let excluded: Vec<_> = values(&query, "exclude").collect();
     let is_serializable = values(&query, "serializable").next() == Some("true");
-    match trouble(&source.api, &excluded, is_serializable).await {
+    match problem(&source.api, &excluded, is_serializable).await {
         None => told(StatusCode::OK, &Health { health: "true", reason: String::new() }),
         Some(reason) => told(StatusCode::SERVICE_UNAVAILABLE, &Health { health: "false", reason }),
     }
@@ -88,7 +88,7 @@ fn told(code: StatusCode, health: &Health) -> Response {
 }
 
 /// What is wrong, in etcd's words where it has some.
-async fn trouble(api: &Api, excluded: &[&str], is_serializable: bool) -> Option<String> {
+async fn problem(api: &Api, excluded: &[&str], is_serializable: bool) -> Option<String> {
     if let Err(reason) = Check::Trust.made(api).await {
         return Some(reason);
     }

@@ -35,11 +35,11 @@ const NOT_IN_SYNC: Refusal = refusal(
 const UNHEALTHY: Refusal = refusal(Code::Unavailable, "etcdserver: unhealthy cluster");
 
 /// How long a learner that should have caught up already may take.
-const PROMOTE_PATIENCE: Duration = Duration::from_secs(3);
+const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a new node may take to be started and to catch up, a whole snapshot included.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(3_600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How long a node that led waits to hear who does.
-const SUCCESSOR_PATIENCE: Duration = Duration::from_secs(2);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a change is passed on again, where leadership has changed under it.
 const PASSES_MAX: usize = 3;
 
@@ -134,7 +134,7 @@ impl Api {
     async fn another_leads(&self) -> Result<(), Status> {
         let mut leadership = self.leadership.clone();
         let known = leadership.wait_for(|known| known.role != Role::Leader && known.leader.is_some());
-        let known = timeout(SUCCESSOR_PATIENCE, known).await;
+        let known = timeout(SUCCESSOR_TIMEOUT, known).await;
         known.map(drop).map_err(|_late| status::refused(refusal::NO_LEADER))
     }
 
@@ -158,7 +158,7 @@ impl Api {
     fn promote_later(&self, id: u64) {
         let group = self.hosted.group.clone();
         let promotion = async move {
-            match promote(&group, id, CATCH_UP_PATIENCE).await {
+            match promote(&group, id, CATCH_UP_TIMEOUT).await {
                 Ok(()) => tracing::info!(id, "a member has caught up and votes"),
                 Err(error) => {
                     tracing::warn!(id, %error, "a member has no vote yet; see: etcdctl member promote");
@@ -174,7 +174,7 @@ impl Api {
         if let Err(status) =
             self.propose(Caller::default(), Proposal::ForgetMember(ForgetMember { id })).await
         {
-            tracing::warn!(id, %status, "the URLs of a member that was removed are not forgotten");
+            tracing::warn!(id, %status, "could not delete the URLs of a removed member");
         }
         Ok(MemberRemoveResponse { header: Some(self.header_now()), members: self.members()? })
     }
@@ -195,7 +195,7 @@ impl Api {
         if member.voter {
             return Err(NOT_LEARNER.into());
         }
-        promote(&self.hosted.group, id, PROMOTE_PATIENCE).await.map_err(|error| match error {
+        promote(&self.hosted.group, id, PROMOTE_TIMEOUT).await.map_err(|error| match error {
             PromoteError::Change(error) => ChangeFailed::from(error),
             PromoteError::Behind { .. } => NOT_IN_SYNC.into(),
         })?;

@@ -19,8 +19,8 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::{
     api::{Api, NeededLeader},
+    locks::{LockQueue, Waiting},
     status,
-    turns::{Turn, Waiting},
 };
 
 /// The leader's key is missing in the request.
@@ -37,9 +37,9 @@ const fn refusal(words: &'static str) -> Refusal {
     Refusal { code: Code::Unknown as i32, message: Cow::Borrowed(words) }
 }
 
-fn turn_of(leader: Option<LeaderKey>) -> Result<Turn, Status> {
+fn turn_of(leader: Option<LeaderKey>) -> Result<LockQueue, Status> {
     let leader = leader.ok_or_else(|| status::refused(NO_LEADER_KEY))?;
-    Ok(Turn { key: leader.key, revision: leader.rev, lease: leader.lease, is_new: false })
+    Ok(LockQueue { key: leader.key, revision: leader.rev, lease: leader.lease, is_new: false })
 }
 
 #[tonic::async_trait]

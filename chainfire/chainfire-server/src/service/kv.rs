@@ -1,8 +1,8 @@
 //! `KV`: reads at any node, and writes that go to the leader by themselves.
 
 mod compactor;
+mod garbage_collection;
 mod parts;
-mod upkeep;
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use chainfire_store::{
 use tokio::time::interval;
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::upkeep::keep;
+pub(crate) use self::garbage_collection::keep;
 use crate::{
     api::Api,
     status::{self, unexpected},

@@ -156,7 +156,7 @@ impl Api {
             return Err(status::refused(refusal::NO_LEADER));
         }
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..LeaseTimeToLiveResponse::default() };
-        let left = self.keeper.left(self, id).map_err(status::unreadable)?;
+        let left = self.lease_expiry.left(self, id).map_err(status::unreadable)?;
         if let Some(left) = left.ok_or_else(|| status::refused(refusal::NO_LEADER))? {
             response.ttl = i64::try_from(left.left.as_secs()).unwrap_or(i64::MAX);
             response.granted_ttl = left.ttl_s;
@@ -170,7 +170,7 @@ impl Api {
         let ttl = self.by_leader(move |leader| async move {
             match leader {
                 Some(leader) => ask(leader, id).await,
-                None => self.keeper.keep_alive(self, id).await,
+                None => self.lease_expiry.keep_alive(self, id).await,
             }
         });
         let ttl = ttl.await?;

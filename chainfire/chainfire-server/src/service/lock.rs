@@ -8,7 +8,7 @@ use chainfire_proto::{
 use chainfire_store::internal::{command::Request as Proposal, outcome::Outcome};
 use tonic::{Request, Response, Status};
 
-use crate::{api::Api, status::unexpected, turns::Waiting};
+use crate::{api::Api, locks::Waiting, status::unexpected};
 
 #[tonic::async_trait]
 impl Lock for Api {

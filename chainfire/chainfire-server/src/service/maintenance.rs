@@ -20,7 +20,7 @@ use flaredb_raft::{ChangeError, GroupStatus};
 use futures::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
-use super::saving;
+use super::snapshot_stream;
 use crate::{
     api::{Api, refusal},
     node::SNAPSHOTS_MAX,
@@ -132,8 +132,8 @@ impl Maintenance for Api {
         let scratch = self.scratch().map_err(|error| status::storage(&error))?;
         let view = self.store.region().snapshot().map_err(|error| status::unreadable(error.into()))?;
         let header = self.header_now();
-        let pieces = saving::pieces(view, scratch, place).map(move |piece| {
-            let saving::Piece { blob, remaining_bytes } = piece?;
+        let pieces = snapshot_stream::pieces(view, scratch, place).map(move |piece| {
+            let snapshot_stream::SnapshotChunk { blob, remaining_bytes } = piece?;
             Ok(SnapshotResponse {
                 header: Some(header),
                 remaining_bytes,

@@ -31,7 +31,7 @@ pub(super) struct Watcher {
 }
 
 /// An event that a watch wants: where it is among those of its revision.
-type Wanted = (Arc<Revision>, usize);
+type MatchedEvent = (Arc<Revision>, usize);
 
 impl Watcher {
     /// What was asked for, where the store is at `revision`.
@@ -81,7 +81,7 @@ impl Watcher {
         Ok(events)
     }
 
-    fn wanted(&mut self, batch: &Batch) -> Vec<Wanted> {
+    fn wanted(&mut self, batch: &Batch) -> Vec<MatchedEvent> {
         let new = batch.revisions.iter().filter(|revision| revision.revision >= self.next);
         let wanted = new.flat_map(|revision| {
             let events = revision.events.iter().enumerate();
@@ -121,7 +121,7 @@ impl Watcher {
 }
 
 /// Events with what was there before them, as many revisions as make a message, and the first one that is left.
-fn with_previous(store: &Store, wanted: &[Wanted]) -> Result<(Vec<Event>, Option<i64>), StoreError> {
+fn with_previous(store: &Store, wanted: &[MatchedEvent]) -> Result<(Vec<Event>, Option<i64>), StoreError> {
     let (mut events, mut bytes) = (Vec::new(), 0);
     for revision in wanted.chunk_by(|(one, _), (two, _)| one.revision == two.revision) {
         if bytes > messages::BYTES_MAX {

@@ -57,7 +57,7 @@ impl<F: Read + Seek> Reader<F> {
         let found =
             self.walk(root)?.find(|row| row.as_ref().map_or(true, |row| row.key == bucket.as_bytes()));
         let Some(Row { value, is_bucket, .. }) = found.transpose()? else { return Ok(None) };
-        let damaged = FileError::Page { page: root, what: "a bucket that is none" };
+        let damaged = FileError::Page { page: root, what: "an invalid bucket" };
         match u64_at(&value, 0).filter(|_| is_bucket && value.len() >= BUCKET_BYTES) {
             Some(0) => {
                 let inline = Page::decode(value.slice(BUCKET_BYTES..), root)?;
@@ -85,7 +85,7 @@ impl<F: Read + Seek> Reader<F> {
         let mut header = [0; HEADER_BYTES];
         self.file.read_exact(&mut header)?;
         let header = Header::decode(&header).filter(|header| header.number == number);
-        let taken = u64::from(header.ok_or_else(|| damaged("it says that it is another one"))?.overflow) + 1;
+        let taken = u64::from(header.ok_or_else(|| damaged("its page id does not match"))?.overflow) + 1;
         if taken > self.meta.pages - number || taken * page_bytes > bytes_max {
             return Err(damaged("it is too large"));
         }

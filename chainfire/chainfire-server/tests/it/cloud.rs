@@ -20,10 +20,10 @@ use photon_runtime::{
     ClientTls, OpenTls, Process, StartError, TlsConfig,
     pki::{self, Validity},
 };
+use photon_testkit::authority::Authority;
 use tonic::{Status, transport::Channel};
 
-use crate::authority::Authority;
-pub(crate) use crate::authority::{PATIENCE, wait_for};
+pub(crate) use photon_testkit::{TIMEOUT, wait_for};
 
 pub(crate) struct Cloud {
     authority: Authority,

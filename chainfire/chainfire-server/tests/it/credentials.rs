@@ -11,7 +11,7 @@ use tokio::{
 };
 use tonic::Code;
 
-use crate::cloud::{Cloud, PATIENCE, Running, free_address};
+use crate::cloud::{Cloud, Running, TIMEOUT, free_address};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcds_port_lets_in_whom_its_configuration_says() {
@@ -44,7 +44,7 @@ async fn takes_older(node: &Running) -> bool {
     let mut stream = TcpStream::connect(node.config.client.listen).await.unwrap();
     stream.write_all(&hello.concat()).await.unwrap();
     let mut answer = [0; 7];
-    timeout(PATIENCE, stream.read_exact(&mut answer)).await.unwrap().unwrap();
+    timeout(TIMEOUT, stream.read_exact(&mut answer)).await.unwrap().unwrap();
     match answer {
         // The handshake goes on.
         [22, ..] => true,

@@ -3,11 +3,11 @@
 use chainfire_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, StatusRequest};
 use chainfire_server::Config;
 use photon_runtime::OpenTls;
+use photon_testkit::disk::Disk;
 use tonic::Code;
 
 use crate::{
     cloud::{Cloud, Running, wait_for},
-    disk::Disk,
     http,
 };
 

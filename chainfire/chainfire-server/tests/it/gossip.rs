@@ -8,12 +8,10 @@ use chainfire_proto::v1::{
 };
 use chainfire_server::{Agent, GossipConfig, agent::AgentConfig};
 use photon_runtime::{ClientTls, OpenTls, Process, Role, Token, auth::add_token, client::BearerToken};
+use photon_testkit::monitoring;
 use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
-use crate::{
-    cloud::{Cloud, Running, free_address, wait_for},
-    monitoring,
-};
+use crate::cloud::{Cloud, Running, free_address, wait_for};
 
 type Asked = GossipClient<InterceptedService<Channel, BearerToken>>;
 

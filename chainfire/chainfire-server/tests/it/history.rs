@@ -125,7 +125,7 @@ async fn range_of_any_size_is_deleted_by_one_request() {
     let all = DeleteRangeRequest { key: "logs/".into(), range_end: "logs0".into(), prev_kv: false };
     let started = std::time::Instant::now();
     let deleted = node.kv().delete_range(all).await.unwrap().into_inner();
-    crate::budget::time("deleting the range", started.elapsed(), default_timeout);
+    photon_testkit::budget::time("deleting the range", started.elapsed(), default_timeout);
     assert_eq!(usize::try_from(deleted.deleted).unwrap(), KEYS);
     assert_eq!(node.range("log", "logu").await.unwrap().count, 1);
     node.stop().await;

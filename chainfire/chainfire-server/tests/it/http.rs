@@ -16,7 +16,7 @@ use tonic::{
 };
 
 use crate::{
-    cloud::{Cloud, PATIENCE, Running},
+    cloud::{Cloud, Running, TIMEOUT},
     users,
 };
 
@@ -37,7 +37,7 @@ async fn ask(address: SocketAddr, head: &str, body: &str, until: &str) -> String
         {
         }
     };
-    timeout(PATIENCE, reading).await.unwrap();
+    timeout(TIMEOUT, reading).await.unwrap();
     answer
 }
 
@@ -128,7 +128,7 @@ async fn next_code(stream: &mut BufReader<TcpStream>) -> String {
     let (mut code, mut length) = (String::new(), 0);
     loop {
         let mut line = String::new();
-        timeout(PATIENCE, stream.read_line(&mut line)).await.unwrap().unwrap();
+        timeout(TIMEOUT, stream.read_line(&mut line)).await.unwrap().unwrap();
         let line = line.trim_end().to_ascii_lowercase();
         match line.split_once(' ') {
             Some(("content-length:", found)) => length = found.parse().unwrap(),
@@ -242,7 +242,7 @@ async fn client_that_names_no_host_is_served() {
     // Of all frames, the first one of the request's own says what became of it.
     let kind = loop {
         let mut head = [0; 9];
-        timeout(PATIENCE, stream.read_exact(&mut head)).await.unwrap().unwrap();
+        timeout(TIMEOUT, stream.read_exact(&mut head)).await.unwrap().unwrap();
         let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
         stream.read_exact(&mut payload).await.unwrap();
         if head[8] == 1 && head[3] != 8 {
@@ -263,6 +263,6 @@ async fn connections_that_are_idle_do_not_hold_up_the_end() {
     idle.read_exact(&mut first).await.unwrap();
     assert_eq!(&first, b"HTTP/1.1 200");
     let silent = TcpStream::connect(node.config.client.listen).await.unwrap();
-    timeout(PATIENCE / 2, node.stop()).await.expect("the end");
+    timeout(TIMEOUT / 2, node.stop()).await.expect("the end");
     drop((idle, silent));
 }

@@ -7,32 +7,27 @@
 mod altered;
 mod audits;
 mod auth;
-#[path = "../../../../flaredb/flaredb-node/tests/support/authority.rs"]
-mod authority;
-#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod callers;
 mod cloud;
 mod credentials;
-#[path = "../../../../flaredb/flaredb-engine/tests/it/disk.rs"]
-mod disk;
 mod full_disk;
 mod gossip;
 mod history;
 mod http;
 mod kv;
 mod leases;
+mod locks;
 mod members;
-#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
-mod monitoring;
 mod nodes;
-#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
-mod program;
 mod secrets;
 mod sessions;
 mod snapshots;
 mod streams;
-mod turns;
 mod users;
 mod verbs;
 mod watches;
+
+#[test]
+fn completions_and_manual_are_generated() {
+    photon_testkit::program::check_completions_and_manual(env!("CARGO_BIN_EXE_chainfire"), "chainfire");
+}

@@ -15,7 +15,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tonic::Streaming;
 
 use crate::{
-    cloud::{Cloud, PATIENCE, Running},
+    cloud::{Cloud, Running, TIMEOUT},
     users::{auth, enable, token, with},
 };
 
@@ -39,7 +39,7 @@ fn open(create: WatchCreateRequest) -> impl Stream<Item = WatchRequest> {
 
 /// The next answer; `None`: the stream has ended.
 pub(crate) async fn next(answers: &mut Streaming<WatchResponse>) -> Option<WatchResponse> {
-    timeout(PATIENCE, answers.message()).await.unwrap().unwrap()
+    timeout(TIMEOUT, answers.message()).await.unwrap().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,7 +132,7 @@ async fn quiet_watch_is_told_how_far_it_is_with_each_interval_also_beside_writer
             }
         }
     };
-    timeout(PATIENCE, telling).await.expect("the watch is told how far it is");
+    timeout(TIMEOUT, telling).await.expect("the watch is told how far it is");
     node.stop().await;
 }
 

@@ -48,7 +48,7 @@ async fn user_with_a_password_is_known_to_every_verb() {
         assert!(code != 0 && printed.contains("invalid user ID or password"), "{verb}: {printed}");
     }
     let (code, printed) = chainfire(&cloud, &node, "members").await;
-    assert!(code == 64 && printed.contains("say who you are: --user"), "{code}: {printed}");
+    assert!(code == 64 && printed.contains("give credentials: --user"), "{code}: {printed}");
     node.stop().await;
 }
 
@@ -78,6 +78,6 @@ async fn members_are_added_with_an_id_for_the_configuration_and_removed_by_it() 
     let (code, printed) = chainfire(&cloud, &node, &format!("member remove {id}")).await;
     assert_eq!(code, 0, "{printed}");
     let (code, printed) = chainfire(&cloud, &node, &format!("member remove {id}")).await;
-    assert!(code == 64 && printed.contains("is no member; there are: 1"), "{printed}");
+    assert!(code == 64 && printed.contains("is not a member; members: 1"), "{printed}");
     node.stop().await;
 }

@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt as _, stream};
 use tokio::time::timeout;
 use tonic::Streaming;
 
-use crate::cloud::{Cloud, PATIENCE, Running};
+use crate::cloud::{Cloud, Running, TIMEOUT};
 
 fn asks(asked: Vec<Asked>) -> impl Stream<Item = WatchRequest> + Send + 'static {
     let asked = asked.into_iter().map(|asked| WatchRequest { request_union: Some(asked) });
@@ -24,7 +24,7 @@ async fn open(node: &Running, asked: Vec<Asked>) -> Streaming<WatchResponse> {
 }
 
 async fn next(answers: &mut Streaming<WatchResponse>) -> WatchResponse {
-    timeout(PATIENCE, answers.message()).await.unwrap().unwrap().unwrap()
+    timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap()
 }
 
 fn prefix(key: &str, end: &str) -> WatchCreateRequest {

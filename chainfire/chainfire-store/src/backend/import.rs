@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// No store has such a row.
-    #[error("a row of {} is not as etcd makes it: {what}", bucket.name())]
+    #[error("a row of {} is not in etcd's format: {what}", bucket.name())]
     Row {
         /// Where it is.
         bucket: Bucket,
@@ -293,7 +293,7 @@ fn too_many(what: &'static str, limit: usize) -> ImportError {
 
 fn name(bucket: Bucket, name: &Bytes) -> Result<String, ImportError> {
     String::from_utf8(name.to_vec())
-        .map_err(|_bytes| ImportError::Row { bucket, what: "its name is no text" })
+        .map_err(|_bytes| ImportError::Row { bucket, what: "its name is not UTF-8" })
 }
 
 fn role(work: &mut Work<'_, '_>, key: &Bytes, value: &Bytes) -> Result<(), ImportError> {

@@ -56,8 +56,7 @@ impl Sorter {
     fn spill(&mut self) -> io::Result<()> {
         let end = self.ends.last().copied().unwrap_or_default() + length(self.bytes);
         if end > self.scratch.bytes_max {
-            let words =
-                "the disk has no room for what must be sorted on it; free some, or save from another node";
+            let words = "not enough disk space for sorting; free some, or save from another node";
             return Err(io::Error::new(io::ErrorKind::StorageFull, words));
         }
         self.rows.sort_by_key(|(revision, _)| *revision);

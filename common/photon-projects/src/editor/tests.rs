@@ -13,11 +13,11 @@ use crate::{
     records::{TokenNameRecord, TokenRecord},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn editor() -> (TempDir, Editor) {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     (folder, Editor::new(Arc::new(store)))
 }
 
@@ -28,7 +28,7 @@ async fn until_known(projects: &Projects, token: &Token, owner: Option<Principal
             sleep(Duration::from_millis(5)).await;
         }
     };
-    assert!(timeout(PATIENCE, known).await.is_ok(), "in vain: {owner:?}");
+    assert!(timeout(TIMEOUT, known).await.is_ok(), "in vain: {owner:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +83,7 @@ async fn what_is_full_takes_no_more() {
     let full = metadata_store::encode(&CountRecord { count: PROJECTS.most }).unwrap();
     editor.0.create(PROJECTS.count, full).await.unwrap();
     let refused = editor.create_project("one-more").await.unwrap_err();
-    assert_eq!(refused.to_string(), "there are 10000 projects already, and no more are accepted");
+    assert_eq!(refused.to_string(), "the limit of 10000 projects is reached");
 }
 
 #[tokio::test(flavor = "multi_thread")]

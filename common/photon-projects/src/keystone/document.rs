@@ -36,7 +36,7 @@ pub(super) async fn version(Address(address): Address) -> Response {
 
 /// `POST /v2.0/tokens`
 pub(super) async fn gone() -> Refusal {
-    Refusal::new(StatusCode::GONE, "only version 3 of Keystone's API is spoken here; log in below /v3")
+    Refusal::new(StatusCode::GONE, "only version 3 of Keystone's API is supported; log in below /v3")
 }
 
 fn of_version(address: &str) -> Value {

@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 use super::*;
 use crate::{Editor, Grant, NAMESPACE, Project};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const OFFERS: [Offer; 2] = [
     Offer { kind: "load-balancer", path: "/load-balancer", version: None },
     Offer { kind: "network", path: "/network", version: Some("v2.0") },
@@ -34,7 +34,7 @@ struct Site {
 impl Site {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let store = Arc::new(EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap());
+        let store = Arc::new(EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap());
         let records = Editor::new(store.clone());
         let shop = records.create_project("shop").await.unwrap();
         let operator = records.create_token("ada", Grant::Admin).await.unwrap();
@@ -46,7 +46,7 @@ impl Site {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, known).await.unwrap();
+        timeout(TIMEOUT, known).await.unwrap();
         let authenticator = Authenticator::default().with(Some(Arc::new(projects.clone())));
         let keystone = Keystone::new(authenticator, projects, &OFFERS);
         Self { keystone, shop, operator, editor, _folder: folder }

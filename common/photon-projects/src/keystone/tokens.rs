@@ -78,11 +78,12 @@ pub(super) async fn create(
     address: Address,
     body: Bytes,
 ) -> Result<Response, Refusal> {
-    let malformed =
-        |error: serde_json::Error| Refusal::new(StatusCode::BAD_REQUEST, format!("it is no login: {error}"));
+    let malformed = |error: serde_json::Error| {
+        Refusal::new(StatusCode::BAD_REQUEST, format!("invalid login request: {error}"))
+    };
     let Request { auth } = serde_json::from_slice(&body).map_err(malformed)?;
     let accepted =
-        "log in with a token of photon's as the password, or as the secret of an application credential";
+        "log in with a PhotonCloud token as the password, or as the secret of an application credential";
     let (method, secret) = auth.identity.secret().ok_or_else(|| Refusal::unknown(accepted))?;
     let login = keystone.read(secret.trim())?;
     let login = keystone.choose(login, &auth.scope["project"]).await?;

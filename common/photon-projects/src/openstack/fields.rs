@@ -40,7 +40,7 @@ impl<D: Dialect> Fields<D> {
     pub fn new(kind: &'static str, object: Value) -> Result<Self, D> {
         match object {
             Value::Object(fields) => Ok(Self { kind, fields, dialect: PhantomData }),
-            other => Err(D::refused(kind, &other.to_string(), "It has to be an object.")),
+            other => Err(D::refused(kind, &other.to_string(), "It must be an object.")),
         }
     }
 
@@ -63,7 +63,7 @@ impl<D: Dialect> Fields<D> {
             None => Ok(None),
             Some(Value::Null) => Ok(Some(String::new())),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(other) => Err(D::refused(name, &other.to_string(), "It has to be a text.")),
+            Some(other) => Err(D::refused(name, &other.to_string(), "It must be a string.")),
         }
     }
 
@@ -92,7 +92,7 @@ impl<D: Dialect> Fields<D> {
             Some(Value::Bool(flag)) => Ok(Some(flag)),
             Some(Value::String(text)) if text.eq_ignore_ascii_case("true") => Ok(Some(true)),
             Some(Value::String(text)) if text.eq_ignore_ascii_case("false") => Ok(Some(false)),
-            Some(other) => Err(D::refused(name, &other.to_string(), "It has to be true or false.")),
+            Some(other) => Err(D::refused(name, &other.to_string(), "It must be true or false.")),
         }
     }
 
@@ -105,7 +105,7 @@ impl<D: Dialect> Fields<D> {
             Some(other) => other.as_i64(),
         };
         let number = number.and_then(|number| T::try_from(number).ok());
-        number.map(Some).ok_or_else(|| D::refused(name, "", "It has to be a number that is not negative."))
+        number.map(Some).ok_or_else(|| D::refused(name, "", "It must be a non-negative number."))
     }
 
     /// Objects in a list.
@@ -115,7 +115,7 @@ impl<D: Dialect> Fields<D> {
             Some(Value::Array(objects)) => {
                 objects.into_iter().map(|object| Self::new(kind, object)).collect()
             }
-            Some(other) => Err(D::refused(name, &other.to_string(), "It has to be a list.")),
+            Some(other) => Err(D::refused(name, &other.to_string(), "It must be a list.")),
         }
     }
 
@@ -126,7 +126,7 @@ impl<D: Dialect> Fields<D> {
             Some(Value::Null) => Ok(Some(Vec::new())),
             Some(texts) => {
                 let read = serde_json::from_value(texts);
-                read.map(Some).map_err(|_error| D::refused(name, "", "It has to be a list of texts."))
+                read.map(Some).map_err(|_error| D::refused(name, "", "It must be a list of strings."))
             }
         }
     }

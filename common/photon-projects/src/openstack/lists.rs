@@ -142,7 +142,7 @@ fn page<D: Dialect>(items: &[Value], query: &Query, links: Links) -> Result<Page
     let marker = query.get("marker").filter(|marker| !marker.is_empty());
     let position = |marker: &str| {
         let position = items.iter().position(|item| item["id"] == marker);
-        position.ok_or_else(|| D::refused("marker", marker, "It has to be an id from the list."))
+        position.ok_or_else(|| D::refused("marker", marker, "It must be an id from the list."))
     };
     let count = items.len();
     let items = match marker.map(position).transpose()? {

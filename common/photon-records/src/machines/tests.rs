@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
-    examples::{PATIENCE, store},
-    tell,
+    examples::{TIMEOUT, store},
+    report_status,
 };
 
 const PREFIX: &str = "/shop/machines/";
@@ -56,7 +56,7 @@ async fn until(machines: &Machines<Robot>, version: u64, waiting_for: &[&str], c
             sleep(PAUSE / 5).await;
         }
     };
-    timeout(PATIENCE, looks).await.unwrap();
+    timeout(TIMEOUT, looks).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn machine_is_known_by_what_it_serves_until_it_ends() {
     let robot = |version| Robot { node: "node-1".to_owned(), version, ..Robot::default() };
     let (reports, news) = watch::channel(robot(Version::ABSENT));
     let key = format!("{PREFIX}host-1");
-    let told = tell(key.clone(), news, PAUSE, store.clone(), Takeover::default(), draining.clone());
+    let told = report_status(key.clone(), news, PAUSE, store.clone(), Takeover::default(), draining.clone());
     let watched = async {
         until(&machines, 7, &["host-1"], 1).await;
         reports.send_replace(robot(Version(7)));
@@ -90,7 +90,7 @@ async fn machine_is_known_by_what_it_serves_until_it_ends() {
                 sleep(PAUSE / 5).await;
             }
         };
-        timeout(PATIENCE, is_back).await.unwrap();
+        timeout(TIMEOUT, is_back).await.unwrap();
         draining.cancel();
         until(&machines, 8, &[], 0).await;
     };
@@ -112,7 +112,7 @@ async fn what_a_machine_tells_itself_counts_until_its_record_is_as_new() {
         machines.hear("host-2".to_owned(), robot(9, 2));
         machines.hear("host-1".to_owned(), robot(8, 2));
     };
-    let (waited, ()) = tokio::join!(machines.wait_for(Version(8), PATIENCE), told);
+    let (waited, ()) = tokio::join!(machines.wait_for(Version(8), TIMEOUT), told);
     assert_eq!(waited.unwrap(), Progress { waiting_for: Vec::new(), machines: 1 });
     assert_eq!(machines.heard_of("host-1"), Version(8));
     store.compare_and_set(&key, written, encode(&robot(8, 3)).unwrap()).await.unwrap();
@@ -121,7 +121,7 @@ async fn what_a_machine_tells_itself_counts_until_its_record_is_as_new() {
             sleep(PAUSE / 5).await;
         }
     };
-    timeout(PATIENCE, is_read).await.unwrap();
+    timeout(TIMEOUT, is_read).await.unwrap();
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn check_auth(auth: &AuthConfig, tls: &TlsConfig) -> Result<(), ConfigError> {
     }
     if auth.tokens_file.is_none() && tls.cert.is_none() {
         let accepted =
-            "a file of tokens, or a certificate under [tls]: with neither, nobody could authenticate";
+            "a file of tokens, or a certificate under [tls]: with neither, no client could authenticate";
         return Err(ConfigError::invalid("auth.tokens_file", "nothing", accepted));
     }
     Ok(())

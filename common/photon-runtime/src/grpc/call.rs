@@ -28,13 +28,13 @@ pub(crate) struct Rules {
     /// Without one, the port is open: calls have no principal, at most the name in a certificate.
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) timeout: Duration,
-    pub(crate) room: Room,
+    pub(crate) room: ConcurrencyLimit,
     pub(crate) draining: CancellationToken,
 }
 
 /// Counts the calls in flight up to a limit.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct ConcurrencyLimit {
     taken: Gauge,
     limit: i64,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Room {
 #[derive(Debug)]
 pub(super) struct Place(Gauge);
 
-impl Room {
+impl ConcurrencyLimit {
     pub(crate) fn new(limit: u32, metrics: &GrpcMetrics) -> Self {
         Self { taken: metrics.in_flight.clone(), limit: limit.into() }
     }
@@ -54,7 +54,7 @@ impl Room {
         match before < self.limit {
             true => Ok(place),
             false => {
-                let words = format!("{} calls are in flight, the limit; try again", self.limit);
+                let words = format!("the limit of {} calls in flight is reached; try again", self.limit);
                 Err(Status::resource_exhausted(words))
             }
         }
@@ -168,8 +168,10 @@ mod tests {
 
     #[test]
     fn room_is_given_up_to_the_limit_and_comes_back() {
-        let room =
-            Room::new(2, &GrpcMetrics::new(&crate::Metrics::new("test"), &crate::Connections::default()));
+        let room = ConcurrencyLimit::new(
+            2,
+            &GrpcMetrics::new(&crate::Metrics::new("test"), &crate::Connections::default()),
+        );
         let (first, _second) = (room.enter().unwrap(), room.enter().unwrap());
         let refused = room.enter().unwrap_err();
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted);

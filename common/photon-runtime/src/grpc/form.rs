@@ -127,7 +127,7 @@ impl Form {
 
     /// An answer to a request that is no plain JSON.
     pub(super) fn wrong_format(self) -> Response<Body> {
-        let words = "the request must be application/json, and not compressed; with curl, say --json";
+        let words = "the request must be application/json, and not compressed; with curl, use --json";
         let mut response = self.refuse(Status::invalid_argument(words));
         *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         response

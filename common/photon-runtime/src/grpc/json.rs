@@ -91,7 +91,7 @@ impl Handler for InJson {
 impl Call {
     async fn answer(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         if request.headers().contains_key(ORIGIN) {
-            return Err(Status::permission_denied("pages that a browser shows may not call this"));
+            return Err(Status::permission_denied("web pages may not call this API"));
         }
         let (head, body) = request.into_parts();
         let messages = self.messages(body).await?;
@@ -112,7 +112,7 @@ impl Call {
         let mut values = Values::new(body, self.method.input(), self.bytes_max);
         Ok(match (self.form, self.method.is_client_streaming()) {
             (Form::Json, true) => {
-                return Err(Status::invalid_argument("requests in a stream are taken by gRPC alone"));
+                return Err(Status::invalid_argument("streaming requests need gRPC"));
             }
             (Form::Json, false) => stream::iter([values.sole().await?]).boxed(),
             (_, true) => stream::iter(values.next().await?).chain(values.rest()).boxed(),

@@ -34,9 +34,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     call::Rules,
+    linger::LingeringClose,
     metrics::GrpcMetrics,
     opening::{self, Version},
-    parting::Parting,
 };
 use crate::{
     auth::Peer,
@@ -242,7 +242,7 @@ impl Server {
             request.extensions_mut().insert(origin);
             async move { Ok::<_, Infallible>(server.rules.answer(request, &peer).await) }
         });
-        let stream = TokioIo::new(Parting::new(stream));
+        let stream = TokioIo::new(LingeringClose::new(stream));
         let ended = match version {
             Version::One => {
                 let connection = self.http1.serve_connection(stream, answer);

@@ -27,7 +27,7 @@ pub fn confirm(what: &str, yes: bool, alone: Alone) -> Result<(), Misuse> {
         (true, _) if ask(what) => Ok(()),
         (true, _) => Err(Misuse("nothing was changed".to_owned())),
         (false, Alone::Done) => Ok(()),
-        (false, Alone::Refused) => Err(Misuse(format!("{what} Say --yes if that is meant"))),
+        (false, Alone::Refused) => Err(Misuse(format!("{what} Pass --yes to confirm"))),
     }
 }
 
@@ -53,6 +53,6 @@ mod tests {
         assert!(confirm("This deletes all.", false, Alone::Done).is_ok());
         assert!(confirm("This deletes all.", true, Alone::Refused).is_ok());
         let refused = confirm("This deletes all.", false, Alone::Refused).unwrap_err();
-        assert_eq!(refused.to_string(), "This deletes all. Say --yes if that is meant");
+        assert_eq!(refused.to_string(), "This deletes all. Pass --yes to confirm");
     }
 }

@@ -73,7 +73,7 @@ pub fn unreached(words: &str) -> &'static str {
     if words.contains("certificate") || words.contains("TLS") {
         "compare the CA and the certificate with the cluster's: --ca, --cert and --key, or photon context show"
     } else {
-        "see that the nodes run, and that this is where they are: --endpoints, or photon context show"
+        "check that the nodes are running at these addresses: --endpoints, or photon context show"
     }
 }
 
@@ -130,7 +130,10 @@ mod tests {
     #[test]
     fn nobody_looks_for_a_dead_node_where_a_certificate_is_wrong() {
         assert!(unreached("its certificate is not signed by the CA that was given").starts_with("compare"));
-        assert!(unreached("nobody listens there (connection refused)").starts_with("see that the nodes run"));
+        assert!(
+            unreached("nothing is listening there (connection refused)")
+                .starts_with("check that the nodes are running")
+        );
     }
 
     #[test]

@@ -32,8 +32,8 @@ pub(crate) async fn start_next(hangups: Option<Signal>) -> Infallible {
         tracing::info!("asked to let another process take over");
         // If that succeeds, this process ends before the other one.
         match start().await {
-            Ok(status) => tracing::error!(%status, "the other process has ended; this one goes on"),
-            Err(error) => tracing::error!(%error, "no other process can be started; this one goes on"),
+            Ok(status) => tracing::error!(%status, "the new process has exited; this one keeps running"),
+            Err(error) => tracing::error!(%error, "cannot start a new process; this one keeps running"),
         }
     }
     pending().await

@@ -9,8 +9,8 @@ use tokio::{
 
 use super::{
     Shared, Sockets, Takeover,
-    door::{Door, enter},
-    line::{Line, Message, SOCKETS_MAX, VERSION},
+    channel::{Channel, Message, SOCKETS_MAX, VERSION},
+    listener::{TakeoverListener, enter},
     locked,
 };
 use crate::{service::BoxError, shutdown::Shutdown, systemd};
@@ -27,18 +27,18 @@ const SILENT_WITHIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Asks the process that runs for its sockets; `None`: there is none, or it does not understand.
-pub(super) async fn ask(folder: &Path) -> Option<(Line, Sockets<OwnedFd>)> {
+pub(super) async fn ask(folder: &Path) -> Option<(Channel, Sockets<OwnedFd>)> {
     let asked = timeout(HANDED_WITHIN, receive(folder)).await;
     match asked.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
         Ok(received) => received,
         Err(error) => {
-            tracing::warn!(%error, "the process that runs hands nothing over; this is an ordinary start");
+            tracing::warn!(%error, "the running process offers no takeover; starting normally");
             None
         }
     }
 }
 
-async fn receive(folder: &Path) -> io::Result<Option<(Line, Sockets<OwnedFd>)>> {
+async fn receive(folder: &Path) -> io::Result<Option<(Channel, Sockets<OwnedFd>)>> {
     let Some(line) = enter(folder)? else { return Ok(None) };
     line.send(&Message::Hello { version: VERSION }, &[]).await?;
     let mut received = Sockets::new();
@@ -51,13 +51,13 @@ async fn receive(folder: &Path) -> io::Result<Option<(Line, Sockets<OwnedFd>)>> 
             }
             Some((Message::Complete, _)) => return Ok(Some((line, received))),
             Some((other, _)) => return Err(unexpected(&other)),
-            None => return Err(io::Error::other("it has ended the conversation")),
+            None => return Err(io::Error::other("it closed the takeover channel")),
         }
     }
 }
 
 fn unexpected(message: &Message) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("it says {message:?}, which makes no sense now"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("unexpected message {message:?}"))
 }
 
 impl Takeover {
@@ -94,13 +94,14 @@ impl Takeover {
 
 impl Shared {
     /// Has the old process go once this one is ready. Returns the line to it, which ends when it does.
-    async fn replace(&self) -> Result<Option<Line>, BoxError> {
+    async fn replace(&self) -> Result<Option<Channel>, BoxError> {
         let Some(line) = locked(&self.before).take() else { return Ok(None) };
         if timeout(SERVES_WITHIN, self.serves.cancelled()).await.is_err() {
             let seconds = SERVES_WITHIN.as_secs();
-            return Err(
-                format!("it was not ready for clients within {seconds} s; the old process goes on").into()
-            );
+            return Err(format!(
+                "it was not ready for clients within {seconds} s; the old process keeps running"
+            )
+            .into());
         }
         let answer = async {
             line.send(&Message::Serving, &[]).await?;
@@ -113,7 +114,7 @@ impl Shared {
                 tracing::info!("this process has taken over");
             }
             // It has served to its end, and nobody else is there to go on.
-            _ => tracing::warn!("the old process did not say good-bye"),
+            _ => tracing::warn!("the old process did not confirm its exit"),
         }
         self.told.cancel();
         // Whoever connects there now would wait in vain.
@@ -125,7 +126,7 @@ impl Shared {
     /// Lets new processes in, until one of them has taken over, or this one drains for another reason.
     async fn until_followed(&self, shutdown: &Shutdown) {
         let draining = shutdown.draining();
-        let door = match Door::open(&self.folder) {
+        let door = match TakeoverListener::open(&self.folder) {
             Ok(door) => door,
             Err(error) => {
                 let folder = self.folder.display();
@@ -149,23 +150,23 @@ impl Shared {
                 None => return self.end_turns().await,
                 Some(Ok(())) => return self.leave(line, shutdown).await,
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "another process did not take over; this one goes on")
+                    tracing::warn!(%error, "another process did not take over; this one keeps running")
                 }
             }
         }
     }
 
     /// Gives everything to a new process, and returns when that is ready.
-    async fn hand_over(&self, line: &Line) -> io::Result<()> {
+    async fn hand_over(&self, line: &Channel) -> io::Result<()> {
         let hello = timeout(HANDED_WITHIN, line.receive()).await??;
         match hello {
             Some((Message::Hello { version: VERSION }, _)) => {}
             Some((other, _)) => return Err(unexpected(&other)),
-            None => return Err(io::Error::other("it has ended without a word")),
+            None => return Err(io::Error::other("it exited without a message")),
         }
         tracing::info!(pid = line.peer(), "another process is about to take over");
         if timeout(PREPARED_WITHIN, self.prepare()).await.is_err() {
-            tracing::warn!("not all is prepared for the other process");
+            tracing::warn!("the handover to the new process is incomplete");
         }
         timeout(HANDED_WITHIN, self.send_sockets(line)).await??;
         // The other process gives up first.
@@ -176,7 +177,7 @@ impl Shared {
         }
     }
 
-    async fn send_sockets(&self, line: &Line) -> io::Result<()> {
+    async fn send_sockets(&self, line: &Channel) -> io::Result<()> {
         for sockets in self.sockets().chunks(SOCKETS_MAX) {
             let (names, sockets): (Vec<_>, Vec<_>) = sockets.iter().cloned().unzip();
             line.send(&Message::Sockets { names }, &sockets).await?;
@@ -205,7 +206,7 @@ impl Shared {
     }
 
     /// Ends this process, and gives the next one the word as soon as nobody has a turn here any more.
-    async fn leave(&self, line: Line, shutdown: &Shutdown) {
+    async fn leave(&self, line: Channel, shutdown: &Shutdown) {
         tracing::info!(pid = line.peer(), "the other process is ready; this one ends");
         // Before anybody hears of the end, since it is another end then.
         self.followed.cancel();
@@ -216,7 +217,7 @@ impl Shared {
         self.end_turns().await;
         let note = locked(&self.note).clone();
         if let Err(error) = line.send(&Message::Yours { note }, &[]).await {
-            tracing::warn!(%error, "the other process was not told that it is alone");
+            tracing::warn!(%error, "could not confirm the takeover to the new process");
         }
         self.silent.cancel();
         // It ends with the process and not before, since the other one then opens what only one can have open.

@@ -6,8 +6,8 @@ use tempfile::TempDir;
 use tokio::{net::TcpStream, task::yield_now};
 
 use super::{
-    door::enter,
-    line::{Message, VERSION},
+    channel::{Message, VERSION},
+    listener::enter,
     *,
 };
 use crate::tasks::Tasks;

@@ -12,8 +12,8 @@ use super::{PemFile, Tls};
 use crate::{
     config::{ConfigError, TlsConfig},
     errors::chain,
-    followed::{LOOK_EVERY, follow},
     pki::Certified,
+    reload::{LOOK_EVERY, follow},
     text::read_text,
 };
 

@@ -18,7 +18,7 @@ use tonic_prost::ProstCodec;
 use crate::probe::{Config, Probe, ProbeConfig};
 
 /// Longer than anything takes that works.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Cloud {
     pub(crate) folder: TempDir,
@@ -127,7 +127,7 @@ impl Client {
     }
 }
 
-/// `work`, which must end within [`PATIENCE`].
+/// `work`, which must end within [`TIMEOUT`].
 pub(crate) async fn soon<T>(what: &str, work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_elapsed| panic!("{what} takes too long"))
+    tokio::time::timeout(TIMEOUT, work).await.unwrap_or_else(|_elapsed| panic!("{what} takes too long"))
 }

@@ -186,7 +186,7 @@ fn what_is_not_safe_is_refused() {
 #[test]
 fn server_that_nobody_could_authenticate_to_is_refused() {
     let error = load(&Sources { service: Probe::NAME, ..Sources::default() }, Probe::validate).unwrap_err();
-    expect!["auth.tokens_file: found nothing, expected a file of tokens, or a certificate under [tls]: with neither, nobody could authenticate"].assert_eq(&error.to_string());
+    expect!["auth.tokens_file: found nothing, expected a file of tokens, or a certificate under [tls]: with neither, no client could authenticate"].assert_eq(&error.to_string());
 }
 
 #[test]

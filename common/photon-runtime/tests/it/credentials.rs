@@ -68,7 +68,7 @@ async fn certificate_of_another_cluster_by_the_same_ca_is_nobody() {
     let refused = other.call(WHO).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
     expect_test::expect![
-        "the certificate identifies nobody here: it is spiffe://proton/flashdns/1, of another cluster than photon"
+        "the certificate has no valid identity: it is spiffe://proton/flashdns/1, of another cluster than photon"
     ]
     .assert_eq(refused.message());
     process.stop().await.unwrap();

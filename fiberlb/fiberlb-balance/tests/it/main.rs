@@ -10,6 +10,6 @@ mod checks;
 mod ejections;
 mod numbers;
 mod pools;
+mod round_robin;
 mod sessions;
 mod states;
-mod turns;

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use fiberlb_balance::{Algorithm, Checker, Member, Monitor, Pool, Rules, Seat, Turn};
+use fiberlb_balance::{Algorithm, Checker, Member, Monitor, Pool, Rules, Seat, SelectionState};
 
 pub(crate) const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::RoundRobin,
@@ -48,6 +48,6 @@ pub(crate) fn client(number: u64) -> SocketAddr {
 }
 
 /// The ids of the next members.
-pub(crate) fn next(pool: &Pool<()>, turn: &mut Turn, count: u64) -> Vec<u128> {
+pub(crate) fn next(pool: &Pool<()>, turn: &mut SelectionState, count: u64) -> Vec<u128> {
     (0..count).map(|number| pool.choose(turn, client(number), &[]).unwrap().id).collect()
 }

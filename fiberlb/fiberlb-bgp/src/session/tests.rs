@@ -149,9 +149,12 @@ fn addresses_that_a_router_does_not_take_are_a_gap() {
     session.announce(&addresses(&["192.0.2.1", "2001:db8::1"]));
     let mut table = Table::default();
     table.read_all(&mut session);
-    assert_eq!((table.known, session.gap()), (addresses(&["192.0.2.1"]), Some(Gap::Untaken(Family::V6))));
+    assert_eq!(
+        (table.known, session.gap()),
+        (addresses(&["192.0.2.1"]), Some(MissingCapability::Untaken(Family::V6)))
+    );
     session.speaker.next_hop_v4 = None;
-    assert_eq!(session.gap(), Some(Gap::NoNextHop(Family::V4)));
+    assert_eq!(session.gap(), Some(MissingCapability::NoNextHop(Family::V4)));
 }
 
 #[test]
@@ -180,7 +183,7 @@ fn silent_router_is_given_up_after_the_hold_time() {
         now = session.due();
         session.tick(now);
     }
-    assert_eq!((now - NOW, session.end()), (Duration::from_secs(9), Some(&End::Silence(9))));
+    assert_eq!((now - NOW, session.end()), (Duration::from_secs(9), Some(&SessionEnd::Silence(9))));
     assert_eq!(table.last, Some(4), "this side has shown that it lives");
 
     let mut session = established();
@@ -227,7 +230,7 @@ fn session_ends_with_a_last_word() {
     session.close("FiberLB ends");
     session.close("again");
     table.read_all(&mut session);
-    assert_eq!((table.last, session.end()), (Some(3), Some(&End::Closed)));
+    assert_eq!((table.last, session.end()), (Some(3), Some(&SessionEnd::Closed)));
     let mut other = established();
     other.receive(&message::notification(&Notification::shutdown("")), NOW);
     assert!(other.end().unwrap().to_string().starts_with("its operator has ended the session"));

@@ -1,6 +1,6 @@
 //! Answers of members and what clients get of them, and our own.
 
-use fiberlb_http::{Answer, Asked, Fault, Framing, Refusal, Reply, Request};
+use fiberlb_http::{Fault, Framing, Refusal, Reply, Request, RequestSummary, ResponseHead};
 
 use crate::written;
 
@@ -111,7 +111,7 @@ const REFUSED: &[(char, &str, Fault)] = &[
     ('U', "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n", Fault::Switch),
 ];
 
-fn asked(by: char) -> Asked {
+fn asked(by: char) -> RequestSummary {
     let (_, request) = ASKED.iter().find(|(name, _)| *name == by).unwrap();
     Request::read(request.as_bytes(), 0).unwrap().unwrap().asked()
 }
@@ -121,7 +121,7 @@ fn an_answer_passes_as_the_client_can_read_it() {
     let unchanged = UNCHANGED.iter().map(|(by, head, framing)| (by, head, head, framing));
     let changed = CHANGED.iter().map(|(by, arrived, expected, framing)| (by, arrived, expected, framing));
     for (by, arrived, expected, framing) in unchanged.chain(changed) {
-        let answer = Answer::read(arrived.as_bytes(), 0, asked(*by)).unwrap().unwrap();
+        let answer = ResponseHead::read(arrived.as_bytes(), 0, asked(*by)).unwrap().unwrap();
         assert_eq!(written(&answer.for_client()), *expected, "{by} {arrived:?}");
         assert_eq!((answer.framing, answer.head_bytes), (*framing, arrived.len()), "{by} {arrived:?}");
     }
@@ -131,14 +131,18 @@ fn an_answer_passes_as_the_client_can_read_it() {
 fn an_answer_with_two_readings_is_refused() {
     for (by, arrived, fault) in REFUSED {
         let refusal = Refusal { fault: *fault, reply: Reply::BadGateway };
-        assert_eq!(Answer::read(arrived.as_bytes(), 0, asked(*by)).unwrap_err(), refusal, "{by} {arrived:?}");
+        assert_eq!(
+            ResponseHead::read(arrived.as_bytes(), 0, asked(*by)).unwrap_err(),
+            refusal,
+            "{by} {arrived:?}"
+        );
     }
 }
 
 #[test]
 fn connections_go_on_where_both_sides_know_where_the_answer_ends() {
     let keeps = |by, head: &str| {
-        let answer = Answer::read(head.as_bytes(), 0, asked(by)).unwrap().unwrap();
+        let answer = ResponseHead::read(head.as_bytes(), 0, asked(by)).unwrap().unwrap();
         (answer.keeps_member, answer.keeps_client)
     };
     assert_eq!(keeps('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), (true, true));
@@ -158,7 +162,7 @@ fn connections_go_on_where_both_sides_know_where_the_answer_ends() {
 #[test]
 fn who_ends_a_connection_says_so() {
     let head = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n";
-    let mut answer = Answer::read(head, 0, Asked::by("GET")).unwrap().unwrap();
+    let mut answer = ResponseHead::read(head, 0, RequestSummary::by("GET")).unwrap().unwrap();
     assert_eq!(answer.for_client().len(), 1);
     answer.keeps_client = false;
     assert!(written(&answer.for_client()).ends_with("\r\nConnection: close\r\n\r\n"));
@@ -169,7 +173,7 @@ fn headers_of_ours_stand_behind_those_of_the_member() {
     for (by, end) in [('G', ""), ('L', "Connection: close\r\n"), ('0', "Connection: keep-alive\r\n")] {
         let head = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n";
         let arrived = format!("{head}\r\n");
-        let answer = Answer::read(arrived.as_bytes(), 0, asked(by)).unwrap().unwrap();
+        let answer = ResponseHead::read(arrived.as_bytes(), 0, asked(by)).unwrap().unwrap();
         let added = written(&answer.for_client_with("X-Own: 1\r\n"));
         assert_eq!(added, format!("{head}X-Own: 1\r\n{end}\r\n"));
     }
@@ -178,7 +182,7 @@ fn headers_of_ours_stand_behind_those_of_the_member() {
 #[test]
 fn header_of_ours_takes_the_place_of_the_members() {
     let head = b"HTTP/1.1 200 OK\r\nX-Own: 1\r\nContent-Length: 5\r\nx-own: 2\r\n\r\n";
-    let mut answer = Answer::read(head, 0, Asked::by("GET")).unwrap().unwrap();
+    let mut answer = ResponseHead::read(head, 0, RequestSummary::by("GET")).unwrap().unwrap();
     answer.leave_out("X-Own");
     let expected = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-Own: 3\r\n\r\n";
     assert_eq!(written(&answer.for_client_with("X-Own: 3\r\n")), expected);
@@ -196,7 +200,7 @@ fn our_own_answers_are_whole() {
         Reply::GatewayTimeout,
         Reply::VersionNotSupported,
     ] {
-        let answer = Answer::read(reply.bytes(), 0, Asked::by("GET")).unwrap().unwrap();
+        let answer = ResponseHead::read(reply.bytes(), 0, RequestSummary::by("GET")).unwrap().unwrap();
         assert_eq!((answer.status, answer.keeps_member), (reply.status(), false));
         let data = &reply.bytes()[answer.head_bytes..];
         assert_eq!(answer.framing, Framing::Length(data.len().try_into().unwrap()), "{reply:?}");

@@ -7,7 +7,7 @@ mod requests;
 
 use std::io::Write as _;
 
-use fiberlb_http::{Forwarded, Pieces, Scheme};
+use fiberlb_http::{Forwarded, Scheme, Slices};
 
 /// What [`forwarded`] adds to a request, and the empty line.
 const ADDED: &str = "X-Forwarded-For: 192.0.2.7\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Port: 80\r\n\r\n";
@@ -16,7 +16,7 @@ fn forwarded() -> Forwarded {
     Forwarded::new("192.0.2.7".parse().unwrap(), Scheme::Http, 80)
 }
 
-fn written(pieces: &Pieces<'_>) -> String {
+fn written(pieces: &Slices<'_>) -> String {
     let mut written = Vec::new();
     let bytes = written.write_vectored(pieces).unwrap();
     assert_eq!(bytes, written.len());

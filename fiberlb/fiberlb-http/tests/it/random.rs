@@ -1,6 +1,6 @@
 //! Requests and chunks that nobody would write, cut into packets anywhere.
 
-use fiberlb_http::{Answer, Asked, Body, Framing, Refusal, Request};
+use fiberlb_http::{Body, Framing, Refusal, Request, RequestSummary, ResponseHead};
 use proptest::{
     collection::vec,
     prelude::*,
@@ -96,7 +96,7 @@ fn read_all(bytes: &[u8]) {
         assert!(head.ends_with("\r\n\r\n"));
     }
     for method in ["GET", "HEAD"] {
-        if let Ok(Some(answer)) = Answer::read(bytes, 0, Asked::by(method)) {
+        if let Ok(Some(answer)) = ResponseHead::read(bytes, 0, RequestSummary::by(method)) {
             assert!(!answer.for_client().is_empty());
         }
     }

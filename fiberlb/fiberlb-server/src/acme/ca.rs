@@ -14,7 +14,7 @@ use photon_runtime::{StartError, errors::chain};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio::sync::Mutex;
 
-use super::{AcmeConfig, http::Http, setback::Setback};
+use super::{AcmeConfig, error::OrderError, http::Http};
 use crate::{
     certificates::{Key, Unsealed},
     editor::{EditError, Editor},
@@ -38,7 +38,7 @@ impl Ca {
     }
 
     /// The account of a project there, which is made at first use.
-    pub(super) async fn account(&self, editor: &Editor, project: &str) -> Result<Account, Setback> {
+    pub(super) async fn account(&self, editor: &Editor, project: &str) -> Result<Account, OrderError> {
         let known = self.accounts.lock().await.get(project).cloned();
         if let Some(account) = known {
             return Ok(account);
@@ -61,7 +61,7 @@ impl Ca {
     }
 
     /// The key by which the CA knows a project: the one that is in the records, or a new one that is there from now on.
-    async fn key(&self, editor: &Editor, project: &str) -> Result<Key, Setback> {
+    async fn key(&self, editor: &Editor, project: &str) -> Result<Key, OrderError> {
         let (store, vault, place) = (editor.store(), editor.vault(), keys::acme_accounts(project));
         loop {
             let found = store.get(&place, Version::ABSENT).await.map_err(EditError::from)?;

@@ -8,14 +8,14 @@
 //! then sends the clients elsewhere. For the same reason nobody here asks routers to be patient (RFC 4724): a new process gets the connections
 //! of the old one instead, and no router notices.
 
+mod advertised;
 mod config;
+mod connections;
 mod hops;
-mod lines;
 mod loopback;
 mod md5;
 mod neighbor;
-mod served;
-mod standing;
+mod status;
 
 use std::{
     collections::BTreeMap,
@@ -36,13 +36,13 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::config::{BgpConfig, NeighborConfig};
 use self::{
-    lines::{Lines, shut},
+    advertised::Advertised,
+    connections::{Connections, shut},
     loopback::{LENT_AGAIN_EVERY, Loopback, lent},
     neighbor::{Addresses, Neighbor, Pair},
-    served::Served,
-    standing::{Sessions, Standing},
+    status::{SessionStatus, Sessions},
 };
-use super::notes::Notes;
+use super::handover::HandoverFile;
 use crate::{config::Config, plan::Plan, reports::Reports};
 
 /// Where routers listen.
@@ -55,11 +55,11 @@ const MOMENT: u32 = 20;
 struct Site {
     plans: watch::Receiver<Arc<Plan>>,
     reports: Reports,
-    served: Served,
+    served: Advertised,
     loopback: Loopback,
     neighbors: Vec<Neighbor>,
-    lines: Lines,
-    notes: Notes,
+    lines: Connections,
+    notes: HandoverFile,
 }
 
 /// Has the machine of this name have its part of such addresses. What this returns is cancelled when the process drains and routers send no more
@@ -72,15 +72,15 @@ pub(super) fn start(
     config: &Config,
     plans: watch::Receiver<Arc<Plan>>,
     reports: &Reports,
-    notes: Notes,
+    notes: HandoverFile,
     context: &Context,
 ) -> Result<CancellationToken, StartError> {
-    let lines = Lines::new(context.takeover.clone());
+    let lines = Connections::new(context.takeover.clone());
     let neighbors = match &config.bgp {
         Some(bgp) => neighbors(bgp, &lines, reports, context)?,
         None => Vec::new(),
     };
-    let (served, reports) = (Served::new(machine.to_owned()), reports.clone());
+    let (served, reports) = (Advertised::new(machine.to_owned()), reports.clone());
     // Also without any routers: the old process goes only when somebody has taken all that it hands over.
     let inherited = lines.inherited();
     let site = Site { plans, reports, served, loopback: Loopback::default(), neighbors, lines, notes };
@@ -100,7 +100,7 @@ pub(super) fn start(
 
 fn neighbors(
     config: &BgpConfig,
-    lines: &Lines,
+    lines: &Connections,
     reports: &Reports,
     context: &Context,
 ) -> Result<Vec<Neighbor>, ConfigError> {
@@ -117,7 +117,7 @@ fn neighbors(
             router_asn: neighbor.asn,
             password,
         };
-        let standing = Standing::new(address, reports.clone(), sessions.clone());
+        let standing = SessionStatus::new(address, reports.clone(), sessions.clone());
         neighbors.push(Neighbor::new(pair, lines.clone(), standing));
     }
     Ok(neighbors)

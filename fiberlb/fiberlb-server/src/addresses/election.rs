@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use super::beat::{Beat, Claim};
+use super::heartbeat::{Claim, Heartbeat};
 use crate::metadata::addresses::Floating;
 
 /// Between two beats of a machine.
@@ -119,7 +119,7 @@ impl Election {
     }
 
     /// Another machine says how it is.
-    pub(super) fn hear(&mut self, beat: &Beat, now: Duration) {
+    pub(super) fn hear(&mut self, beat: &Heartbeat, now: Duration) {
         if beat.machine == self.machine {
             return;
         }

@@ -21,7 +21,7 @@ const RENEWED_EVERY: Duration = Duration::from_secs(1);
 const FAREWELL_AT_MOST: Duration = Duration::from_secs(2);
 
 /// Whose the lease of each address is.
-pub(super) type Told = BTreeMap<IpAddr, Lease>;
+pub(super) type LeaseTable = BTreeMap<IpAddr, Lease>;
 
 #[derive(Debug)]
 pub(super) struct Leases {
@@ -44,7 +44,7 @@ impl Leases {
     pub(super) async fn run(
         &mut self,
         mut disputed: watch::Receiver<BTreeSet<IpAddr>>,
-        told: &watch::Sender<Told>,
+        told: &watch::Sender<LeaseTable>,
     ) -> Infallible {
         loop {
             let addresses = disputed.borrow_and_update().clone();
@@ -61,8 +61,8 @@ impl Leases {
         }
     }
 
-    async fn claim(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<Told, Error> {
-        let mut told = Told::new();
+    async fn claim(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<LeaseTable, Error> {
+        let mut told = LeaseTable::new();
         if addresses.is_empty() && self.own.is_empty() {
             return Ok(told);
         }

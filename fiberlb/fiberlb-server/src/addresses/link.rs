@@ -15,7 +15,7 @@ use photon_addresses::{
     link,
 };
 
-use super::beat::Beat;
+use super::heartbeat::Heartbeat;
 
 const FRAME_BYTES_MAX: usize = 2_048;
 /// Frames that are read at a time, lest a network that is flooded with them keeps the process busy. Machines send some ten in this time.
@@ -42,7 +42,7 @@ impl Link {
         Ok(Self { socket, mac: found.addr().unwrap_or_default(), index })
     }
 
-    pub(super) fn tell(&self, beat: &Beat) -> io::Result<()> {
+    pub(super) fn tell(&self, beat: &Heartbeat) -> io::Result<()> {
         beat.split().iter().try_for_each(|beat| self.send(&frames::beat(self.mac, &beat.encode())))
     }
 
@@ -56,13 +56,13 @@ impl Link {
     }
 
     /// The beats that have arrived.
-    pub(super) fn hear(&self) -> Vec<Beat> {
+    pub(super) fn hear(&self) -> Vec<Heartbeat> {
         let mut frame = [0; FRAME_BYTES_MAX];
         let mut beats = Vec::new();
         for _ in 0..FRAMES_MAX {
             // There is no more, or the interface is down.
             let Ok(bytes) = recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::empty()) else { break };
-            beats.extend(Beat::decode(frames::data(&frame[..bytes])));
+            beats.extend(Heartbeat::decode(frames::data(&frame[..bytes])));
         }
         beats
     }

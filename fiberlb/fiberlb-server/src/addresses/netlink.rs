@@ -168,7 +168,7 @@ fn outcome(answer: &[u8]) -> io::Result<()> {
     match (kind, code.map(i32::from_ne_bytes)) {
         (Some(NLMSG_ERROR), Some(0)) => Ok(()),
         (Some(NLMSG_ERROR), Some(code)) => Err(io::Error::from_raw_os_error(-code)),
-        _ => Err(io::Error::other("the kernel's answer makes no sense")),
+        _ => Err(io::Error::other("invalid response from the kernel")),
     }
 }
 

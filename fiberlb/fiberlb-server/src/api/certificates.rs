@@ -13,7 +13,7 @@ use zeroize::Zeroize as _;
 
 use super::{Api, Caller, Listed, Place, given, wire::signed};
 use crate::{
-    acme::{NOBODY_ORDERS, Standing},
+    acme::{NOBODY_ORDERS, OrderStatus},
     certificates::Facts,
     editor::{CreateCertificate, DeleteCertificate, Stored, UpdateCertificate},
     metadata::{acme::AcmeRecord, keys::Kind, records::CertificateRecord},
@@ -31,7 +31,7 @@ impl Drop for Given {
 }
 
 fn acme(record: AcmeRecord) -> Acme {
-    let is_neglected = record.standing(unix_ms()) == Standing::Neglected;
+    let is_neglected = record.standing(unix_ms()) == OrderStatus::Neglected;
     Acme {
         dns_names: record.hosts,
         placeholder: record.is_placeholder,

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use crate::{
     certificates::Unsealed,
     editor::{AddressError, EditError},
-    holdings::Withheld,
+    quota::QuotaError,
 };
 
 impl From<EditError> for Status {
@@ -18,11 +18,11 @@ impl From<EditError> for Status {
                 Code::AlreadyExists
             }
             EditError::InUse { .. }
-            | EditError::Withheld(Withheld::Closed | Withheld::Going(_) | Withheld::InUse { .. })
+            | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. })
             | EditError::NoCa
             | EditError::Unsealed(Unsealed::NoKeys) => Code::FailedPrecondition,
             EditError::Unsealed(Unsealed::Refused(_)) => Code::Internal,
-            EditError::Withheld(Withheld::TooMany { .. }) => Code::ResourceExhausted,
+            EditError::Withheld(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
             EditError::Address(error) => match error {
                 AddressError::NoPool(_) => Code::NotFound,
                 AddressError::Taken(_) | AddressError::Exists(_) | AddressError::Overlaps(_) => {

@@ -80,11 +80,11 @@ impl Machines for Api {
         let key = keys::machine(&name);
         let store = self.editor.store();
         let found = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        let missing = || Status::not_found(format!("there is no machine {}", quoted(&name)));
+        let missing = || Status::not_found(format!("there is no node {}", quoted(&name)));
         let version = found.ok_or_else(missing)?.version;
         match store.compare_and_delete(&key, version).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
-                "machine {name} is there: it has just told how it is"
+                "node {name} is still up: it has just reported its status"
             ))),
             removed => {
                 removed.map_err(EditError::from)?;

@@ -13,27 +13,27 @@
 
 mod balancers;
 mod containers;
+mod discovery;
+mod enums;
 mod fault;
 mod fields;
 mod listeners;
 mod lists;
+mod lookup;
 mod members;
 pub(crate) mod metrics;
 mod monitors;
 mod networks;
-mod others;
 mod policies;
 mod pools;
 mod quotas;
+mod request;
 mod rules;
 mod secrets;
-mod shown;
-mod site;
-mod standing;
+mod specs;
 mod stats;
-mod visit;
-mod wanted;
-mod words;
+mod status;
+mod views;
 
 use axum::{
     Router,
@@ -73,11 +73,11 @@ impl Octavia {
         let keystone = self.keystone.routes();
         let routes: Router<Self> = BASES.iter().fold(Router::new(), |routes, base| routes.merge(below(base)));
         routes
-            .route("/load-balancer", get(others::versions))
-            .route("/load-balancer/", get(others::versions))
+            .route("/load-balancer", get(discovery::versions))
+            .route("/load-balancer/", get(discovery::versions))
             .merge(networks::routes())
             .merge(secrets::routes())
-            .fallback(others::nothing)
+            .fallback(discovery::nothing)
             .with_state(self)
             .merge(keystone)
     }
@@ -87,7 +87,7 @@ impl Octavia {
 fn below(base: &str) -> Router<Octavia> {
     let at = |path: &str| format!("{base}/lbaas/{path}");
     Router::new()
-        .route(base, get(others::version))
+        .route(base, get(discovery::version))
         .route(&at("loadbalancers"), get(balancers::list).post(balancers::create))
         .route(
             &at("loadbalancers/{id}"),
@@ -118,8 +118,8 @@ fn below(base: &str) -> Router<Octavia> {
         .route(&at("quotas"), get(quotas::list))
         .route(&at("quotas/defaults"), get(quotas::defaults))
         .route(&at("quotas/{project}"), get(quotas::show).put(quotas::update).delete(quotas::reset))
-        .route(&at("providers"), get(others::providers))
-        .route(&at("{kind}"), get(others::none).post(others::refuse))
+        .route(&at("providers"), get(discovery::providers))
+        .route(&at("{kind}"), get(discovery::none).post(discovery::refuse))
 }
 
 #[cfg(test)]

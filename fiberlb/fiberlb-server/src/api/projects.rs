@@ -11,13 +11,13 @@ use uuid::Uuid;
 use super::{Api, Caller, wire};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
-    holdings::{HINDRANCES, Held},
     metadata::keys::Kind,
+    quota::{DELETION_BLOCKERS, QuotaUsage},
     spec::{Invalid, quoted},
 };
 
 impl Api {
-    fn held(&self, project: String, held: &Held) -> Response<Project> {
+    fn held(&self, project: String, held: &QuotaUsage) -> Response<Project> {
         let name = self.projects.name(&project);
         Response::new(wire::project(project, name, held))
     }
@@ -75,7 +75,7 @@ impl Projects for Api {
         }
         if is_trial {
             let mut held = self.editor.held(&id).await.map_err(EditError::from)?;
-            held.close(&HINDRANCES).map_err(EditError::from)?;
+            held.close(&DELETION_BLOCKERS).map_err(EditError::from)?;
         } else {
             self.editor.edit(&id, &caller.author(), &CloseProject).await?;
         }

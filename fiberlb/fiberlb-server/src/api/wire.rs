@@ -10,7 +10,6 @@ use uuid::Uuid;
 
 use crate::{
     editor::{Seat, Stored},
-    holdings::Held,
     metadata::{
         handling::{Passed, PersistenceRecord},
         keys::Kind,
@@ -21,6 +20,7 @@ use crate::{
         },
     },
     proxy_protocol::ProxyVersion,
+    quota::QuotaUsage,
     status::Finding,
 };
 
@@ -243,7 +243,7 @@ pub(super) fn findings(found: Vec<Finding>) -> Vec<v1::Finding> {
     found.into_iter().map(finding).collect()
 }
 
-pub(super) fn project(id: String, name: String, held: &Held) -> v1::Project {
+pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Project {
     let (load_balancers, load_balancers_max) = held.of(Kind::Balancer);
     let (listeners, listeners_max) = held.of(Kind::Listener);
     let (pools, pools_max) = held.of(Kind::Pool);

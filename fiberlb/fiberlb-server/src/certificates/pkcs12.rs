@@ -4,7 +4,7 @@
 //! Triple DES and RC2 as older programs do. Whether something was changed on its way is not looked at: a key that fits its certificate
 //! is the right one.
 
-mod old;
+mod legacy_kdf;
 
 use std::num::NonZeroU32;
 
@@ -18,7 +18,7 @@ use rc2::Rc2;
 use ring::pbkdf2;
 use zeroize::Zeroizing;
 
-use self::old::Purpose;
+use self::legacy_kdf::Purpose;
 
 const INTEGER: u8 = 0x02;
 const BYTES: u8 = 0x04;
@@ -140,8 +140,8 @@ impl Contents {
         NO_PASSPHRASE.into_iter().find_map(|passphrase| {
             let (mut key, mut start) = ([0; KEY_BYTES_MAX], [0; OLD_BLOCK_BYTES]);
             let key = &mut key[..key_bytes];
-            old::derive(Purpose::Key, passphrase, salt, rounds, key);
-            old::derive(Purpose::Start, passphrase, salt, rounds, &mut start);
+            legacy_kdf::derive(Purpose::Key, passphrase, salt, rounds, key);
+            legacy_kdf::derive(Purpose::Start, passphrase, salt, rounds, &mut start);
             open(key, &start, data)
         })
     }

@@ -2,12 +2,12 @@
 
 mod datagram;
 mod grpc;
-mod knock;
+mod tcp_probe;
 mod tls;
 
 use std::{io, net::SocketAddr};
 
-use fiberlb_http::{Answer, Asked};
+use fiberlb_http::{RequestSummary, ResponseHead};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
@@ -34,7 +34,7 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     let seen = async {
         match (tls, check.over, &check.request) {
             (Some(tls), ..) => Box::pin(secured(target, tls, check)).await,
-            (None, Over::Tcp, None) => knock::knock(address, target.interface).await.map(Ok),
+            (None, Over::Tcp, None) => tcp_probe::knock(address, target.interface).await.map(Ok),
             (None, Over::Tcp, Some(request)) => Box::pin(ask(connect(target).await?, address, request)).await,
             (None, Over::Tls, request) => Box::pin(greet(target, request.as_ref())).await,
             // Silence is all that there is to hear, so it must not take the whole time.
@@ -126,7 +126,9 @@ async fn status(
         if stream.read_buf(&mut arrived).await? == 0 {
             return Err(io::Error::other("it ended the connection without an answer"));
         }
-        while let Some(answer) = Answer::read(&arrived, seen, Asked::by(method)).map_err(io::Error::other)? {
+        while let Some(answer) =
+            ResponseHead::read(&arrived, seen, RequestSummary::by(method)).map_err(io::Error::other)?
+        {
             if !answer.is_interim() {
                 return Ok(answer.status);
             }

@@ -7,9 +7,9 @@ use tokio::task::LocalSet;
 
 use super::*;
 use crate::{
+    desired_state::{DesiredPool, DesiredState},
     metadata::records::{CheckRecord, MemberRecord, MonitorRecord, PoolRecord},
     plan::examples,
-    wanted::{Wanted, WantedPool},
 };
 
 /// Checks of a member fail. Each of them has a reason, and is of the port where the member is checked now, or of the one before that. Returns the
@@ -28,9 +28,9 @@ async fn fail(findings: &[(&str, bool)]) -> Vec<(State, bool)> {
     let next = |plan: &Plan, monitor_port: u16| {
         let member = MemberRecord { monitor_port: Some(monitor_port), ..member.clone() };
         let members = BTreeMap::from([(SocketAddr::from((Ipv4Addr::LOCALHOST, 80)), member)]);
-        let mut wanted = Wanted::default();
+        let mut wanted = DesiredState::default();
         wanted.balancers.insert(balancer, examples::balancer());
-        wanted.pools.insert(id, Arc::new(WantedPool { record: Some(record.clone()), members }));
+        wanted.pools.insert(id, Arc::new(DesiredPool { record: Some(record.clone()), members }));
         plan.next(&wanted)
     };
     let before = next(&Plan::default(), 81);
@@ -39,7 +39,7 @@ async fn fail(findings: &[(&str, bool)]) -> Vec<(State, bool)> {
     // Nothing waits in here, so the checks that it begins never connect.
     let checked = async {
         let (tell, mut downs) = watch::channel(());
-        let mut checks = Checks::new(Reports::default(), Census::default(), tell);
+        let mut checks = Checks::new(Reports::default(), HealthMetrics::default(), tell);
         checks.follow(&before);
         checks.follow(&after);
         let find = |(reason, is_of_now): &(&str, bool)| {

@@ -9,7 +9,7 @@ use metadata_store::{MetadataStore as _, Page, StoreError, Version};
 use photon_records::{Change, read};
 use uuid::Uuid;
 
-use super::{EditError, Editor, draft::Draft};
+use super::{EditError, Editor, transaction::Transaction};
 use crate::{
     metadata::{
         FlareDbMetadataStore,
@@ -37,7 +37,7 @@ pub(crate) enum AddressError {
     InUse { user: Uuid },
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Gives a new load balancer the address that it wants, or one of a pool. Nobody else gets it: the commit fails if it was taken meanwhile.
     pub(super) async fn reserve(
         &mut self,
@@ -119,7 +119,7 @@ async fn free(store: &FlareDbMetadataStore, name: &str, pool: &AddressPool) -> R
 async fn adopt(
     name: &str,
     pool: &AddressPool,
-    records: &mut photon_records::Draft<'_>,
+    records: &mut photon_records::Transaction<'_>,
 ) -> Result<(), EditError> {
     let (prefix, mut token) = (keys::all(Kind::Balancer, None), None);
     let (mut balancers, mut adopted) = (Vec::new(), BTreeMap::<IpAddr, AddressRecord>::new());
@@ -165,7 +165,7 @@ enum Terms<'a> {
 
 impl Terms<'_> {
     /// Has the commit fail if they do not hold any more.
-    async fn agree(self, records: &mut photon_records::Draft<'_>) -> Result<(), EditError> {
+    async fn agree(self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
         match self {
             Self::Nothing => {}
             Self::New(name, pool) => adopt(name, pool, records).await?,
@@ -191,7 +191,7 @@ impl Change for EditAddressPools<'_> {
     type Made = ();
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Draft<'_>) -> Result<(), EditError> {
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
         let (version, mut pools): (_, AddressPools) =
             records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
         (self.change)(&mut pools)?;
@@ -248,7 +248,7 @@ impl Editor {
     }
 
     async fn edit_address_pools(&self, change: EditAddressPools<'_>) -> Result<Version, EditError> {
-        let ((), version) = self.desk.edit(keys::ADDRESS_POOLS, &change).await?;
+        let ((), version) = self.runner.edit(keys::ADDRESS_POOLS, &change).await?;
         Ok(version)
     }
 }
@@ -267,13 +267,13 @@ mod tests {
         metadata::{NAMESPACE, addresses::Announcement, records::Stamp},
     };
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Each editor is another process.
     #[tokio::test(flavor = "multi_thread")]
     async fn pool_knows_of_addresses_that_are_given_and_taken_back_while_it_is_made() {
         let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let store = FlareDbMetadataStore::over(Arc::new(store));
         let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
         let ada = Author { name: "ada".to_owned(), is_operator: true };

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    draft::{Draft, Frontend},
+    transaction::{Frontend, Transaction},
 };
 use crate::{
     metadata::{
@@ -35,33 +35,34 @@ pub(crate) struct Founded {
 impl Change for CreateBalancer<'_> {
     type Made = (Uuid, Founded);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (id, mut record) = match draft.in_subnet(self.spec).await? {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (id, mut record) = match transaction.in_subnet(self.spec).await? {
             Some(placed) => placed,
             None => {
-                let (id, record) = (Uuid::now_v7(), spec::balancer(self.spec, None, draft.reach)?);
+                let (id, record) = (Uuid::now_v7(), spec::balancer(self.spec, None, transaction.reach)?);
                 (
                     id,
                     BalancerRecord {
-                        address: draft.reserve(id, record.address, &self.spec.address_pool).await?,
+                        address: transaction.reserve(id, record.address, &self.spec.address_pool).await?,
                         ..record
                     },
                 )
             }
         };
-        record.stamp = draft.stamp();
-        record.dns_name = draft.cloud.dns.check(self.spec.dns_name(), draft.reach.is_operator).await?;
-        draft.held.gain(Kind::Balancer, 1)?;
-        draft.rename(Kind::Balancer, id, "", &record.name).await?;
-        draft.records.create(keys::object(Kind::Balancer, draft.project, id), &record)?;
+        record.stamp = transaction.stamp();
+        record.dns_name =
+            transaction.cloud.dns.check(self.spec.dns_name(), transaction.reach.is_operator).await?;
+        transaction.held.gain(Kind::Balancer, 1)?;
+        transaction.rename(Kind::Balancer, id, "", &record.name).await?;
+        transaction.records.create(keys::object(Kind::Balancer, transaction.project, id), &record)?;
         let (mut listeners, mut certificates) = (Vec::new(), Vec::new());
         for (index, spec) in self.spec.certificates.iter().enumerate() {
-            let made = draft.add_certificate(spec).await;
+            let made = transaction.add_certificate(spec).await;
             certificates.push(made.map_err(|error| error.within("certificates", index))?.0);
         }
         let mut pools = BTreeMap::new();
         for (index, spec) in self.spec.pools.iter().enumerate() {
-            let made = draft.add_pool(id, spec).await;
+            let made = transaction.add_pool(id, spec).await;
             let (pool, record) = made.map_err(|error| error.within("pools", index))?;
             pools.insert(record.name, (pool, record.protocol));
         }
@@ -71,7 +72,7 @@ impl Change for CreateBalancer<'_> {
             let pool = named.map(|name| pools.get(name).copied().ok_or_else(|| without(name)));
             let pool = pool.transpose().map_err(within)?;
             let at = Frontend { balancer: id, address: record.address, pool: pool.map(|(pool, _)| pool) };
-            let (listener, made) = draft.add_listener(at, spec).await.map_err(within)?;
+            let (listener, made) = transaction.add_listener(at, spec).await.map_err(within)?;
             listeners.push(listener);
             let used = made.pools();
             for (name, (pool, speaks)) in pools.iter().filter(|(_, (pool, _))| used.contains(pool)) {
@@ -80,8 +81,8 @@ impl Change for CreateBalancer<'_> {
                 fits.map_err(|error| within(error.into()))?;
             }
         }
-        for (pool, address, member) in std::mem::take(&mut draft.new_members) {
-            draft.ensure_no_loop(id, pool, address, &member).await?;
+        for (pool, address, member) in std::mem::take(&mut transaction.new_members) {
+            transaction.ensure_no_loop(id, pool, address, &member).await?;
         }
         Ok((id, Founded { record, listeners, certificates }))
     }
@@ -102,16 +103,20 @@ pub(crate) struct UpdateBalancer<'a> {
 impl Change for UpdateBalancer<'_> {
     type Made = BalancerRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, BalancerRecord) =
-            draft.expected(Kind::Balancer, self.id, self.expected).await?;
-        let record = spec::balancer(self.spec, Some(before.clone()), draft.reach)?;
-        let mut record = BalancerRecord { stamp: draft.restamp(&before.stamp), ..record };
+            transaction.expected(Kind::Balancer, self.id, self.expected).await?;
+        let record = spec::balancer(self.spec, Some(before.clone()), transaction.reach)?;
+        let mut record = BalancerRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != before.dns_name) {
-            record.dns_name = draft.cloud.dns.check(name, draft.reach.is_operator).await?;
+            record.dns_name = transaction.cloud.dns.check(name, transaction.reach.is_operator).await?;
         }
-        draft.rename(Kind::Balancer, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Balancer, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Balancer, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Balancer, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -129,24 +134,24 @@ impl Change for DeleteBalancer {
     /// Whether it is gone. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, record): (_, BalancerRecord) =
-            draft.expected(Kind::Balancer, self.id, self.expected).await?;
+            transaction.expected(Kind::Balancer, self.id, self.expected).await?;
         if !self.cascades {
-            draft.ensure_unused(Kind::Balancer, self.id).await?;
-        } else if !self.empty(&record, draft).await? || draft.is_full() {
-            draft.held.begin_to_lose(self.id);
+            transaction.ensure_unused(Kind::Balancer, self.id).await?;
+        } else if !self.empty(&record, transaction).await? || transaction.is_full() {
+            transaction.held.begin_to_lose(self.id);
             return Ok(false);
         }
         if let Some(alias) = record.vip.and(record.address) {
-            draft.vip.get_or_init(|| self.id);
-            draft.records.delete_along(keys::alias(alias));
+            transaction.vip.get_or_init(|| self.id);
+            transaction.records.delete_along(keys::alias(alias));
         }
-        draft.release(self.id, record.address).await?;
-        draft.held.lose(Kind::Balancer, 1);
-        draft.held.has_lost(self.id);
-        draft.rename(Kind::Balancer, self.id, &record.name, "").await?;
-        draft.records.delete(keys::object(Kind::Balancer, draft.project, self.id), version);
+        transaction.release(self.id, record.address).await?;
+        transaction.held.lose(Kind::Balancer, 1);
+        transaction.held.has_lost(self.id);
+        transaction.rename(Kind::Balancer, self.id, &record.name, "").await?;
+        transaction.records.delete(keys::object(Kind::Balancer, transaction.project, self.id), version);
         Ok(true)
     }
 }
@@ -154,27 +159,35 @@ impl Change for DeleteBalancer {
 impl DeleteBalancer {
     /// Takes away what the load balancer has: first where it listens, so that no client meets what is left of it. False if that is too much
     /// for one commit.
-    async fn empty(&self, record: &BalancerRecord, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
-        let [listeners, pools] = draft.users(Kind::Balancer, self.id, [Kind::Listener, Kind::Pool]).await?;
+    async fn empty(
+        &self,
+        record: &BalancerRecord,
+        transaction: &mut Transaction<'_, '_>,
+    ) -> Result<bool, EditError> {
+        let [listeners, pools] =
+            transaction.users(Kind::Balancer, self.id, [Kind::Listener, Kind::Pool]).await?;
         // What is not there any more, somebody else has just deleted. So the commit is refused, and decided again.
         for id in listeners {
-            if draft.is_full() {
+            if transaction.is_full() {
                 return Ok(false);
             }
-            let key = keys::object(Kind::Listener, draft.project, id);
-            let Some(listener): Option<(Version, ListenerRecord)> = draft.records.read(&key).await? else {
+            let key = keys::object(Kind::Listener, transaction.project, id);
+            let Some(listener): Option<(Version, ListenerRecord)> = transaction.records.read(&key).await?
+            else {
                 continue;
             };
-            draft.remove_listener(id, record.address, listener).await?;
+            transaction.remove_listener(id, record.address, listener).await?;
         }
         for id in pools {
-            let key = keys::object(Kind::Pool, draft.project, id);
-            let Some(pool): Option<(Version, PoolRecord)> = draft.records.read(&key).await? else { continue };
-            draft.users(Kind::Pool, id, [Kind::Listener]).await?;
-            if !draft.remove_members(id).await? || draft.is_full() {
+            let key = keys::object(Kind::Pool, transaction.project, id);
+            let Some(pool): Option<(Version, PoolRecord)> = transaction.records.read(&key).await? else {
+                continue;
+            };
+            transaction.users(Kind::Pool, id, [Kind::Listener]).await?;
+            if !transaction.remove_members(id).await? || transaction.is_full() {
                 return Ok(false);
             }
-            draft.remove_pool(id, pool).await?;
+            transaction.remove_pool(id, pool).await?;
         }
         Ok(true)
     }

@@ -1,11 +1,11 @@
-//! Changes of certificates, and which ones listeners show. Who needs which is in [`needs`](super::needs).
+//! Changes of certificates, and which ones listeners show. Who needs which is in [`needs`](super::certificate_refs).
 
 use fiberlb_proto::v1::{CertificateSpec, ListenerSpec};
 use metadata_store::Version;
 use photon_records::unix_ms;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     certificates::{Files, Pair, read_chain, trusted},
     metadata::{
@@ -29,8 +29,8 @@ pub(crate) struct CreateCertificate<'a> {
 impl Change for CreateCertificate<'_> {
     type Made = (Uuid, CertificateRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        draft.add_certificate(self.spec).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        transaction.add_certificate(self.spec).await
     }
 }
 
@@ -45,27 +45,31 @@ pub(crate) struct UpdateCertificate<'a> {
 impl Change for UpdateCertificate<'_> {
     type Made = CertificateRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, CertificateRecord) =
-            draft.expected(Kind::Certificate, self.id, self.expected).await?;
+            transaction.expected(Kind::Certificate, self.id, self.expected).await?;
         let mut record = spec::certificate(self.spec, Some(before.clone()))?;
-        record.stamp = draft.restamp(&before.stamp);
+        record.stamp = transaction.restamp(&before.stamp);
         let files = files(self.spec);
-        if let Some(ordered) = draft.ordered(self.id, self.spec, &record)? {
+        if let Some(ordered) = transaction.ordered(self.id, self.spec, &record)? {
             record = ordered;
         } else if let Some(trusted) = trusted(self.spec, &record)? {
             record = trusted;
         } else if files.certificate.or(files.private_key).is_some() {
             // If the old key cannot be opened any more, a new one still can take its place.
-            let key = draft.vault.open(self.id, &before.sealed_key).ok();
+            let key = transaction.vault.open(self.id, &before.sealed_key).ok();
             let known = key.map(|key| Pair { chain: read_chain(&before.chain), key });
             let pair = Pair::new(files, known, now_unix_s())?;
-            (record.chain, record.sealed_key) = (pair.pem(), draft.vault.seal(self.id, &pair.key)?);
+            (record.chain, record.sealed_key) = (pair.pem(), transaction.vault.seal(self.id, &pair.key)?);
             // Who brings a certificate sees to the next one as well.
             record.acme = None;
         }
-        draft.rename(Kind::Certificate, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Certificate, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Certificate, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Certificate, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -80,13 +84,13 @@ pub(crate) struct DeleteCertificate {
 impl Change for DeleteCertificate {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, CertificateRecord) =
-            draft.expected(Kind::Certificate, self.id, self.expected).await?;
-        draft.ensure_unused(Kind::Certificate, self.id).await?;
-        draft.held.lose(Kind::Certificate, 1);
-        draft.rename(Kind::Certificate, self.id, &record.name, "").await?;
-        draft.records.delete(keys::object(Kind::Certificate, draft.project, self.id), version);
+            transaction.expected(Kind::Certificate, self.id, self.expected).await?;
+        transaction.ensure_unused(Kind::Certificate, self.id).await?;
+        transaction.held.lose(Kind::Certificate, 1);
+        transaction.rename(Kind::Certificate, self.id, &record.name, "").await?;
+        transaction.records.delete(keys::object(Kind::Certificate, transaction.project, self.id), version);
         Ok(())
     }
 }
@@ -102,7 +106,7 @@ pub(super) fn now_unix_s() -> i64 {
     i64::try_from(unix_ms() / 1_000).unwrap_or(i64::MAX)
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Adds a certificate.
     pub(super) async fn add_certificate(
         &mut self,

@@ -8,7 +8,7 @@ use prismnet_proto::v1::MemberQuery;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, member_of};
+use super::{Change, EditError, member_of, transaction::Transaction};
 use crate::{
     cloud::{self, membership},
     metadata::{
@@ -28,15 +28,15 @@ pub(crate) struct SyncGuests(pub(crate) Uuid);
 impl Change for SyncGuests {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, PoolRecord) = draft.object(Kind::Pool, self.0).await?;
-        draft.ensure_pool_stays(self.0, &record)?;
-        draft.records.keep(keys::object(Kind::Pool, draft.project, self.0), version);
-        draft.sync_guests(self.0, &record.groups).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.0).await?;
+        transaction.ensure_pool_stays(self.0, &record)?;
+        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.0), version);
+        transaction.sync_guests(self.0, &record.groups).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Finds and checks a new member.
     pub(super) async fn resolve_member(
         &mut self,

@@ -10,7 +10,7 @@ use metadata_store::MetadataStore as _;
 use prismnet_proto::v1::MemberQuery;
 use uuid::Uuid;
 
-use super::{EditError, draft::Draft};
+use super::{EditError, transaction::Transaction};
 use crate::{
     metadata::{
         addresses::{AddressPools, AddressRecord},
@@ -20,7 +20,7 @@ use crate::{
     spec::Invalid,
 };
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     async fn is_node(&mut self, address: IpAddr) -> Result<bool, EditError> {
         if self.nodes.is_none() {
             let mut nodes: BTreeSet<IpAddr> = photon_addresses::link::node_addresses();

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    draft::{Draft, Frontend},
+    transaction::{Frontend, Transaction},
 };
 use crate::{
     metadata::{
@@ -28,34 +28,35 @@ pub(crate) struct CreateListener<'a> {
 impl Change for CreateListener<'_> {
     type Made = (Uuid, ListenerRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, balancer): (_, BalancerRecord) = draft.object(Kind::Balancer, self.balancer).await?;
-        draft.records.keep(keys::object(Kind::Balancer, draft.project, self.balancer), version);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, balancer): (_, BalancerRecord) =
+            transaction.object(Kind::Balancer, self.balancer).await?;
+        transaction.records.keep(keys::object(Kind::Balancer, transaction.project, self.balancer), version);
         if let Some(pool) = self.pool {
-            let protocol = spec::listener(self.spec, None, draft.reach)?.protocol;
-            keep_pool(draft, self.balancer, "default_pool", pool, protocol).await?;
+            let protocol = spec::listener(self.spec, None, transaction.reach)?.protocol;
+            keep_pool(transaction, self.balancer, "default_pool", pool, protocol).await?;
         }
         let at = Frontend { balancer: self.balancer, address: balancer.address, pool: self.pool };
-        draft.add_listener(at, self.spec).await
+        transaction.add_listener(at, self.spec).await
     }
 }
 
 /// Makes sure that the pool is one of the load balancer's, can answer a listener of this protocol, and stays.
 pub(super) async fn keep_pool(
-    draft: &mut Draft<'_, '_>,
+    transaction: &mut Transaction<'_, '_>,
     balancer: Uuid,
     field: &str,
     pool: Uuid,
     protocol: ListenerProtocol,
 ) -> Result<(), EditError> {
-    let (version, record): (_, PoolRecord) = draft.object(Kind::Pool, pool).await?;
-    draft.ensure_pool_stays(pool, &record)?;
+    let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, pool).await?;
+    transaction.ensure_pool_stays(pool, &record)?;
     let found = if record.name.is_empty() { pool.to_string() } else { record.name };
     if record.balancer != balancer {
         return Err(Invalid::new(field, quoted(&found), "a pool of the same load balancer").into());
     }
     spec::ensure_fits(field, &found, record.protocol, protocol)?;
-    draft.records.keep(keys::object(Kind::Pool, draft.project, pool), version);
+    transaction.records.keep(keys::object(Kind::Pool, transaction.project, pool), version);
     Ok(())
 }
 
@@ -72,20 +73,25 @@ pub(crate) struct UpdateListener<'a> {
 impl Change for UpdateListener<'_> {
     type Made = ListenerRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, ListenerRecord) =
-            draft.expected(Kind::Listener, self.id, self.expected).await?;
-        let record = spec::listener(self.spec, Some(before.clone()), draft.reach)?;
+            transaction.expected(Kind::Listener, self.id, self.expected).await?;
+        let record = spec::listener(self.spec, Some(before.clone()), transaction.reach)?;
         let pool = if self.spec.default_pool.is_some() { self.pool } else { before.pool };
-        let certificates = draft.certificates(self.spec, &record).await?;
-        draft.show(self.id, before.certificates.as_ref(), certificates.as_ref()).await?;
-        let record = ListenerRecord { pool, certificates, stamp: draft.restamp(&before.stamp), ..record };
+        let certificates = transaction.certificates(self.spec, &record).await?;
+        transaction.show(self.id, before.certificates.as_ref(), certificates.as_ref()).await?;
+        let record =
+            ListenerRecord { pool, certificates, stamp: transaction.restamp(&before.stamp), ..record };
         if let Some(pool) = pool.filter(|_| pool != before.pool) {
-            keep_pool(draft, before.balancer, "default_pool", pool, before.protocol).await?;
+            keep_pool(transaction, before.balancer, "default_pool", pool, before.protocol).await?;
         }
-        draft.bind_pools(self.id, &before.pools(), &record.pools())?;
-        draft.rename(Kind::Listener, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Listener, draft.project, self.id), version, &record)?;
+        transaction.bind_pools(self.id, &before.pools(), &record.pools())?;
+        transaction.rename(Kind::Listener, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Listener, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -100,10 +106,11 @@ pub(crate) struct DeleteListener {
 impl Change for DeleteListener {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let listener: (Version, ListenerRecord) =
-            draft.expected(Kind::Listener, self.id, self.expected).await?;
-        let (_, balancer): (_, BalancerRecord) = draft.object(Kind::Balancer, listener.1.balancer).await?;
-        draft.remove_listener(self.id, balancer.address, listener).await
+            transaction.expected(Kind::Listener, self.id, self.expected).await?;
+        let (_, balancer): (_, BalancerRecord) =
+            transaction.object(Kind::Balancer, listener.1.balancer).await?;
+        transaction.remove_listener(self.id, balancer.address, listener).await
     }
 }

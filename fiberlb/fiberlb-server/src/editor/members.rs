@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError, Seat,
-    draft::{Draft, expect},
+    transaction::{Transaction, expect},
 };
 use crate::{
     metadata::{
@@ -28,15 +28,15 @@ pub(crate) struct CreateMember<'a> {
 impl Change for CreateMember<'_> {
     type Made = (SocketAddr, MemberRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, record): (_, PoolRecord) = draft.object(Kind::Pool, self.pool).await?;
-        draft.ensure_pool_stays(self.pool, &record)?;
-        draft.records.keep(keys::object(Kind::Pool, draft.project, self.pool), version);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
+        transaction.ensure_pool_stays(self.pool, &record)?;
+        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.pool), version);
         let balancer = record.balancer;
-        let (address, record) = draft.add_member(self.pool, self.spec).await?;
-        draft.ensure_no_loop(balancer, self.pool, address, &record).await?;
-        let key = keys::member(draft.project, self.pool, address);
-        match draft.records.read::<MemberRecord>(&key).await? {
+        let (address, record) = transaction.add_member(self.pool, self.spec).await?;
+        transaction.ensure_no_loop(balancer, self.pool, address, &record).await?;
+        let key = keys::member(transaction.project, self.pool, address);
+        match transaction.records.read::<MemberRecord>(&key).await? {
             Some(_) => Err(EditError::Seated { address }),
             None => Ok((address, record)),
         }
@@ -54,14 +54,14 @@ pub(crate) struct UpdateMember<'a> {
 impl Change for UpdateMember<'_> {
     type Made = MemberRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before) = member(draft, &self.seat, self.expected).await?;
-        let stamp = draft.restamp(&before.stamp);
-        let (_, record) = spec::member(self.spec, Some((self.seat.address, before)), draft.reach)?;
-        draft.ensure_monitor_allowed(self.spec, &record).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, before) = member(transaction, &self.seat, self.expected).await?;
+        let stamp = transaction.restamp(&before.stamp);
+        let (_, record) = spec::member(self.spec, Some((self.seat.address, before)), transaction.reach)?;
+        transaction.ensure_monitor_allowed(self.spec, &record).await?;
         let record = MemberRecord { stamp, ..record };
-        let key = keys::member(draft.project, self.seat.pool, self.seat.address);
-        draft.records.replace(key, version, &record)?;
+        let key = keys::member(transaction.project, self.seat.pool, self.seat.address);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
@@ -76,8 +76,8 @@ pub(crate) struct DeleteMember {
 impl Change for DeleteMember {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record) = member(draft, &self.seat, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record) = member(transaction, &self.seat, self.expected).await?;
         if let Some(group) = record.guest.and_then(|guest| guest.group) {
             return Err(EditError::InUse {
                 kind: Kind::Member,
@@ -85,19 +85,21 @@ impl Change for DeleteMember {
                 user: format!("{group}; drain it, or remove the group"),
             });
         }
-        draft.held.lose(Kind::Member, 1);
-        draft.records.delete(keys::member(draft.project, self.seat.pool, self.seat.address), version);
+        transaction.held.lose(Kind::Member, 1);
+        transaction
+            .records
+            .delete(keys::member(transaction.project, self.seat.pool, self.seat.address), version);
         Ok(())
     }
 }
 
 /// The member of a seat, at the version that is expected.
 async fn member(
-    draft: &mut Draft<'_, '_>,
+    transaction: &mut Transaction<'_, '_>,
     seat: &Seat,
     expected: Version,
 ) -> Result<(Version, MemberRecord), EditError> {
-    let found = draft.records.read(&keys::member(draft.project, seat.pool, seat.address)).await?;
+    let found = transaction.records.read(&keys::member(transaction.project, seat.pool, seat.address)).await?;
     let missing = || EditError::Missing { kind: Kind::Member, named: seat.address.to_string() };
     let (version, record) = found.ok_or_else(missing)?;
     expect(expected, version)?;

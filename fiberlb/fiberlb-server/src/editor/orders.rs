@@ -10,7 +10,7 @@ use metadata_store::Version;
 use photon_records::unix_ms;
 use uuid::Uuid;
 
-use super::{Author, Change, EditError, Editor, certificates::files, draft::Draft};
+use super::{Author, Change, EditError, Editor, certificates::files, transaction::Transaction};
 use crate::{
     acme::{Failure, NOBODY_ANSWERS},
     certificates::{Pair, Vault},
@@ -39,22 +39,22 @@ impl Change for ClaimOrder {
     /// What is to be ordered; `None`: nothing, at least not by this process.
     type Made = Option<CertificateRecord>;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let key = keys::object(Kind::Certificate, draft.project, self.certificate);
-        let Some((version, record)) = draft.records.read::<CertificateRecord>(&key).await? else {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let key = keys::object(Kind::Certificate, transaction.project, self.certificate);
+        let Some((version, record)) = transaction.records.read::<CertificateRecord>(&key).await? else {
             return Ok(None);
         };
         let claimed = |acme: AcmeRecord| acme.claimed(self.claim, self.looked_at_unix_ms, unix_ms());
         let Some(acme) = record.acme.clone().and_then(claimed) else { return Ok(None) };
         if self.is_answered {
             let record = CertificateRecord { acme: Some(acme), ..record };
-            draft.records.replace(key, version, &record)?;
+            transaction.records.replace(key, version, &record)?;
             return Ok(Some(record));
         }
         let is_said = record.acme.as_ref().is_some_and(|acme| acme.failure == NOBODY_ANSWERS);
         if !is_said {
             let acme = AcmeRecord { failure: NOBODY_ANSWERS.to_owned(), claim: None, ..acme };
-            draft.records.replace(key, version, &CertificateRecord { acme: Some(acme), ..record })?;
+            transaction.records.replace(key, version, &CertificateRecord { acme: Some(acme), ..record })?;
         }
         Ok(None)
     }
@@ -88,9 +88,9 @@ impl Change for NoteOrder {
     /// Whether the claim was still there. If not, nothing is changed.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
-        let key = keys::object(Kind::Certificate, draft.project, self.certificate);
-        let Some((version, mut record)) = draft.records.read::<CertificateRecord>(&key).await? else {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
+        let key = keys::object(Kind::Certificate, transaction.project, self.certificate);
+        let Some((version, mut record)) = transaction.records.read::<CertificateRecord>(&key).await? else {
             return Ok(false);
         };
         let Some(acme) = record.acme.take().filter(|acme| acme.is_claimed_by(self.claim)) else {
@@ -99,14 +99,14 @@ impl Change for NoteOrder {
         record.acme = Some(match &self.step {
             Step::Asked(order) => AcmeRecord { order: Some(order.clone()), ..acme },
             Step::Issued { chain, sealed_key, renewal_unix_ms } => {
-                record.stamp = draft.restamp(&record.stamp);
+                record.stamp = transaction.restamp(&record.stamp);
                 (record.chain, record.sealed_key) = (chain.clone(), sealed_key.clone());
                 acme.issued(*renewal_unix_ms)
             }
             Step::Failed(failure) => acme.failed(failure, unix_ms(), rand::random()),
             Step::Left => AcmeRecord { claim: None, ..acme },
         });
-        draft.records.replace(key, version, &record)?;
+        transaction.records.replace(key, version, &record)?;
         Ok(true)
     }
 }
@@ -147,7 +147,7 @@ impl ListenerRecord {
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The record with what is to come from a CA, if a specification has something of that kind. Until it comes, the certificate of before is
     /// shown, or a placeholder.
     pub(super) fn ordered(

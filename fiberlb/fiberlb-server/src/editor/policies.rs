@@ -4,7 +4,7 @@ use fiberlb_proto::v1::PolicySpec;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, listeners::keep_pool};
+use super::{Change, EditError, listeners::keep_pool, transaction::Transaction};
 use crate::{
     metadata::{
         handling::PolicyRecord,
@@ -30,22 +30,22 @@ pub(crate) struct CreatePolicy<'a> {
 impl Change for CreatePolicy<'_> {
     type Made = Placed;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, mut listener): (_, ListenerRecord) =
-            draft.object(Kind::Listener, self.listener).await?;
+            transaction.object(Kind::Listener, self.listener).await?;
         if !listener.protocol.has_requests() {
             let accepted = "one of HTTP or TERMINATED_HTTPS, as others read no requests";
             return Err(Invalid::new("listener", "this listener", accepted).into());
         }
-        draft.held.ensure_stays(Kind::Balancer, listener.balancer)?;
+        transaction.held.ensure_stays(Kind::Balancer, listener.balancer)?;
         let before = listener.clone();
-        let policy = draft.policy(listener.balancer, self.spec, None).await?;
+        let policy = transaction.policy(listener.balancer, self.spec, None).await?;
         let policies = &mut listener.handling.policies;
         if policies.len() >= POLICIES_MAX {
             return Err(too_many(policies.len() + 1));
         }
         let index = put(policies, self.spec.position, usize::MAX, policy.clone())?;
-        draft.redirect(self.listener, (version, &before), listener)?;
+        transaction.redirect(self.listener, (version, &before), listener)?;
         Ok((index, policy))
     }
 }
@@ -64,15 +64,15 @@ pub(crate) struct UpdatePolicy<'a> {
 impl Change for UpdatePolicy<'_> {
     type Made = Placed;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, mut listener): (_, ListenerRecord) =
-            draft.expected(Kind::Listener, self.listener, self.expected).await?;
+            transaction.expected(Kind::Listener, self.listener, self.expected).await?;
         let before = listener.clone();
         let policies = &mut listener.handling.policies;
         let index = find_policy(policies, self.policy)?;
-        let policy = draft.policy(before.balancer, self.spec, Some(policies.remove(index))).await?;
+        let policy = transaction.policy(before.balancer, self.spec, Some(policies.remove(index))).await?;
         let index = put(policies, self.spec.position, index, policy.clone())?;
-        draft.redirect(self.listener, (version, &before), listener)?;
+        transaction.redirect(self.listener, (version, &before), listener)?;
         Ok((index, policy))
     }
 }
@@ -90,14 +90,14 @@ pub(crate) struct DeletePolicy<'a> {
 impl Change for DeletePolicy<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut listener): (_, ListenerRecord) =
-            draft.expected(Kind::Listener, self.listener, self.expected).await?;
+            transaction.expected(Kind::Listener, self.listener, self.expected).await?;
         let before = listener.clone();
         let policies = &mut listener.handling.policies;
         let index = find_policy(policies, self.policy)?;
         policies.remove(index);
-        draft.redirect(self.listener, (version, &before), listener)
+        transaction.redirect(self.listener, (version, &before), listener)
     }
 }
 
@@ -139,7 +139,7 @@ fn too_many(count: usize) -> EditError {
     Invalid::new("policies", format!("a list of {count}"), format!("at most {POLICIES_MAX}")).into()
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The policies of a new listener, in the order in which they are asked for.
     pub(super) async fn policies(
         &mut self,

@@ -4,7 +4,7 @@ use fiberlb_proto::v1::PoolSpec;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -32,10 +32,10 @@ pub(crate) struct CreatePool<'a> {
 impl Change for CreatePool<'_> {
     type Made = (Uuid, PoolRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, _): (_, BalancerRecord) = draft.object(Kind::Balancer, self.balancer).await?;
-        draft.records.keep(keys::object(Kind::Balancer, draft.project, self.balancer), version);
-        draft.add_pool(self.balancer, self.spec).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, _): (_, BalancerRecord) = transaction.object(Kind::Balancer, self.balancer).await?;
+        transaction.records.keep(keys::object(Kind::Balancer, transaction.project, self.balancer), version);
+        transaction.add_pool(self.balancer, self.spec).await
     }
 }
 
@@ -50,19 +50,24 @@ pub(crate) struct UpdatePool<'a> {
 impl Change for UpdatePool<'_> {
     type Made = PoolRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, PoolRecord) = draft.expected(Kind::Pool, self.id, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, before): (_, PoolRecord) =
+            transaction.expected(Kind::Pool, self.id, self.expected).await?;
         let record = identified(spec::pool(self.spec, Some(before.clone()))?, before.monitor.as_ref());
-        let tls = draft.member_tls(self.spec.tls.as_ref(), record.protocol, record.tls.clone()).await?;
-        draft.need((Kind::Pool, self.id), &before.tls.needs(), &tls.needs()).await?;
-        let mut record = PoolRecord { tls, stamp: draft.restamp(&before.stamp), ..record };
-        draft.change_groups(self.spec, &mut record.groups).await?;
+        let tls = transaction.member_tls(self.spec.tls.as_ref(), record.protocol, record.tls.clone()).await?;
+        transaction.need((Kind::Pool, self.id), &before.tls.needs(), &tls.needs()).await?;
+        let mut record = PoolRecord { tls, stamp: transaction.restamp(&before.stamp), ..record };
+        transaction.change_groups(self.spec, &mut record.groups).await?;
         if record.groups != before.groups {
-            draft.ensure_pool_stays(self.id, &record)?;
-            draft.sync_guests(self.id, &record.groups).await?;
+            transaction.ensure_pool_stays(self.id, &record)?;
+            transaction.sync_guests(self.id, &record.groups).await?;
         }
-        draft.rename(Kind::Pool, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Pool, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Pool, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Pool, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -78,14 +83,14 @@ impl Change for DeletePool {
     /// Whether it is gone. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let pool: (Version, PoolRecord) = draft.expected(Kind::Pool, self.id, self.expected).await?;
-        draft.ensure_unused(Kind::Pool, self.id).await?;
-        if !draft.remove_members(self.id).await? || draft.is_full() {
-            draft.held.begin_to_lose(self.id);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let pool: (Version, PoolRecord) = transaction.expected(Kind::Pool, self.id, self.expected).await?;
+        transaction.ensure_unused(Kind::Pool, self.id).await?;
+        if !transaction.remove_members(self.id).await? || transaction.is_full() {
+            transaction.held.begin_to_lose(self.id);
             return Ok(false);
         }
-        draft.remove_pool(self.id, pool).await?;
+        transaction.remove_pool(self.id, pool).await?;
         Ok(true)
     }
 }

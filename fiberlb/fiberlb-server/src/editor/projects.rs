@@ -1,9 +1,9 @@
 //! How much projects may have, and the first step of their deletion.
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    holdings::{HINDRANCES, Held},
     metadata::keys::Kind,
+    quota::{DELETION_BLOCKERS, QuotaUsage},
 };
 
 /// Changes how much a project may have. What is `None` stays as it is.
@@ -13,15 +13,15 @@ pub(crate) struct LimitProject {
 }
 
 impl Change for LimitProject {
-    type Made = Held;
+    type Made = QuotaUsage;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Held, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         for (kind, limit) in self.limits {
             if let Some(limit) = limit {
-                draft.held.limit(kind, limit);
+                transaction.held.limit(kind, limit);
             }
         }
-        Ok(draft.held.clone())
+        Ok(transaction.held.clone())
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct CloseProject;
 impl Change for CloseProject {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        Ok(draft.held.close(&HINDRANCES)?)
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        Ok(transaction.held.close(&DELETION_BLOCKERS)?)
     }
 }

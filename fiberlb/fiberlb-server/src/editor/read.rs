@@ -8,24 +8,24 @@ use uuid::Uuid;
 
 use super::{EditError, Editor, Seat, Stored};
 use crate::{
-    holdings::Held,
     metadata::{
         FlareDbMetadataStore,
         keys::{self, Kind},
         records::MemberRecord,
     },
+    quota::QuotaUsage,
     spec::{Invalid, quoted},
 };
 
 impl Editor {
     /// Where everything is.
     pub(crate) fn store(&self) -> &FlareDbMetadataStore {
-        self.desk.store()
+        self.runner.store()
     }
 
     /// What a project has, and may have.
-    pub(crate) async fn held(&self, project: &str) -> Result<Held, StoreError> {
-        let found = read::<Held>(self.store(), &keys::project(project)).await?;
+    pub(crate) async fn held(&self, project: &str) -> Result<QuotaUsage, StoreError> {
+        let found = read::<QuotaUsage>(self.store(), &keys::project(project)).await?;
         Ok(found.map(|(_, held)| held).unwrap_or_default())
     }
 
@@ -121,27 +121,7 @@ impl Editor {
         prefix: &str,
         read: fn(&Record) -> Result<T, StoreError>,
     ) -> Result<Vec<T>, StoreError> {
-        let (mut all, mut token) = (Vec::new(), None);
-        loop {
-            let Page { records, next, .. } = self.store().scan(prefix, 0, token.as_ref()).await?;
-            for found in &records {
-                all.push(read(found)?);
-            }
-            token = next;
-            if token.is_none() {
-                return Ok(all);
-            }
-        }
-    }
-}
-
-impl<E: Entity> Stored<E> {
-    /// What a record is.
-    pub(crate) fn read(found: &Record) -> Result<Self, StoreError> {
-        let id =
-            keys::id_of(&found.key).ok_or_else(|| StoreError::corrupt(&found.key, "it ends with no id"))?;
-        let project = keys::project_of(&found.key).to_owned();
-        Ok(Self { project, id, version: found.version, record: found.decode()? })
+        photon_records::scan_all(self.store(), &Scan::under(prefix), read).await
     }
 }
 

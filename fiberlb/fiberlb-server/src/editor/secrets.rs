@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fiberlb_proto::v1::CertificateSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, certificates::now_unix_s, draft::Draft};
+use super::{Change, EditError, certificates::now_unix_s, transaction::Transaction};
 use crate::{
     certificates::{Files, Pair, Part},
     metadata::{keys::Kind, records::CertificateRecord},
@@ -24,18 +24,18 @@ pub(crate) struct KeepSecret<'a> {
 impl Change for KeepSecret<'_> {
     type Made = (Uuid, CertificateRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (id, record) = (Uuid::now_v7(), named(self.name)?);
         let record = match Part::read(self.file, now_unix_s())? {
             Part::Whole(pair) => {
-                let sealed_key = draft.vault.seal(id, &pair.key)?;
+                let sealed_key = transaction.vault.seal(id, &pair.key)?;
                 CertificateRecord { chain: pair.pem(), sealed_key, ..record }
             }
             Part::Chain(chain) => CertificateRecord { chain, ..record },
             Part::Revoked(crl) => CertificateRecord { crl, ..record },
-            Part::Key(key) => CertificateRecord { sealed_key: draft.vault.seal(id, &key)?, ..record },
+            Part::Key(key) => CertificateRecord { sealed_key: transaction.vault.seal(id, &key)?, ..record },
         };
-        draft.keep_certificate(id, record).await
+        transaction.keep_certificate(id, record).await
     }
 }
 
@@ -50,26 +50,26 @@ pub(crate) struct JoinSecrets<'a> {
 impl Change for JoinSecrets<'_> {
     type Made = (Uuid, CertificateRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (mut chain, mut key) = (String::new(), None);
         for (purpose, part) in self.parts {
-            let (_, found): (_, CertificateRecord) = draft.object(Kind::Certificate, *part).await?;
+            let (_, found): (_, CertificateRecord) = transaction.object(Kind::Certificate, *part).await?;
             if purpose != PRIVATE_KEY {
                 chain += &found.chain;
             } else if found.sealed_key.is_empty() {
                 let accepted = "a secret with the private key of the certificate";
                 return Err(Invalid::new(PRIVATE_KEY, part, accepted).into());
             } else {
-                key = Some(draft.vault.open(*part, &found.sealed_key)?);
+                key = Some(transaction.vault.open(*part, &found.sealed_key)?);
             }
         }
         let (id, record) = (Uuid::now_v7(), named(self.name)?);
         let known = key.map(|key| Pair { chain: Vec::new(), key });
         let files = Files { certificate: Some(chain.as_bytes()), private_key: None };
         let pair = Pair::new(files, known, now_unix_s())?;
-        let sealed_key = draft.vault.seal(id, &pair.key)?;
+        let sealed_key = transaction.vault.seal(id, &pair.key)?;
         let (chain, parts) = (pair.pem(), self.parts.clone());
-        draft.keep_certificate(id, CertificateRecord { chain, sealed_key, parts, ..record }).await
+        transaction.keep_certificate(id, CertificateRecord { chain, sealed_key, parts, ..record }).await
     }
 }
 

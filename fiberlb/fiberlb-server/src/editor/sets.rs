@@ -6,7 +6,7 @@ use fiberlb_proto::v1::{MemberSpec, PoolSpec};
 use metadata_store::{MetadataStore as _, Page, Version};
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, member_of};
+use super::{Change, EditError, member_of, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -25,21 +25,25 @@ pub(crate) struct CreateDefaultPool<'a> {
 impl Change for CreateDefaultPool<'_> {
     type Made = (Uuid, PoolRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, listener): (_, ListenerRecord) = draft.object(Kind::Listener, self.listener).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, listener): (_, ListenerRecord) =
+            transaction.object(Kind::Listener, self.listener).await?;
         if let Some(pool) = listener.pool {
             let (by, user) = (Kind::Pool.word().to_owned(), pool.to_string());
             return Err(EditError::InUse { kind: Kind::Listener, by, user });
         }
         let balancer = listener.balancer;
-        let (balancer_version, _): (_, BalancerRecord) = draft.object(Kind::Balancer, balancer).await?;
-        draft.records.keep(keys::object(Kind::Balancer, draft.project, balancer), balancer_version);
-        let (id, record) = draft.add_pool(balancer, self.spec).await?;
+        let (balancer_version, _): (_, BalancerRecord) = transaction.object(Kind::Balancer, balancer).await?;
+        transaction
+            .records
+            .keep(keys::object(Kind::Balancer, transaction.project, balancer), balancer_version);
+        let (id, record) = transaction.add_pool(balancer, self.spec).await?;
         spec::ensure_fits("protocol", &record.name, record.protocol, listener.protocol)?;
-        draft.bind(id, Kind::Listener, self.listener, true)?;
-        let listener = ListenerRecord { pool: Some(id), stamp: draft.restamp(&listener.stamp), ..listener };
-        let key = keys::object(Kind::Listener, draft.project, self.listener);
-        draft.records.replace(key, version, &listener)?;
+        transaction.bind(id, Kind::Listener, self.listener, true)?;
+        let listener =
+            ListenerRecord { pool: Some(id), stamp: transaction.restamp(&listener.stamp), ..listener };
+        let key = keys::object(Kind::Listener, transaction.project, self.listener);
+        transaction.records.replace(key, version, &listener)?;
         Ok((id, record))
     }
 }
@@ -53,20 +57,25 @@ pub(crate) struct DetachPool {
 impl Change for DetachPool {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (pool, _): (_, PoolRecord) = draft.object(Kind::Pool, self.id).await?;
-        draft.records.keep(keys::object(Kind::Pool, draft.project, self.id), pool);
-        let [listeners] = draft.users(Kind::Pool, self.id, [Kind::Listener]).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (pool, _): (_, PoolRecord) = transaction.object(Kind::Pool, self.id).await?;
+        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.id), pool);
+        let [listeners] = transaction.users(Kind::Pool, self.id, [Kind::Listener]).await?;
         for id in listeners {
-            let (version, listener): (_, ListenerRecord) = draft.object(Kind::Listener, id).await?;
+            let (version, listener): (_, ListenerRecord) = transaction.object(Kind::Listener, id).await?;
             let mut policies = listener.handling.policies.iter();
             if let Some(policy) = policies.find(|policy| policy.pool() == Some(self.id)) {
                 let (by, user) = ("policy".to_owned(), policy.id.to_string());
                 return Err(EditError::InUse { kind: Kind::Pool, by, user });
             }
-            let listener = ListenerRecord { pool: None, stamp: draft.restamp(&listener.stamp), ..listener };
-            draft.records.replace(keys::object(Kind::Listener, draft.project, id), version, &listener)?;
-            draft.bind(self.id, Kind::Listener, id, false)?;
+            let listener =
+                ListenerRecord { pool: None, stamp: transaction.restamp(&listener.stamp), ..listener };
+            transaction.records.replace(
+                keys::object(Kind::Listener, transaction.project, id),
+                version,
+                &listener,
+            )?;
+            transaction.bind(self.id, Kind::Listener, id, false)?;
         }
         Ok(())
     }
@@ -84,21 +93,21 @@ pub(crate) struct ReplaceMembers<'a> {
 impl Change for ReplaceMembers<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, PoolRecord) = draft.object(Kind::Pool, self.pool).await?;
-        draft.ensure_pool_stays(self.pool, &record)?;
-        draft.records.keep(keys::object(Kind::Pool, draft.project, self.pool), version);
-        let (wanted, before) = (self.wanted(draft)?, self.before(draft).await?);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
+        transaction.ensure_pool_stays(self.pool, &record)?;
+        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.pool), version);
+        let (wanted, before) = (self.wanted(transaction)?, self.before(transaction).await?);
         // They go first, so that a full pool can be replaced.
         let gone = before.iter().filter(|(address, _)| !self.is_additive && !wanted.contains_key(address));
         for (address, version) in gone {
-            draft.held.lose(Kind::Member, 1);
-            draft.records.delete(keys::member(draft.project, self.pool, *address), *version);
+            transaction.held.lose(Kind::Member, 1);
+            transaction.records.delete(keys::member(transaction.project, self.pool, *address), *version);
         }
         for (address, index) in wanted {
             let changed = match before.get(&address) {
-                Some(version) => self.update(draft, (address, *version), &self.specs[index]).await,
-                None => draft.add_member(self.pool, &self.specs[index]).await.map(drop),
+                Some(version) => self.update(transaction, (address, *version), &self.specs[index]).await,
+                None => transaction.add_member(self.pool, &self.specs[index]).await.map(drop),
             };
             changed.map_err(|error| error.within("members", index))?;
         }
@@ -108,10 +117,10 @@ impl Change for ReplaceMembers<'_> {
 
 impl ReplaceMembers<'_> {
     /// Where members are wanted, and which specification is for each.
-    fn wanted(&self, draft: &Draft<'_, '_>) -> Result<BTreeMap<SocketAddr, usize>, EditError> {
+    fn wanted(&self, transaction: &Transaction<'_, '_>) -> Result<BTreeMap<SocketAddr, usize>, EditError> {
         let mut wanted = BTreeMap::new();
         for (index, spec) in self.specs.iter().enumerate() {
-            let read = spec::member(spec, None, draft.reach);
+            let read = spec::member(spec, None, transaction.reach);
             let (address, _) = read.map_err(|invalid| invalid.within("members", index))?;
             if wanted.insert(address, index).is_some() {
                 return Err(EditError::Seated { address });
@@ -121,11 +130,15 @@ impl ReplaceMembers<'_> {
     }
 
     /// Where the pool has members now.
-    async fn before(&self, draft: &Draft<'_, '_>) -> Result<BTreeMap<SocketAddr, Version>, EditError> {
+    async fn before(
+        &self,
+        transaction: &Transaction<'_, '_>,
+    ) -> Result<BTreeMap<SocketAddr, Version>, EditError> {
         let (prefix, mut before, mut token) =
-            (keys::members(draft.project, self.pool), BTreeMap::new(), None);
+            (keys::members(transaction.project, self.pool), BTreeMap::new(), None);
         loop {
-            let Page { records, next, .. } = draft.records.store().scan(&prefix, 0, token.as_ref()).await?;
+            let Page { records, next, .. } =
+                transaction.records.store().scan(&prefix, 0, token.as_ref()).await?;
             for found in &records {
                 let (address, version, _) = member_of(found)?;
                 before.insert(address, version);
@@ -139,22 +152,23 @@ impl ReplaceMembers<'_> {
 
     async fn update(
         &self,
-        draft: &mut Draft<'_, '_>,
+        transaction: &mut Transaction<'_, '_>,
         (address, seen): (SocketAddr, Version),
         spec: &MemberSpec,
     ) -> Result<(), EditError> {
-        let key = keys::member(draft.project, self.pool, address);
+        let key = keys::member(transaction.project, self.pool, address);
         // Somebody has just deleted it. So the commit is refused, and decided again.
-        let Some((version, before)): Option<(Version, MemberRecord)> = draft.records.read(&key).await? else {
-            draft.records.keep(key, seen);
+        let Some((version, before)): Option<(Version, MemberRecord)> = transaction.records.read(&key).await?
+        else {
+            transaction.records.keep(key, seen);
             return Ok(());
         };
-        let (_, record) = spec::member(spec, Some((address, before.clone())), draft.reach)?;
+        let (_, record) = spec::member(spec, Some((address, before.clone())), transaction.reach)?;
         if record == before {
             return Ok(());
         }
-        draft.ensure_monitor_allowed(spec, &record).await?;
-        let record = MemberRecord { stamp: draft.restamp(&before.stamp), ..record };
-        Ok(draft.records.replace(key, version, &record)?)
+        transaction.ensure_monitor_allowed(spec, &record).await?;
+        let record = MemberRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        Ok(transaction.records.replace(key, version, &record)?)
     }
 }

@@ -8,16 +8,16 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    holdings::Held,
     metadata::{NAMESPACE, keys, records::ListenerRecord},
+    quota::QuotaUsage,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_left_of_what_one_deletes_while_another_adds_to_it() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     // Each has queues of its own, as two processes have.
     let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
@@ -47,14 +47,14 @@ async fn nothing_is_left_of_what_one_deletes_while_another_adds_to_it() {
         let left = store.scan(keys::PREFIX, 0, None).await.unwrap().records.into_iter();
         let left: Vec<String> = left.map(|record| record.key).collect();
         assert_eq!(left, [keys::project("shop")], "{round}");
-        assert_eq!(one.held("shop").await.unwrap(), Held::default());
+        assert_eq!(one.held("shop").await.unwrap(), QuotaUsage::default());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_only_newer_processes_know_is_not_left_behind() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     let (editor, ada) =
         (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
@@ -77,7 +77,7 @@ async fn what_only_newer_processes_know_is_not_left_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_in_place_of_another_changes_the_record_of_the_project() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     let (editor, ada) =
         (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
@@ -102,7 +102,7 @@ async fn member_in_place_of_another_changes_the_record_of_the_project() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_new_comes_to_what_is_deleted_piece_by_piece() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
     let ada = Author { name: "ada".to_owned(), is_operator: true };
@@ -140,5 +140,5 @@ async fn nothing_new_comes_to_what_is_deleted_piece_by_piece() {
         assert!(why.starts_with("the load balancer is being deleted"), "{why:?}");
     }
     while !one.edit("shop", &ada, &delete).await.unwrap().0 {}
-    assert_eq!(one.held("shop").await.unwrap(), Held::default());
+    assert_eq!(one.held("shop").await.unwrap(), QuotaUsage::default());
 }

@@ -7,7 +7,7 @@ use prismnet_proto::v1::CreateVipRequest;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::{AddressError, EditError, Editor, draft::Draft};
+use super::{AddressError, EditError, Editor, transaction::Transaction};
 use crate::{
     cloud::random_alias,
     metadata::{
@@ -19,7 +19,7 @@ use crate::{
 
 const ATTEMPTS_MAX: usize = 64;
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// A subnet that a client of Octavia's API has named. It may be none of PrismNET's, and is only noted then.
     pub(super) fn noted_subnet(&self, notes: Option<&Notes>, field: &str) -> Option<String> {
         let note = notes?.others.iter().find(|note| note.name == field && !note.value.is_empty())?;

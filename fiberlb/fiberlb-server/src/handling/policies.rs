@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     identity::Identity,
-    notice::Notice,
+    local_response::LocalResponse,
     rule::{Names, Rule},
     view::{View, host_name},
 };
@@ -40,7 +40,7 @@ pub(crate) enum Way {
     /// To another pool.
     Pool(Uuid),
     /// Nowhere.
-    Notice(Notice),
+    Notice(LocalResponse),
 }
 
 /// Two are equal if they are one.
@@ -102,7 +102,7 @@ impl Policies {
         let policy = self.all.iter().find(matches)?;
         Some(match &policy.action {
             ActionRecord::RedirectToPool { pool } => Way::Pool(*pool),
-            ActionRecord::Reject => Way::Notice(Notice::forbidden()),
+            ActionRecord::Reject => Way::Notice(LocalResponse::forbidden()),
             ActionRecord::RedirectToUrl { url, status } => Way::Notice(redirect(*status, url, "", host)),
             ActionRecord::RedirectPrefix { prefix, status } => {
                 // `*` is no path.
@@ -124,13 +124,13 @@ fn rank(action: &ActionRecord) -> u8 {
 }
 
 /// Sends a client to a URL with a path behind it.
-fn redirect(status: u16, url: &str, path: &str, host: &str) -> Notice {
+fn redirect(status: u16, url: &str, path: &str, host: &str) -> LocalResponse {
     match url.split_once(HOST) {
-        Some(_) if host.is_empty() => Notice::without_host(),
+        Some(_) if host.is_empty() => LocalResponse::without_host(),
         Some((before, behind)) => {
-            Notice::redirect(status, &format!("{before}{}{behind}{path}", host_name(host)))
+            LocalResponse::redirect(status, &format!("{before}{}{behind}{path}", host_name(host)))
         }
-        None => Notice::redirect(status, &format!("{url}{path}")),
+        None => LocalResponse::redirect(status, &format!("{url}{path}")),
     }
 }
 

@@ -54,23 +54,23 @@ pub(super) fn service(at: SocketAddr, listener: &Listener, floats: bool) -> Resu
 #[cfg(test)]
 mod tests {
     use metadata_store::Version;
-    use photon_records::Wanted as _;
+    use photon_records::DesiredState as _;
     use uuid::Uuid;
 
     use super::*;
     use crate::{
+        desired_state::DesiredState,
         metadata::{
             keys::{self, Kind},
             records::{BalancerRecord, ListenerProtocol, ListenerRecord, PoolProtocol, PoolRecord},
         },
         plan::{Plan, examples},
-        wanted::Wanted,
     };
 
     /// What is made of a listener of UDP at port 53 with a member there.
     fn made(address: Option<&str>, change: impl Fn(&mut ListenerRecord)) -> Result<Service, &'static str> {
         let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = Wanted { version: Version(7), ..Wanted::default() };
+        let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
         let address = address.map(|address| address.parse().unwrap());
         wanted.balancers.insert(balancer, BalancerRecord { address, ..examples::balancer() });
         let record = PoolRecord { protocol: PoolProtocol::Udp, ..examples::pool(balancer) };

@@ -7,6 +7,7 @@ use std::{
 
 use metadata_store::{Entity, Version};
 use photon_records::Machine;
+pub(crate) use photon_records::Stamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -19,14 +20,6 @@ use super::{
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
 use crate::{cidr::Cidr, proxy_protocol::ProxyVersion};
-
-/// When something was created, and when and by whom it was changed last.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stamp {
-    pub(crate) created_unix_ms: u64,
-    pub(crate) updated_unix_ms: u64,
-    pub(crate) updated_by: String,
-}
 
 /// A load balancer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,33 +14,33 @@ use uuid::Uuid;
 
 use super::{Plan, Pool, Target};
 use crate::{
+    desired_state::{DesiredState, UnreadableRecords},
     metadata::records::{ListenerRecord, PoolRecord, ShownRecord},
-    wanted::{Unread, Wanted},
 };
 
 const OF_MEMBERS: &str = "this machine runs an older version and cannot read the member as it is now";
 
 /// Whether a listener gets traffic all the same, and why it is not as it is wanted.
-pub(crate) type Trouble = (bool, String);
+pub(crate) type ListenerError = (bool, String);
 
-fn trouble(what: &str, is_known: bool) -> Trouble {
+fn error(what: &str, is_known: bool) -> ListenerError {
     let stays = if is_known { " as it is now, so that stays as it was" } else { "" };
     (is_known, format!("this machine runs an older version and cannot read {what}{stays}"))
 }
 
 /// Listeners of which this program cannot read all that they need.
-pub(super) fn listeners(wanted: &Wanted) -> BTreeMap<Uuid, Trouble> {
-    let Wanted { listeners, unread, .. } = wanted;
+pub(super) fn listeners(wanted: &DesiredState) -> BTreeMap<Uuid, ListenerError> {
+    let DesiredState { listeners, unread, .. } = wanted;
     if unread.is_empty() {
         return BTreeMap::new();
     }
     let known = listeners.iter().filter_map(|(id, record)| Some((*id, of_listener(*id, record, wanted)?)));
     let unknown = unread.listeners.iter().filter(|id| !listeners.contains_key(id));
-    known.chain(unknown.map(|id| (*id, trouble("the listener", false)))).collect()
+    known.chain(unknown.map(|id| (*id, error("the listener", false)))).collect()
 }
 
-fn of_listener(id: Uuid, record: &ListenerRecord, wanted: &Wanted) -> Option<Trouble> {
-    let Wanted { balancers, pools, unread, .. } = wanted;
+fn of_listener(id: Uuid, record: &ListenerRecord, wanted: &DesiredState) -> Option<ListenerError> {
+    let DesiredState { balancers, pools, unread, .. } = wanted;
     let balancer = balancers.get(&record.balancer);
     let is_on = record.is_enabled && balancer.is_none_or(|balancer| balancer.is_enabled);
     let answering = record.pools();
@@ -52,16 +52,16 @@ fn of_listener(id: Uuid, record: &ListenerRecord, wanted: &Wanted) -> Option<Tro
         .chain(answering.iter().map(|pool| (*pool, "a pool")))
         .chain(certificates.map(|(certificate, _)| (certificate, "a certificate")));
     if let Some((part, what)) = parts.find(|(part, _)| unread.has(*part) && (is_on || *part == id)) {
-        return Some(trouble(what, wanted.knows(part)));
+        return Some(error(what, wanted.knows(part)));
     }
     let floats =
         |address| wanted.address_pools.pools.is_empty() || wanted.address_pools.of(address).is_some();
     let may_float = balancer.and_then(|balancer| balancer.address).is_some_and(floats);
-    (unread.address_pools && is_on && may_float).then(|| trouble("the address pools", true))
+    (unread.address_pools && is_on && may_float).then(|| error("the address pools", true))
 }
 
 /// The members of a pool that this program cannot read.
-pub(super) fn members(pool: Uuid, unread: &Unread) -> Vec<Arc<Member<Target>>> {
+pub(super) fn members(pool: Uuid, unread: &UnreadableRecords) -> Vec<Arc<Member<Target>>> {
     let member = |(address, id): (_, Uuid)| {
         let target =
             Target { address, checked_at: address, interface: None, is_http2: false, proxy: None, tls: None };

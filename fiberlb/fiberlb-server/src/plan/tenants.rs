@@ -6,14 +6,14 @@ use std::{
     sync::Arc,
 };
 
-use crate::{proxy::Room, wanted::Wanted};
+use crate::{desired_state::DesiredState, proxy::ConnectionLimit};
 
 /// A project, as its listeners and pools need to know it.
 #[derive(Debug, Default)]
 pub(crate) struct Tenant {
     pub(crate) project: String,
     /// Counts its clients, through all plans.
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<ConnectionLimit>,
     /// No other project has a load balancer.
     pub(crate) is_alone: bool,
     /// The addresses that other projects have of address pools.
@@ -40,7 +40,7 @@ impl Tenant {
     }
 }
 
-pub(super) fn next(before: &Tenants, wanted: &Wanted) -> Tenants {
+pub(super) fn next(before: &Tenants, wanted: &DesiredState) -> Tenants {
     let mut owned = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for (id, balancer) in &wanted.balancers {
         let address = balancer.address.filter(|address| wanted.address_pools.of(*address).is_some());

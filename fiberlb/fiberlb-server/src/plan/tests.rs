@@ -1,7 +1,7 @@
 //! What follows from which records, and what stays the same object.
 
 use metadata_store::encode;
-use photon_records::Wanted as _;
+use photon_records::DesiredState as _;
 
 use super::*;
 use crate::metadata::{
@@ -12,7 +12,7 @@ use crate::metadata::{
 
 /// A load balancer with listeners at ports 80 and 81, and a pool for each with a member of its own.
 struct Site {
-    wanted: Wanted,
+    wanted: DesiredState,
     balancer: Uuid,
     listeners: [Uuid; 2],
     pools: [Uuid; 2],
@@ -24,7 +24,8 @@ impl Site {
         let balancer = Uuid::now_v7();
         let ids = || [Uuid::now_v7(), Uuid::now_v7()];
         let members = [examples::member(), examples::member()];
-        let mut site = Self { wanted: Wanted::default(), balancer, listeners: ids(), pools: ids(), members };
+        let mut site =
+            Self { wanted: DesiredState::default(), balancer, listeners: ids(), pools: ids(), members };
         site.wanted.balancers.insert(balancer, examples::balancer());
         for (index, port) in [80, 81].into_iter().enumerate() {
             let pool = site.pools[index];
@@ -89,7 +90,7 @@ fn records_that_are_read_anew_change_nothing() {
     let site = Site::new();
     let before = Plan::default().next(&site.wanted);
     let mut read = site.wanted.clone();
-    read.pools.values_mut().for_each(|pool| *pool = Arc::new(WantedPool::clone(pool)));
+    read.pools.values_mut().for_each(|pool| *pool = Arc::new(DesiredPool::clone(pool)));
     let after = before.next(&read);
     for port in [80, 81] {
         assert!(Arc::ptr_eq(at(&before, port).unwrap(), at(&after, port).unwrap()));

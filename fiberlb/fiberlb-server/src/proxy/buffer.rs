@@ -28,7 +28,7 @@ const LARGE_KEPT_MAX: usize = 32;
 
 /// The buffers of one worker that are not in use.
 #[derive(Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct BufferPool {
     small: RefCell<Vec<Box<[u8]>>>,
     large: RefCell<Vec<Box<[u8]>>>,
     large_in_use: Cell<usize>,
@@ -37,7 +37,7 @@ pub(crate) struct Shelf {
 /// What has arrived at one end of a connection, in the order of its arrival.
 #[derive(Debug)]
 pub(crate) struct Buffer {
-    shelf: Rc<Shelf>,
+    pool: Rc<BufferPool>,
     /// Empty while nothing is in it.
     memory: Box<[u8]>,
     start: usize,
@@ -46,7 +46,7 @@ pub(crate) struct Buffer {
     is_in_flow: bool,
 }
 
-impl Shelf {
+impl BufferPool {
     fn small(&self) -> Box<[u8]> {
         self.small.borrow_mut().pop().unwrap_or_else(|| vec![0; SMALL_BYTES].into_boxed_slice())
     }
@@ -79,8 +79,8 @@ impl Shelf {
 }
 
 impl Buffer {
-    pub(crate) fn new(shelf: &Rc<Shelf>) -> Self {
-        Self { shelf: Rc::clone(shelf), memory: Box::default(), start: 0, end: 0, is_in_flow: false }
+    pub(crate) fn new(pool: &Rc<BufferPool>) -> Self {
+        Self { pool: Rc::clone(pool), memory: Box::default(), start: 0, end: 0, is_in_flow: false }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -110,7 +110,7 @@ impl Buffer {
     pub(crate) fn rest(&mut self) {
         if self.is_empty() {
             (self.start, self.end) = (0, 0);
-            self.shelf.put_back(mem::take(&mut self.memory));
+            self.pool.put_back(mem::take(&mut self.memory));
         }
     }
 
@@ -143,9 +143,9 @@ impl Buffer {
         if self.is_empty() {
             (self.start, self.end) = (0, 0);
             if self.memory.is_empty() || (self.is_in_flow && self.memory.len() == SMALL_BYTES) {
-                self.shelf.put_back(mem::take(&mut self.memory));
-                let large = if self.is_in_flow { self.shelf.large(LARGE_FAST_MAX) } else { None };
-                self.memory = large.unwrap_or_else(|| self.shelf.small());
+                self.pool.put_back(mem::take(&mut self.memory));
+                let large = if self.is_in_flow { self.pool.large(LARGE_FAST_MAX) } else { None };
+                self.memory = large.unwrap_or_else(|| self.pool.small());
             }
             return true;
         }
@@ -161,17 +161,17 @@ impl Buffer {
     }
 
     fn grow(&mut self) -> bool {
-        let large = if self.memory.len() == SMALL_BYTES { self.shelf.large(LARGE_MAX) } else { None };
+        let large = if self.memory.len() == SMALL_BYTES { self.pool.large(LARGE_MAX) } else { None };
         let Some(mut large) = large else { return false };
         large[..self.end].copy_from_slice(&self.memory[..self.end]);
-        self.shelf.put_back(mem::replace(&mut self.memory, large));
+        self.pool.put_back(mem::replace(&mut self.memory, large));
         true
     }
 }
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        self.shelf.put_back(mem::take(&mut self.memory));
+        self.pool.put_back(mem::take(&mut self.memory));
     }
 }
 
@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn buffer_keeps_the_order_while_it_moves_and_grows() {
-        let shelf = Rc::new(Shelf::default());
-        let mut buffer = Buffer::new(&shelf);
+        let pool = Rc::new(BufferPool::default());
+        let mut buffer = Buffer::new(&pool);
         let data: Vec<u8> = (0..60_000_u32).map(|number| (number % 251) as u8).collect();
         put(&mut buffer, &data[..15_000]);
         buffer.consume(14_000);
@@ -208,32 +208,32 @@ mod tests {
         buffer.consume(46_000);
         buffer.rest();
         assert!(buffer.memory.is_empty());
-        assert_eq!((shelf.small.borrow().len(), shelf.large.borrow().len()), (1, 1));
+        assert_eq!((pool.small.borrow().len(), pool.large.borrow().len()), (1, 1));
     }
 
     #[test]
     fn large_buffers_are_few_and_come_back() {
-        let shelf = Rc::new(Shelf::default());
+        let pool = Rc::new(BufferPool::default());
         let fill = |buffer: &mut Buffer| put(buffer, &[1; SMALL_BYTES]);
-        let mut buffers: Vec<Buffer> = (0..=LARGE_MAX).map(|_| Buffer::new(&shelf)).collect();
+        let mut buffers: Vec<Buffer> = (0..=LARGE_MAX).map(|_| Buffer::new(&pool)).collect();
         buffers.iter_mut().for_each(fill);
         assert!(buffers[..LARGE_MAX].iter_mut().all(Buffer::make_room));
         assert!(!buffers[LARGE_MAX].make_room());
         drop(buffers.remove(0));
         assert!(buffers[LARGE_MAX - 1].make_room());
         drop(buffers);
-        assert_eq!((shelf.large_in_use.get(), shelf.large.borrow().len()), (0, LARGE_KEPT_MAX));
+        assert_eq!((pool.large_in_use.get(), pool.large.borrow().len()), (0, LARGE_KEPT_MAX));
     }
 
     #[test]
     fn downloads_leave_large_buffers_for_heads() {
-        let shelf = Rc::new(Shelf::default());
-        let mut downloads: Vec<Buffer> = (0..LARGE_MAX * 2).map(|_| Buffer::new(&shelf)).collect();
+        let pool = Rc::new(BufferPool::default());
+        let mut downloads: Vec<Buffer> = (0..LARGE_MAX * 2).map(|_| Buffer::new(&pool)).collect();
         for download in &mut downloads {
             download.is_in_flow = true;
             assert!(download.make_room(), "it goes on with a small one");
         }
-        let mut head = Buffer::new(&shelf);
+        let mut head = Buffer::new(&pool);
         put(&mut head, &[1; SMALL_BYTES + 1]);
         assert_eq!((head.bytes().len(), head.memory.len()), (SMALL_BYTES + 1, LARGE_BYTES));
     }

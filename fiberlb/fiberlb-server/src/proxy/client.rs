@@ -1,15 +1,15 @@
 //! One connection of a client: its requests, one after the other, and who answers each.
 
-mod ending;
+mod close;
 mod login;
+mod routing;
 mod streams;
 mod tls;
-mod way;
 
 use std::{future::poll_fn, io, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
 
 use fiberlb_balance::{Member, Work};
-use fiberlb_http::{Asked, Forwarded, Request, Scheme};
+use fiberlb_http::{Forwarded, Request, RequestSummary, Scheme};
 use tokio::{
     net::TcpStream,
     task::spawn_local,
@@ -18,16 +18,16 @@ use tokio::{
 use uuid::Uuid;
 
 use self::login::Login;
-use self::way::Told;
+use self::routing::ForwardedInfo;
 use super::{
-    Desk,
-    alarm::Alarm,
-    door::{Inside, Route},
+    WorkerContext,
+    connection_limit::ConnectionPermit,
     exchange::{Download, Exchange, Outcome, Waits},
     failure::Failure,
-    line::Line,
+    frontend::{ConnectionGuard, Route},
     pipes,
-    room::Place,
+    timer::Timer,
+    transport::Transport,
     upload::Upload,
 };
 use crate::{
@@ -48,8 +48,8 @@ const LINGER_TIME: Duration = Duration::from_secs(2);
 /// A client's connection.
 #[derive(Debug)]
 pub(crate) struct Client {
-    line: Line,
-    alarm: Alarm,
+    line: Transport,
+    alarm: Timer,
     address: SocketAddr,
     /// Where the client has connected to.
     server: SocketAddr,
@@ -61,13 +61,13 @@ pub(crate) struct Client {
     /// `None`: the client was not asked for a certificate.
     identity: Option<Rc<Identity>>,
     guest: Guest,
-    desk: Rc<Desk>,
-    inside: Inside,
+    worker: Rc<WorkerContext>,
+    inside: ConnectionGuard,
     /// For whom the client has proved what it has to prove: [`Tls::audience`](crate::tls::Tls::audience).
     secured_for: Option<Uuid>,
     login: Login,
     /// At the listener, and in the process. A request of HTTP/2 is in the place of its connection.
-    _places: Option<[Place; 3]>,
+    _places: Option<[ConnectionPermit; 3]>,
 }
 
 /// What becomes of a client's connection.
@@ -82,9 +82,9 @@ enum Next {
 struct Trial {
     route: Rc<Route>,
     /// No member gets it.
-    told: Option<Box<Told>>,
+    told: Option<Box<ForwardedInfo>>,
     session: Session,
-    asked: Asked,
+    asked: RequestSummary,
     is_head: bool,
     is_idempotent: bool,
     /// Another member may get it while the first one may still work on it. What changes something could come into force there much later, and
@@ -111,7 +111,7 @@ struct Lost {
 /// A request that was given to a member.
 struct Errand {
     member: Work<Target>,
-    line: Line,
+    line: Transport,
     upload: Upload,
     download: Download,
     waits: Waits,
@@ -124,16 +124,16 @@ impl Client {
     pub(crate) fn new(
         stream: TcpStream,
         Ends { client: address, server }: Ends,
-        inside: Inside,
+        inside: ConnectionGuard,
         guest: Guest,
-        places: [Place; 3],
-        desk: Rc<Desk>,
+        places: [ConnectionPermit; 3],
+        worker: Rc<WorkerContext>,
     ) -> Self {
         let route = inside.door().route();
         route.counters.connections.add(1);
         Self {
-            line: Line::new(stream, &desk.shelf),
-            alarm: Alarm::new(Instant::now() + route.listener.client_data_timeout),
+            line: Transport::new(stream, &worker.buffers),
+            alarm: Timer::new(Instant::now() + route.listener.client_data_timeout),
             address,
             server,
             forwarded: Forwarded::new(address.ip(), Scheme::Http, inside.door().port),
@@ -141,7 +141,7 @@ impl Client {
             told: Vec::new(),
             identity: None,
             guest,
-            desk,
+            worker,
             inside,
             secured_for: None,
             login: Login::default(),
@@ -239,7 +239,7 @@ impl Client {
         let route = match self.way(request, &route) {
             Ok(route) => route,
             Err(notice) => {
-                let told = Some(Box::new(Told::new(notice, upload, request)));
+                let told = Some(Box::new(ForwardedInfo::new(notice, upload, request)));
                 return Ok(Trial { told, ..Trial::new(route, request) });
             }
         };
@@ -251,7 +251,7 @@ impl Client {
         let chosen = route.choose(self.address, pinned, &[]);
         let mut trial = Trial { session, ..Trial::new(route, request) };
         let Some(member) = chosen else { return Ok(trial) };
-        let shared = || self.desk.at_hand(&member, self.address, trial.is_idempotent);
+        let shared = || self.worker.at_hand(&member, self.address, trial.is_idempotent);
         if let Some(mut line) = self.login.take(&member).or_else(shared)
             && upload.begin(request, buffer, &self.forwarded, &mut line).is_ok()
         {
@@ -323,10 +323,14 @@ impl Client {
     }
 
     /// Connects to a member and sends it the request, which is still in the buffer. If the client takes it back before, the member gets none.
-    async fn reach(&mut self, route: &Route, member: &Member<Target>) -> Result<(Line, Upload), Failure> {
+    async fn reach(
+        &mut self,
+        route: &Route,
+        member: &Member<Target>,
+    ) -> Result<(Transport, Upload), Failure> {
         let (client, patience) = (&mut self.line, route.listener.member_connect_timeout);
         let ends = Ends { client: self.address, server: self.server };
-        let mut connecting = pin!(timeout(patience, self.desk.connect(member, ends)));
+        let mut connecting = pin!(timeout(patience, self.worker.connect(member, ends)));
         let connected = poll_fn(|cx| {
             if let Poll::Ready(Err(error)) = client.poll_write(&[], cx) {
                 return Poll::Ready(Err(Failure::of_client(error)));
@@ -405,7 +409,7 @@ impl Client {
 
     fn blame(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
         if failure.is_members() {
-            self.desk.blame(route, member, failure);
+            self.worker.blame(route, member, failure);
         }
     }
 
@@ -426,7 +430,7 @@ impl Client {
         if download.keeps_member && has_passed && other.is_sent() && other.input.is_empty() {
             match self.login.has_begun() && !member.target.is_http2 {
                 true => self.login.keep(&member, other),
-                false => self.desk.keep(&member, self.address, other),
+                false => self.worker.keep(&member, self.address, other),
             }
         } else if other.is_silent() {
             // Who ends a connection first has its port blocked for a minute, and there are only so many.
@@ -460,7 +464,7 @@ impl Trial {
     }
 
     /// The request at a member to which it was written.
-    fn given_to(&self, member: Work<Target>, line: Line, upload: Upload, is_reused: bool) -> Errand {
+    fn given_to(&self, member: Work<Target>, line: Transport, upload: Upload, is_reused: bool) -> Errand {
         // Where hardly anybody is up, members get requests that are known to be down.
         let waits = Waits::new(self.is_safe && self.may_have_another(member.id) && !member.is_down());
         Errand { member, line, upload, download: Download::default(), waits, is_reused }

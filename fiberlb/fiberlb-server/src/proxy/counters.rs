@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::{failure::Failure, line::Traffic};
+use super::{failure::Failure, transport::Traffic};
 
 /// A number that one thread adds to, and others read.
 #[derive(Debug, Default)]

@@ -11,15 +11,15 @@ use std::{
 };
 
 use fiberlb_balance::Member;
-use fiberlb_http::{Answer, Asked, Body, Framing};
+use fiberlb_http::{Body, Framing, RequestSummary, ResponseHead};
 use tokio::time::Instant;
 
 use super::{
-    alarm::Alarm,
-    door::{Door, Route},
     failure::Failure,
-    line::Line,
-    pace::Pace,
+    frontend::{Frontend, Route},
+    minimum_rate::MinimumRate,
+    timer::Timer,
+    transport::Transport,
     upload::Upload,
 };
 use crate::{persistence::Session, plan::Target, tls::HSTS};
@@ -33,16 +33,16 @@ const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
 /// What there is to know of a request and its surroundings while it is under way.
 pub(super) struct Exchange<'a> {
-    pub(super) client: &'a mut Line,
-    pub(super) member: &'a mut Line,
+    pub(super) client: &'a mut Transport,
+    pub(super) member: &'a mut Transport,
     pub(super) upload: &'a mut Upload,
     pub(super) download: &'a mut Download,
-    pub(super) door: &'a Door,
+    pub(super) door: &'a Frontend,
     pub(super) route: &'a Route,
     pub(super) session: Session,
     /// Who answers.
     pub(super) answers: &'a Member<Target>,
-    pub(super) asked: Asked,
+    pub(super) asked: RequestSummary,
     /// The client sends no data before it is told to.
     pub(super) expects_continue: &'a mut bool,
     /// How long the member may say nothing before it has begun to answer.
@@ -57,7 +57,7 @@ pub(super) struct Waits {
     download: Option<Side>,
     /// When something has moved last.
     moved_at: Option<Instant>,
-    pace: Pace,
+    pace: MinimumRate,
     /// Another member may get the request if this one is found down before it has said anything.
     may_leave: bool,
 }
@@ -117,7 +117,7 @@ impl Download {
 
 impl Exchange<'_> {
     /// Returns when the answer has passed, whatever is left of the request, or when another member should get it.
-    pub(super) async fn run(mut self, alarm: &mut Alarm) -> Result<Outcome, Failure> {
+    pub(super) async fn run(mut self, alarm: &mut Timer) -> Result<Outcome, Failure> {
         poll_fn(|cx| {
             loop {
                 let ended = self.poll(cx);
@@ -233,7 +233,7 @@ impl Exchange<'_> {
     /// Writes the head of an answer, and what is there of its data; false if it is not there whole.
     fn pass_head(&mut self) -> Result<bool, Failure> {
         let arrived = self.member.input.bytes();
-        let read = Answer::read(arrived, self.download.seen, self.asked);
+        let read = ResponseHead::read(arrived, self.download.seen, self.asked);
         let Some(mut answer) = read.map_err(|refusal| Failure::AnswerRefused(refusal.fault))? else {
             self.download.seen = arrived.len();
             return Ok(false);

@@ -1,7 +1,7 @@
 //! HTTP/2 on either side of the proxy.
 //!
 //! To the rest of the proxy, each stream is a connection of HTTP/1.1 that carries one request: [`Served`] is that of a client,
-//! [`Sent`](sent::Sent) one to a member. What they write is translated on its way, so there is one place where members are chosen, requests
+//! [`Sent`](upstream::Sent) one to a member. What they write is translated on its way, so there is one place where members are chosen, requests
 //! repeated, time-outs kept and things counted, whatever clients and members speak. It costs a copy of the data, and the heads are read once
 //! more.
 //!
@@ -26,17 +26,17 @@
 //! for as long as the connection lasts; each takes a page of memory at least. What it knows of streams takes 4 KiB more once there was one. It has no
 //! settings for that.
 
-mod answers;
 mod budget;
+mod connection_pool;
+mod downstream;
 mod frames;
 mod incoming;
 mod outgoing;
 mod queue;
 mod requests;
-mod sent;
-mod served;
+mod responses;
 mod trailers;
-mod trunks;
+mod upstream;
 mod wire;
 
 use std::{
@@ -50,7 +50,9 @@ use fiberlb_http::HEAD_BYTES_MAX;
 use h2::{Reason, client, server};
 use tokio::io::ReadBuf;
 
-pub(super) use self::{budget::Budget, served::Served, trailers::Trailers, trunks::Trunks, wire::Wire};
+pub(super) use self::{
+    budget::Budget, connection_pool::Trunks, downstream::Served, trailers::Trailers, wire::Wire,
+};
 
 /// Requests of one connection at the same time. As many as most servers allow, and browsers expect.
 const STREAMS_MAX: u32 = 128;

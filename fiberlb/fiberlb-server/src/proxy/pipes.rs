@@ -11,10 +11,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{alarm::Alarm, door::Route, line::Line};
+use super::{frontend::Route, timer::Timer, transport::Transport};
 
 /// Passes everything until both sides have ended, or nothing has passed for too long.
-pub(super) async fn run(client: &mut Line, member: &mut Line, route: &Route, alarm: &mut Alarm) {
+pub(super) async fn run(client: &mut Transport, member: &mut Transport, route: &Route, alarm: &mut Timer) {
     let patience = route.listener.client_data_timeout.min(route.listener.member_data_timeout);
     let (mut is_up_over, mut is_down_over) = (false, false);
     let mut until = Instant::now() + patience;
@@ -42,8 +42,8 @@ pub(super) async fn run(client: &mut Line, member: &mut Line, route: &Route, ala
 
 /// Passes on what comes from one side, and in the end that nothing more does.
 fn poll_direction(
-    from: &mut Line,
-    to: &mut Line,
+    from: &mut Transport,
+    to: &mut Transport,
     is_over: &mut bool,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<()>> {

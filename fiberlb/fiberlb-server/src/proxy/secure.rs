@@ -24,7 +24,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::buffer::{Buffer, Shelf};
+use super::buffer::{Buffer, BufferPool};
 
 /// Data that is encrypted before some of it has gone: two records. A client that takes less in the time that it has counts as gone.
 const AHEAD_BYTES: usize = 32 << 10;
@@ -60,18 +60,22 @@ impl Write for AtOnce<'_> {
 
 impl Secure {
     /// A client's connection whose handshake has not begun.
-    pub(super) fn new(socket: TcpStream, config: &Arc<ServerConfig>, shelf: &Rc<Shelf>) -> io::Result<Self> {
+    pub(super) fn new(
+        socket: TcpStream,
+        config: &Arc<ServerConfig>,
+        buffers: &Rc<BufferPool>,
+    ) -> io::Result<Self> {
         let session = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-        Ok(Self::over(socket, session.into(), shelf))
+        Ok(Self::over(socket, session.into(), buffers))
     }
 
     /// The same to a member.
-    pub(super) fn to_member(socket: TcpStream, session: ClientConnection, shelf: &Rc<Shelf>) -> Self {
-        Self::over(socket, session.into(), shelf)
+    pub(super) fn to_member(socket: TcpStream, session: ClientConnection, buffers: &Rc<BufferPool>) -> Self {
+        Self::over(socket, session.into(), buffers)
     }
 
-    fn over(socket: TcpStream, session: Connection, shelf: &Rc<Shelf>) -> Self {
-        let sealed = Buffer::new(shelf);
+    fn over(socket: TcpStream, session: Connection, buffers: &Rc<BufferPool>) -> Self {
+        let sealed = Buffer::new(buffers);
         Self { socket, session, sealed, ahead: 0, is_broken: Cell::default(), has_ended: false }
     }
 

@@ -4,9 +4,9 @@
 //! on. An error on one side is an error on the other. A connection goes to its end with the member that it began with, whatever becomes of the
 //! rules; until a member has accepted it, others are tried. Members that speak TLS get it as if it were another protocol within HTTP.
 
+mod connect;
 mod pipes;
-mod reach;
-mod way;
+mod relay;
 
 use std::{future::poll_fn, task::Poll};
 
@@ -15,23 +15,23 @@ use tokio::{net::TcpStream, time::Instant};
 
 pub(super) use self::pipes::Pipes;
 use self::{
-    reach::{Reached, reach},
-    way::Way,
+    connect::{Connected, reach},
+    relay::Relay,
 };
-use super::{Desk, Failure, alarm::Alarm, door::Route, line::Line};
+use super::{Failure, WorkerContext, frontend::Route, timer::Timer, transport::Transport};
 use crate::proxy_protocol::Ends;
 
 /// Serves a client until both sides have ended, or nothing has passed for too long.
-pub(super) async fn serve(mut client: TcpStream, ends: Ends, route: &Route, desk: &Desk) {
+pub(super) async fn serve(mut client: TcpStream, ends: Ends, route: &Route, worker: &WorkerContext) {
     route.counters.connections.add(1);
-    let mut alarm = Alarm::new(Instant::now() + route.listener.member_connect_timeout);
-    let served = match reach(&client, ends, route, desk, &mut alarm).await {
-        Ok((Reached::Secure(mut member), _work)) => {
-            let mut client = Line::new(client, &desk.shelf);
+    let mut alarm = Timer::new(Instant::now() + route.listener.member_connect_timeout);
+    let served = match reach(&client, ends, route, worker, &mut alarm).await {
+        Ok((Connected::Secure(mut member), _work)) => {
+            let mut client = Transport::new(client, &worker.buffers);
             return super::pipes::run(&mut client, &mut member, route, &mut alarm).await;
         }
-        Ok((Reached::Plain(mut member), _work)) => {
-            let passed = pass(&mut client, &mut member, route, desk, &mut alarm).await;
+        Ok((Connected::Plain(mut member), _work)) => {
+            let passed = pass(&mut client, &mut member, route, worker, &mut alarm).await;
             passed.inspect_err(|_failure| break_off(&member))
         }
         Err(failure) => Err(failure),
@@ -40,7 +40,7 @@ pub(super) async fn serve(mut client: TcpStream, ends: Ends, route: &Route, desk
         route.counters.failed(&failure);
         tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a connection is broken off");
         if matches!(failure, Failure::NoRoom(_)) {
-            desk.make_room();
+            worker.make_room();
         }
         break_off(&client);
     }
@@ -57,13 +57,13 @@ async fn pass(
     client: &mut TcpStream,
     member: &mut TcpStream,
     route: &Route,
-    desk: &Desk,
-    alarm: &mut Alarm,
+    worker: &WorkerContext,
+    alarm: &mut Timer,
 ) -> Result<(), Failure> {
     let (of_client, of_member) = (route.listener.client_data_timeout, route.listener.member_data_timeout);
     let patience = of_client.min(of_member);
-    let mut up = Way::new(desk, Failure::of_client, Failure::of_member);
-    let mut down = Way::new(desk, Failure::of_member, Failure::of_client);
+    let mut up = Relay::new(worker, Failure::of_client, Failure::of_member);
+    let mut down = Relay::new(worker, Failure::of_member, Failure::of_client);
     let mut until = Instant::now() + patience;
     poll_fn(|cx| {
         let sent = up.poll(client, member, down.is_over(), cx);

@@ -26,10 +26,10 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use self::batch::Batch;
 use self::{address::Path, flow::Flow, table::Table};
 use super::{
-    Desk, Failure,
-    alarm::Alarm,
-    door::{Door, Inside, Route},
-    room::Place,
+    Failure, WorkerContext,
+    connection_limit::ConnectionPermit,
+    frontend::{ConnectionGuard, Frontend, Route},
+    timer::Timer,
 };
 use crate::{handling::Guest, plan::Target};
 
@@ -41,8 +41,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The flows of a listener at one worker.
 struct Flows {
     socket: Rc<UdpSocket>,
-    door: Rc<Door>,
-    desk: Rc<Desk>,
+    door: Rc<Frontend>,
+    worker: Rc<WorkerContext>,
     table: Table<Kept>,
 }
 
@@ -50,7 +50,7 @@ struct Flows {
 struct Kept {
     flow: Rc<Flow>,
     /// At the listener, and in the process.
-    _places: [Place; 3],
+    _places: [ConnectionPermit; 3],
     _guest: Guest,
     _answers: AbortOnDropHandle<()>,
 }
@@ -70,11 +70,16 @@ enum Event {
 }
 
 /// Passes datagrams until the door has closed, and then for a moment the answers to them. `inside` is of the same door.
-pub(crate) async fn serve(socket: UdpSocket, door: Rc<Door>, inside: Inside, desk: Rc<Desk>) {
+pub(crate) async fn serve(
+    socket: UdpSocket,
+    door: Rc<Frontend>,
+    inside: ConnectionGuard,
+    worker: Rc<WorkerContext>,
+) {
     inside.attend().await;
     let opened_at = Instant::now();
-    let mut alarm = Alarm::new(opened_at);
-    let mut flows = Flows { socket: Rc::new(socket), door, desk, table: Table::default() };
+    let mut alarm = Timer::new(opened_at);
+    let mut flows = Flows { socket: Rc::new(socket), door, worker, table: Table::default() };
     loop {
         if flows.door.idle_until(opened_at).is_some_and(|at| at <= Instant::now()) {
             return;
@@ -95,7 +100,7 @@ pub(crate) async fn serve(socket: UdpSocket, door: Rc<Door>, inside: Inside, des
 
 impl Flows {
     /// Waits for something to do.
-    async fn next(&self, opened_at: Instant, alarm: &mut Alarm) -> Event {
+    async fn next(&self, opened_at: Instant, alarm: &mut Timer) -> Event {
         poll_fn(|cx| {
             // The next process reads from the same socket, and a flow must not be at both.
             let arrived = if self.door.is_closed() { Poll::Pending } else { self.socket.poll_recv_ready(cx) };
@@ -119,8 +124,8 @@ impl Flows {
 
     /// Passes on what has arrived.
     fn receive(&mut self) -> io::Result<()> {
-        let (socket, desk) = (Rc::clone(&self.socket), Rc::clone(&self.desk));
-        let mut batch = desk.batch.borrow_mut();
+        let (socket, worker) = (Rc::clone(&self.socket), Rc::clone(&self.worker));
+        let mut batch = worker.batch.borrow_mut();
         let count = socket.try_io(Interest::READABLE, || batch.receive(socket.as_fd()))?;
         let mut first = 0;
         while first < count {
@@ -148,7 +153,7 @@ impl Flows {
             let Some(flow) = self.flow(path, &route) else { return };
             match batch.send(flow.socket.as_fd(), which.clone(), None) {
                 Ok(_bytes) => return,
-                Err(error) => flow.fail(error, &route, &self.desk),
+                Err(error) => flow.fail(error, &route, &self.worker),
             }
         }
     }
@@ -195,7 +200,7 @@ impl Flows {
                 let failure = Failure::of_connecting(error);
                 route.counters.failed(&failure);
                 if failure.is_members() {
-                    self.desk.blame(route, &member, &failure);
+                    self.worker.blame(route, &member, &failure);
                 }
                 return None;
             }
@@ -203,7 +208,7 @@ impl Flows {
         route.counters.connections.add(1);
         let flow = Rc::new(Flow::new(path, member, socket));
         let answers =
-            Rc::clone(&flow).answer(Rc::clone(&self.socket), Rc::clone(route), Rc::clone(&self.desk));
+            Rc::clone(&flow).answer(Rc::clone(&self.socket), Rc::clone(route), Rc::clone(&self.worker));
         let answers = AbortOnDropHandle::new(spawn_local(answers));
         let kept = Kept { flow: Rc::clone(&flow), _places: places, _guest: guest, _answers: answers };
         self.table.put(path, kept, self.patience());
@@ -211,7 +216,7 @@ impl Flows {
     }
 
     /// Room for one more flow. If there is none, the one that was silent for the longest makes it.
-    fn places(&mut self, route: &Route) -> io::Result<[Place; 3]> {
+    fn places(&mut self, route: &Route) -> io::Result<[ConnectionPermit; 3]> {
         let patience = self.patience();
         if self.table.len() >= FLOWS_MAX {
             self.table.evict(patience);
@@ -219,8 +224,8 @@ impl Flows {
         let enter = || {
             Some([
                 route.room.try_enter(self.door.places())?,
-                route.listener.tenant.room.try_enter(self.desk.house.share(&route.listener))?,
-                self.desk.house.try_enter()?,
+                route.listener.tenant.room.try_enter(self.worker.house.share(&route.listener))?,
+                self.worker.house.try_enter()?,
             ])
         };
         let places = enter().or_else(|| {

@@ -6,7 +6,7 @@ use std::io;
 
 use fiberlb_http::{Body, Fault, Forwarded, Framing, Request};
 
-use super::{buffer::Buffer, line::Line};
+use super::{buffer::Buffer, transport::Transport};
 
 #[derive(Debug)]
 pub(super) struct Upload {
@@ -44,7 +44,7 @@ impl Upload {
         request: &Request<'_>,
         buffer: &[u8],
         forwarded: &Forwarded,
-        member: &mut Line,
+        member: &mut Transport,
     ) -> io::Result<()> {
         let mut pieces = request.for_member(forwarded);
         pieces.push(&buffer[request.head_bytes..self.arrived]);

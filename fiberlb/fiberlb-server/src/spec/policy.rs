@@ -20,7 +20,7 @@ const STATUSES: [u32; 5] = [301, 302, 303, 307, 308];
 
 /// What is told of an action, or was told before.
 #[derive(Debug, Default)]
-struct Told {
+struct ActionFields {
     pool: Option<Uuid>,
     url: Option<String>,
     prefix: Option<String>,
@@ -97,7 +97,7 @@ fn action(
             return Err(Invalid::new(field, "a value", "nothing, as the action has no use for it"));
         }
     }
-    let before = before.map(Told::read).unwrap_or_default();
+    let before = before.map(ActionFields::read).unwrap_or_default();
     let status = match spec.redirect_http_code {
         Some(code) if !STATUSES.contains(&code) => {
             return Err(Invalid::new("redirect_http_code", code, "301, 302, 303, 307 or 308"));
@@ -135,7 +135,7 @@ fn kind(action: &ActionRecord) -> PolicyAction {
     }
 }
 
-impl Told {
+impl ActionFields {
     fn read(action: &ActionRecord) -> Self {
         let none = Self::default();
         match action.clone() {

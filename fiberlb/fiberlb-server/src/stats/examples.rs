@@ -4,15 +4,15 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
+    desired_state::DesiredState,
     metadata::records::{BalancerRecord, ListenerProtocol, ListenerRecord},
     plan::examples,
-    wanted::Wanted,
 };
 
 /// A load balancer at this address with a listener of HTTP, and one of metrics at port 8088, whose id is returned.
-pub(super) fn wanted(address: Option<&str>) -> (Wanted, Uuid) {
+pub(super) fn wanted(address: Option<&str>) -> (DesiredState, Uuid) {
     let [balancer, metrics, web] = [0; 3].map(|_| Uuid::now_v7());
-    let mut wanted = Wanted { version: Version(7), ..Wanted::default() };
+    let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
     let address = address.map(|address| address.parse().unwrap());
     wanted.balancers.insert(balancer, BalancerRecord { address, ..examples::balancer() });
     let protocol = ListenerProtocol::Prometheus;

@@ -16,7 +16,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::exposed::{Exposed, Whole};
+use super::exports::{ExportedBalancer, Exports};
 use crate::{api::octavia::metrics, machines::Machines, proxy_protocol, workers::Scoreboard};
 
 const PATH: &str = "/metrics";
@@ -41,7 +41,7 @@ struct Asked {
 /// Who answers.
 #[derive(Debug)]
 struct Exporter {
-    exposed: watch::Receiver<Exposed>,
+    exposed: watch::Receiver<Exports>,
     machines: Machines,
 }
 
@@ -120,7 +120,7 @@ impl Exporter {
         if asked.is_head { head } else { head + &data }
     }
 
-    async fn tell(&self, whole: &Whole) -> Result<String, StoreError> {
+    async fn tell(&self, whole: &ExportedBalancer) -> Result<String, StoreError> {
         let (tree, machines) = (whole.tree(), self.machines.living().await?);
         let listeners = tree.listeners.iter().map(|listener| listener.id).collect();
         let passed = self.machines.sums(&listeners).await?;
@@ -175,7 +175,7 @@ mod tests {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, VISIT_AT_MOST).await.unwrap();
         let store = FlareDbMetadataStore::over(Arc::new(store));
-        let exposed = Exposed::open().next(&wanted(None).0);
+        let exposed = Exports::open().next(&wanted(None).0);
         let door = exposed.door().unwrap().local_addr().unwrap();
         let (_plans, exposed) = watch::channel(exposed);
         let exporter = Exporter { exposed, machines: Machines::follow(&store, Verdicts::on(&[])) };

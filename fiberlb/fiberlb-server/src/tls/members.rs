@@ -10,7 +10,7 @@ use rustls::{
     CertificateError, ClientConfig, ClientConnection, Error, pki_types::ServerName, sign::SingleCertAndKey,
 };
 
-use super::{Certificate, Certificates, Trusted, Unspoken, dialect, verifiers};
+use super::{Certificate, Certificates, Trusted, Unspoken, cipher_policy, verifiers};
 use crate::metadata::{
     records::{MemberRecord, PoolProtocol, PoolRecord},
     tls::MemberTlsRecord,
@@ -66,9 +66,9 @@ impl PoolTls {
         if let Some(same) = before.filter(is_same) {
             return Some(Arc::clone(same));
         }
-        let trouble = source.certificate.filter(|_| own.is_none());
-        let trouble = trouble.map(|id| certificates.troubles.get(&id).cloned().unwrap_or_default());
-        let config = match trouble {
+        let problem = source.certificate.filter(|_| own.is_none());
+        let problem = problem.map(|id| certificates.errors.get(&id).cloned().unwrap_or_default());
+        let config = match problem {
             Some(why) => Err(Unspoken::Certificate(why)),
             None => config(record, own.as_ref(), &trusted),
         };
@@ -89,8 +89,8 @@ fn config(
 ) -> Result<ClientConfig, Unspoken> {
     trusted.ensure_whole()?;
     let spoken = &record.tls.dialect;
-    let builder = ClientConfig::builder_with_provider(dialect::provider(spoken))
-        .with_protocol_versions(&dialect::versions(spoken))?
+    let builder = ClientConfig::builder_with_provider(cipher_policy::provider(spoken))
+        .with_protocol_versions(&cipher_policy::versions(spoken))?
         .dangerous()
         .with_custom_certificate_verifier(verifiers::of_members(record.tls.verification, trusted)?);
     let mut config = match own {

@@ -19,7 +19,7 @@ use tokio::{
 use crate::{
     handling::Guest,
     plan::Listener,
-    proxy::{Desk, Door, Inside, receive},
+    proxy::{ConnectionGuard, Frontend, WorkerContext, receive},
 };
 
 /// Clients that are let in before those that are inside have their turn.
@@ -32,7 +32,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const LAST_CALL: Duration = Duration::from_millis(250);
 
 /// Lets clients in until the door has closed, and then those who wait already. `inside` is of the same door.
-pub(super) async fn admit(socket: TcpListener, door: Rc<Door>, inside: Inside, desk: Rc<Desk>) {
+pub(super) async fn admit(
+    socket: TcpListener,
+    door: Rc<Frontend>,
+    inside: ConnectionGuard,
+    worker: Rc<WorkerContext>,
+) {
     inside.attend().await;
     let (mut admitted, mut pause, mut last_call) = (0_u32, PAUSE_MIN, None);
     while !is_over(&door, &mut last_call)
@@ -46,13 +51,13 @@ pub(super) async fn admit(socket: TcpListener, door: Rc<Door>, inside: Inside, d
                     continue;
                 }
                 let Some(guest) = knock(&route.listener, address.ip()) else { continue };
-                let share = || if door.is_closed() { 0 } else { desk.house.share(&door.route().listener) };
+                let share = || if door.is_closed() { 0 } else { worker.house.share(&door.route().listener) };
                 let places = [
                     route.room.enter(|| door.places()).await,
                     tenant.room.enter(share).await,
-                    desk.house.enter(&door).await,
+                    worker.house.enter(&door).await,
                 ];
-                drop(spawn_local(receive(stream, address, door.enter(), guest, places, Rc::clone(&desk))));
+                drop(spawn_local(receive(stream, address, door.enter(), guest, places, Rc::clone(&worker))));
                 pause = PAUSE_MIN;
                 admitted = admitted.wrapping_add(1);
                 if admitted.is_multiple_of(BURST) {
@@ -63,7 +68,7 @@ pub(super) async fn admit(socket: TcpListener, door: Rc<Door>, inside: Inside, d
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 tracing::warn!(port = door.port, %error, pause_ms = pause.as_millis(), "no client is let in");
-                desk.make_room();
+                worker.make_room();
                 sleep(pause).await;
                 pause = (pause * 2).min(PAUSE_MAX);
             }
@@ -72,7 +77,7 @@ pub(super) async fn admit(socket: TcpListener, door: Rc<Door>, inside: Inside, d
 }
 
 /// Whether the door has been closed for so long that nobody is let in any more.
-fn is_over(door: &Door, last_call: &mut Option<Instant>) -> bool {
+fn is_over(door: &Frontend, last_call: &mut Option<Instant>) -> bool {
     door.is_closed() && Instant::now() >= *last_call.get_or_insert_with(|| Instant::now() + LAST_CALL)
 }
 
@@ -82,7 +87,7 @@ fn knock(listener: &Listener, address: IpAddr) -> Option<Guest> {
 }
 
 /// The next client; `None` if the door has closed and nobody waits.
-async fn next(socket: &TcpListener, door: &Door) -> Option<io::Result<(TcpStream, SocketAddr)>> {
+async fn next(socket: &TcpListener, door: &Frontend) -> Option<io::Result<(TcpStream, SocketAddr)>> {
     poll_fn(|cx| match socket.poll_accept(cx) {
         Poll::Ready(accepted) => Poll::Ready(Some(accepted)),
         Poll::Pending if door.is_closed() && has_budget_remaining() => Poll::Ready(last(socket)),

@@ -16,8 +16,8 @@ use photon_runtime::Takeover;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{
+    errors::ListenerErrors,
     sockets::{is_without_ipv6, tell_unbound},
-    troubles::Troubles,
 };
 use crate::{plan::Plan, reports::Reports};
 
@@ -30,7 +30,7 @@ pub(super) struct UdpSockets {
     workers: usize,
     bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
-    troubles: Troubles,
+    errors: ListenerErrors,
     /// Where the sockets of the old process come from, and those for the next one go.
     takeover: Takeover,
 }
@@ -44,7 +44,7 @@ impl UdpSockets {
             workers,
             bound: BTreeSet::new(),
             missing: BTreeSet::new(),
-            troubles: Troubles::default(),
+            errors: ListenerErrors::default(),
             takeover: Takeover::default(),
         }
     }
@@ -62,7 +62,7 @@ impl UdpSockets {
         let mut new: Vec<Vec<BoundUdp>> = (0..self.workers).map(|_| Vec::new()).collect();
         for (address, listener) in &plan.datagrams {
             if self.bound.contains(address) {
-                self.troubles.tell(listener, plan, reports);
+                self.errors.tell(listener, plan, reports);
                 continue;
             }
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
@@ -73,7 +73,7 @@ impl UdpSockets {
                     self.bound.insert(*address);
                     self.missing.remove(address);
                     reports.listener(listener.id, None);
-                    self.troubles.tell(listener, plan, reports);
+                    self.errors.tell(listener, plan, reports);
                 }
                 Err(error) => {
                     if self.missing.insert(*address) {

@@ -21,8 +21,8 @@ use uuid::Uuid;
 
 use crate::{
     plan::Plan,
-    proxy::{CLASSES, Counters, Failure, Room},
-    stats::Exposed,
+    proxy::{CLASSES, ConnectionLimit, Counters, Failure},
+    stats::Exports,
 };
 
 /// Clones are of the same board.
@@ -30,7 +30,7 @@ use crate::{
 pub(crate) struct Scoreboard {
     listeners: Arc<RwLock<Listeners>>,
     /// Of the plan that all workers work by.
-    exposed: watch::Sender<Exposed>,
+    exposed: watch::Sender<Exports>,
 }
 
 type Listeners = BTreeMap<Uuid, Listed>;
@@ -54,7 +54,7 @@ pub(crate) struct Sums {
 
 #[derive(Debug, Default)]
 struct Listed {
-    room: Arc<Room>,
+    room: Arc<ConnectionLimit>,
     /// By the numbers of the workers.
     counters: BTreeMap<usize, Arc<Counters>>,
 }
@@ -74,7 +74,7 @@ const FAMILIES: [Family; 5] = [
 
 impl Scoreboard {
     /// What a worker needs to serve a listener.
-    pub(crate) fn listener(&self, id: Uuid, worker: usize) -> (Arc<Room>, Arc<Counters>) {
+    pub(crate) fn listener(&self, id: Uuid, worker: usize) -> (Arc<ConnectionLimit>, Arc<Counters>) {
         let mut listeners = self.listeners.write().unwrap_or_else(PoisonError::into_inner);
         let listed = listeners.entry(id).or_default();
         let counters = listed.counters.entry(worker).or_default();
@@ -88,7 +88,7 @@ impl Scoreboard {
     }
 
     /// What is to be shown and counted, now and whenever there is a new plan.
-    pub(crate) fn exposed(&self) -> watch::Receiver<Exposed> {
+    pub(crate) fn exposed(&self) -> watch::Receiver<Exports> {
         self.exposed.subscribe()
     }
 

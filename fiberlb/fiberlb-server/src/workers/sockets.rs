@@ -16,7 +16,7 @@ use photon_runtime::Takeover;
 use socket2::{Domain, Protocol, Socket, Type};
 use uuid::Uuid;
 
-use super::troubles::Troubles;
+use super::errors::ListenerErrors;
 use crate::{plan::Plan, reports::Reports};
 
 /// Connections that wait in the kernel for each worker. It takes no more than `net.core.somaxconn` says.
@@ -28,7 +28,7 @@ pub(super) struct Sockets {
     workers: usize,
     bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
-    troubles: Troubles,
+    errors: ListenerErrors,
     /// Where the sockets of the old process come from, and those for the next one go.
     takeover: Takeover,
 }
@@ -42,7 +42,7 @@ impl Sockets {
             workers,
             bound: BTreeSet::new(),
             missing: BTreeSet::new(),
-            troubles: Troubles::default(),
+            errors: ListenerErrors::default(),
             takeover: Takeover::default(),
         }
     }
@@ -68,7 +68,7 @@ impl Sockets {
         let mut new: Vec<Vec<Bound>> = (0..self.workers).map(|_| Vec::new()).collect();
         for (address, listener) in &plan.listeners {
             if self.bound.contains(address) {
-                self.troubles.tell(listener, plan, reports);
+                self.errors.tell(listener, plan, reports);
                 continue;
             }
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
@@ -79,7 +79,7 @@ impl Sockets {
                     self.bound.insert(*address);
                     self.missing.remove(address);
                     reports.listener(listener.id, None);
-                    self.troubles.tell(listener, plan, reports);
+                    self.errors.tell(listener, plan, reports);
                 }
                 Err(error) => {
                     if self.missing.insert(*address) {

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_balance::Turn;
+use fiberlb_balance::SelectionState;
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::{accept::admit, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::Bound};
 use crate::{
     plan::{Listener, Plan},
-    proxy::{Desk, Door, Retries, Route},
+    proxy::{Frontend, Retries, Route, WorkerContext},
 };
 
 /// How long idle connections may stay when their door has closed. Whoever sends a request in this time gets an answer, and is told to go.
@@ -47,13 +47,13 @@ pub(super) enum Order {
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    desk: Rc<Desk>,
+    worker: Rc<WorkerContext>,
     routes: Routes,
-    doors: BTreeMap<SocketAddr, Rc<Door>>,
+    doors: BTreeMap<SocketAddr, Rc<Frontend>>,
     /// Those for datagrams.
-    hatches: BTreeMap<SocketAddr, Rc<Door>>,
+    hatches: BTreeMap<SocketAddr, Rc<Frontend>>,
     /// Doors in which somebody is still inside.
-    closed: Vec<Rc<Door>>,
+    closed: Vec<Rc<Frontend>>,
     /// Tells when other members are down than before.
     downs: watch::Receiver<()>,
 }
@@ -65,7 +65,7 @@ struct Routes {
     board: Scoreboard,
     seed: u64,
     /// By pools. They go on when the pool changes.
-    turns: HashMap<Uuid, Rc<RefCell<Turn>>>,
+    turns: HashMap<Uuid, Rc<RefCell<SelectionState>>>,
     /// By projects.
     retries: HashMap<String, Rc<Retries>>,
 }
@@ -76,13 +76,13 @@ impl Worker {
         number: usize,
         seed: u64,
         board: Scoreboard,
-        desk: Rc<Desk>,
+        worker: Rc<WorkerContext>,
         downs: watch::Receiver<()>,
     ) -> Self {
         let seed = seed.wrapping_add(number as u64);
         let routes = Routes { worker: number, board, seed, turns: HashMap::new(), retries: HashMap::new() };
         let (doors, hatches) = (BTreeMap::new(), BTreeMap::new());
-        Self { desk, routes, doors, hatches, closed: Vec::new(), downs }
+        Self { worker, routes, doors, hatches, closed: Vec::new(), downs }
     }
 
     /// Serves until it is told to end, or nobody tells it anything any more.
@@ -101,7 +101,7 @@ impl Worker {
                     None => return,
                 },
                 _ = seconds.tick() => {
-                    self.desk.tick();
+                    self.worker.tick();
                     self.closed.retain(|door| !door.is_empty());
                     // Without anybody who checks them, members stay as they are.
                     if self.downs.has_changed().unwrap_or_default() {
@@ -121,8 +121,8 @@ impl Worker {
                 tracing::error!(%address, %error, "one worker cannot listen; the others do");
             }
         }
-        let Self { desk, routes, doors, closed, .. } = self;
-        doors.retain(|address, door| keep(door, plan.listeners.get(address), desk, routes, closed));
+        let Self { worker, routes, doors, closed, .. } = self;
+        doors.retain(|address, door| keep(door, plan.listeners.get(address), worker, routes, closed));
         routes.turns.retain(|pool, _| plan.pools.contains_key(pool));
     }
 
@@ -134,9 +134,9 @@ impl Worker {
     ) -> io::Result<()> {
         let socket = TcpListener::from_std(socket)?;
         // There are several sockets if the process before this one had more workers.
-        let open = || Door::new(address.port(), self.routes.route(listener));
+        let open = || Frontend::new(address.port(), self.routes.route(listener));
         let door = self.doors.entry(address).or_insert_with(open);
-        drop(spawn_local(admit(socket, Rc::clone(door), door.enter(), Rc::clone(&self.desk))));
+        drop(spawn_local(admit(socket, Rc::clone(door), door.enter(), Rc::clone(&self.worker))));
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Worker {
     async fn end(self, until: Instant, mut orders: mpsc::Receiver<Order>) {
         let idle_time = IDLE_TIME.min(until.saturating_duration_since(Instant::now()) / 2);
         let doors = || self.doors.values().chain(self.hatches.values());
-        doors().for_each(|door| self.desk.close(door, idle_time));
+        doors().for_each(|door| self.worker.close(door, idle_time));
         let emptied = async {
             for door in doors().chain(&self.closed) {
                 door.emptied().await;
@@ -160,14 +160,14 @@ impl Worker {
 
 /// Has an open door go by its listener; without one it closes, and this returns false.
 fn keep(
-    door: &Rc<Door>,
+    door: &Rc<Frontend>,
     listener: Option<&Arc<Listener>>,
-    desk: &Desk,
+    worker: &WorkerContext,
     routes: &mut Routes,
-    closed: &mut Vec<Rc<Door>>,
+    closed: &mut Vec<Rc<Frontend>>,
 ) -> bool {
     let Some(listener) = listener else {
-        desk.close(door, IDLE_TIME);
+        worker.close(door, IDLE_TIME);
         closed.push(Rc::clone(door));
         return false;
     };

@@ -68,7 +68,7 @@ async fn deadline_is_honoured_and_told_to_the_server() {
     let started = Instant::now();
     let error = client.create("n", "k", "v").await.unwrap_err();
     assert!(matches!(&error, Error::Unavailable { source } if source.message == "no leader"), "{error:?}");
-    crate::budget::time("a call with a deadline", started.elapsed(), Duration::from_secs(2));
+    photon_testkit::budget::time("a call with a deadline", started.elapsed(), Duration::from_secs(2));
     assert!(node.asked().len() > 2, "asked {} times", node.asked().len());
     assert_eq!(node.timeouts(), node.asked().len());
 }

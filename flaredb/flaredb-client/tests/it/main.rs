@@ -5,8 +5,6 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod calls;
 mod node;
 mod reads;

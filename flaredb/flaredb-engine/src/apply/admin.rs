@@ -41,7 +41,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, request: CreateNamespace
 /// Refuses one namespace more than there may be.
 pub(super) fn make_way(batch: &mut Batch<'_>, region: RegionId) -> Result<(), Stop> {
     if batch.table.len() >= NAMESPACES_MAX {
-        let most = format!("there are {NAMESPACES_MAX} namespaces, the most there may be");
+        let most = format!("the limit of {NAMESPACES_MAX} namespaces is reached");
         return Err(refused(Reason::QuotaExceeded, most));
     }
     // A restore that has not finished has lost the race, and its rows must not be this namespace's.

@@ -154,7 +154,7 @@ fn named(batch: &Batch<'_>, name: &str, epoch: u64) -> Result<Arc<NamespaceInfo>
 fn check_epoch(info: &NamespaceInfo, epoch: u64) -> Result<(), Stop> {
     match &info.moving {
         Some(moving) if moving.epoch > epoch => {
-            let newer = format!("somebody else moves {:?} now, under epoch {}", info.name, moving.epoch);
+            let newer = format!("another migrator now owns {:?}, under epoch {}", info.name, moving.epoch);
             Err(refused(Reason::Fenced, newer))
         }
         _ => Ok(()),
@@ -163,7 +163,7 @@ fn check_epoch(info: &NamespaceInfo, epoch: u64) -> Result<(), Stop> {
 
 fn arriving(info: &NamespaceInfo) -> Result<&Move, Stop> {
     let moving = info.moving.as_deref().filter(|moving| moving.state() == State::Arriving);
-    moving.ok_or_else(|| refused(Reason::Invalid, format!("no records are on their way to {:?}", info.name)))
+    moving.ok_or_else(|| refused(Reason::Invalid, format!("no migration to {:?} is in progress", info.name)))
 }
 
 /// Changes what is known of a move, and returns the namespace as it is then.

@@ -7,15 +7,13 @@ use flaredb_engine::{
     Applied, Durability, Engine, EngineError, Entry, NamespaceId, Options, Region, RegionId,
 };
 use flaredb_proto::v1::{CompactHistory, CreateNamespaceRequest, NamespaceMode, flare_request::Command};
+use photon_testkit::disk::Disk;
 
-use crate::{
-    disk::Disk,
-    store::{encode, put},
-};
+use crate::store::{encode, put};
 
 /// Larger than what files of RocksDB may still have reserved when the disk is full.
 const VALUES: u64 = 64;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn open(disk: &Disk) -> Region {
     let options = Options { durability: Durability::Flushed, ..Options::default() };
@@ -68,10 +66,10 @@ fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is
     disk.free();
     let freed = Instant::now();
     while let Err(error) = written(&region, VALUES) {
-        assert!(error.is_full() && freed.elapsed() < PATIENCE, "{error}");
+        assert!(error.is_full() && freed.elapsed() < TIMEOUT, "{error}");
         std::thread::sleep(Duration::from_millis(20));
     }
-    crate::budget::time("resuming writes", freed.elapsed(), Duration::from_secs(8));
+    photon_testkit::budget::time("resuming writes", freed.elapsed(), Duration::from_secs(8));
     assert_ne!(region.state_hash().unwrap(), hash);
     assert_eq!(region.flush().unwrap(), VALUES);
     let hash = region.state_hash().unwrap();

@@ -2,9 +2,6 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
-mod disk;
 mod forgetting;
 mod formats;
 mod full_disk;

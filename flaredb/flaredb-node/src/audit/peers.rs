@@ -6,7 +6,7 @@ use photon_runtime::client::Endpoint;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::{
     host::Hosted,
     proto::v1::{
@@ -29,11 +29,11 @@ where
     let asked = async {
         let channel = dial(endpoint)?.connect_timeout(CONNECT_TIMEOUT).connect().await?;
         let mut request = Request::new(GetFindingRequest { region_id, index });
-        request.set_timeout(PATIENCE);
+        request.set_timeout(TIMEOUT);
         let answer = AuditsClient::new(channel).get_finding(request).await?;
         Ok::<_, Box<dyn std::error::Error + Send + Sync>>(answer.into_inner())
     };
-    match timeout(PATIENCE, asked).await {
+    match timeout(TIMEOUT, asked).await {
         Ok(Ok(answer)) => Some(answer.sha256.into()),
         Ok(Err(error)) => {
             tracing::debug!(endpoint, index, %error, "a node has nothing to say to an audit");

@@ -30,7 +30,7 @@ pub(super) fn decide(own: Option<&str>, leads: bool, members: &[MemberStatus]) -
         (None, _) if short.is_empty() => Decision::Open,
         (Some(why), None) => Decision::Refuse(why.to_owned()),
         _ if voters.len() - short.len() <= voters.len() / 2 => {
-            Decision::Refuse(format!("no quorum has room, voters {short:?} are short of space"))
+            Decision::Refuse(format!("no quorum has free space, voters {short:?} are short of space"))
         }
         (Some(why), Some(voter)) => Decision::HandOver { to: voter.id, why: why.to_owned() },
         (None, _) => Decision::Open,

@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::sleep;
 
-use super::{Group, Replica, newcomer::ASK_EVERY};
+use super::{Group, Replica, empty_replica::ASK_EVERY};
 
 /// Whether the host keeps the replica from standing. Held while openraft is told, so that the last word is the newest.
 #[derive(Debug, Default)]

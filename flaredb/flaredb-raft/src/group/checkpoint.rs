@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// How long a purge waits for the flush before it; the next checkpoint tries again.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checkpoints until the replica stops.
 pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
@@ -73,7 +73,7 @@ impl Replica {
     async fn purge(&self, end: u64) -> Result<Purged, ReadError> {
         let Some(last) = end.checked_sub(1) else { return Ok(Purged::Yes) };
         let covers = |metrics: &RaftMetrics| position(metrics.snapshot.as_ref()) >= end;
-        match self.raft.wait(Some(SNAPSHOT_PATIENCE)).metrics(covers, "a snapshot before a purge").await {
+        match self.raft.wait(Some(SNAPSHOT_TIMEOUT)).metrics(covers, "a snapshot before a purge").await {
             Ok(_metrics) => {}
             // The disk is full, or very slow.
             Err(WaitError::Timeout(..)) => return Ok(Purged::NotYet),

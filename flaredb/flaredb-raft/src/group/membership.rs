@@ -196,7 +196,7 @@ impl Group {
 }
 
 /// Whether a learner has acknowledged nothing to this leader. It may still be waiting for a commit that does not need it
-/// ([`super::newcomer`]). If a promotion made it necessary for a quorum, nothing would ever be committed again.
+/// ([`super::empty_replica`]). If a promotion made it necessary for a quorum, nothing would ever be committed again.
 fn is_blank_learner(metrics: &RaftMetrics<TypeConfig>, id: u64) -> bool {
     let is_learner = metrics.membership_config.membership().learner_ids().any(|learner| learner == id);
     is_learner

@@ -7,6 +7,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage as _},
     type_config::TypeConfigExt as _,
 };
+use photon_testkit::disk::Disk;
 
 use super::{
     open,
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::{
     FatalHook, LogConfig, Metrics,
-    disk::Disk,
     entry::{Command, Entry, Payload},
     types::{CommittedLeaderId, LogId, TypeConfig, Vote},
 };

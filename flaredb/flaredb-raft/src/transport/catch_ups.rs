@@ -111,17 +111,17 @@ impl CatchUps {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     #[test]
     fn log_is_needed_from_the_snapshot_until_the_peer_has_caught_up() {
         let (all, mut now) = (CatchUps::default(), Instant::now());
-        let need = |end, now, position| all.need(end, now, PATIENCE, |_| Some(position));
+        let need = |end, now, position| all.need(end, now, TIMEOUT, |_| Some(position));
         assert!(!need(100, now, 0));
         let sending = all.begin(7, now);
         assert!(need(100, now, 0));
         for _chunk in 0..9 {
-            now += PATIENCE * 3 / 4;
+            now += TIMEOUT * 3 / 4;
             assert!(need(500, now, 0), "the snapshot takes its time");
             sending.advanced(now);
         }
@@ -135,11 +135,11 @@ mod tests {
     #[test]
     fn peer_that_takes_nothing_is_not_waited_for_however_often_it_is_tried() {
         let (all, mut now) = (CatchUps::default(), Instant::now());
-        let need = |now| all.need(900, now, PATIENCE, |_| Some(100));
+        let need = |now| all.need(900, now, TIMEOUT, |_| Some(100));
         drop(all.begin(7, now));
         assert!(need(now));
         for tries in 1..=9 {
-            now += PATIENCE / 8;
+            now += TIMEOUT / 8;
             let sending = all.begin(7, now);
             assert_eq!(need(now), tries < 8, "after {tries} tries");
             drop(sending);
@@ -152,12 +152,12 @@ mod tests {
     #[test]
     fn peer_that_has_not_advanced_for_long_or_is_no_member_needs_nothing() {
         let (all, begun) = (CatchUps::default(), Instant::now());
-        let need = |after, position| all.need(900, begun + after, PATIENCE, |_| position);
+        let need = |after, position| all.need(900, begun + after, TIMEOUT, |_| position);
         drop(all.begin(7, begun));
         assert!(need(Duration::ZERO, Some(100)));
-        assert!(need(PATIENCE / 2, Some(101)));
-        assert!(need(PATIENCE * 5 / 4, Some(101)));
-        assert!(!need(PATIENCE * 3 / 2, Some(101)));
+        assert!(need(TIMEOUT / 2, Some(101)));
+        assert!(need(TIMEOUT * 5 / 4, Some(101)));
+        assert!(!need(TIMEOUT * 3 / 2, Some(101)));
         drop(all.begin(8, begun));
         assert!(!need(Duration::ZERO, None));
     }

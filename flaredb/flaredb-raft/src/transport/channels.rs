@@ -17,7 +17,7 @@ use photon_dial::Endpoint;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-use super::{MESSAGE_BYTES_MAX, followers::Followers, route::Route, spares::Spares};
+use super::{MESSAGE_BYTES_MAX, followers::Followers, optional_peers::OptionalPeers, route::Route};
 use crate::{
     config::{Connector, Timing, Way},
     proto::v1::raft_transport_client::RaftTransportClient,
@@ -54,7 +54,7 @@ pub(crate) struct Addresses {
     /// Those that did not answer the last time.
     silent: watch::Sender<BTreeSet<u64>>,
     pub(crate) followers: Followers,
-    pub(super) spares: Spares,
+    pub(super) spares: OptionalPeers,
     /// Those that said that their disk is full or about to be.
     short: Mutex<BTreeSet<u64>>,
     /// Whether one of them said that this node is none of them any more. Ids are never used again, so that is for good.

@@ -31,9 +31,9 @@ use super::{
     channels::{Addresses, Channels, Client, Lane},
     decode_result, encode_append,
     followers::Unanswered,
-    lent::{Lender, lend},
+    optional_peers::Heartbeat,
     outgoing,
-    spares::Heartbeat,
+    revocable::{Revoker, lend},
 };
 use crate::{
     config::Timing,
@@ -96,7 +96,7 @@ impl Network {
         let request = v1::ReadIndexRequest { route: Some(self.route(leader)) };
         let call = client.read_index(request);
         let answer = tokio::time::timeout(self.timing.election_max, call).await;
-        let answer = answer.map_err(|_late| Status::deadline_exceeded("the leader is silent"))?;
+        let answer = answer.map_err(|_late| Status::deadline_exceeded("the leader does not respond"))?;
         answer.map(|response| response.into_inner().index)
     }
 }
@@ -308,10 +308,7 @@ impl Peer {
         let answer = self.call(RPCTypes::Vote, timeout, message, send).await?;
         if answer.removed && self.network.addresses.note_removal() {
             let region_id = self.network.region_id;
-            tracing::error!(
-                region_id,
-                "this node has been removed from the cluster; nobody will vote for it"
-            );
+            tracing::error!(region_id, "this node has been removed from the cluster; it cannot be elected");
         }
         let vote = answer.vote.ok_or_else(|| unreachable("a vote's answer is empty"))?;
         Ok(VoteResponse::new(Vote::from(vote), answer.last_log_id.map(LogId::from), answer.granted))
@@ -334,7 +331,7 @@ struct Answers {
     unanswered: Unanswered,
     stall_timeout: Duration,
     /// They end with the answers.
-    _requests: Lender<AppendEntries>,
+    _requests: Revoker<AppendEntries>,
 }
 
 impl Answers {

@@ -155,7 +155,7 @@ impl Transfer<'_> {
             match tokio::time::timeout(self.chunk_timeout, &mut answer).await {
                 Ok(answer) => return answer.map(tonic::Response::into_inner),
                 Err(_late) if sent.elapsed() < patience => self.sending.advanced(Instant::now()),
-                Err(_late) => return Err(Status::deadline_exceeded("the peer is silent")),
+                Err(_late) => return Err(Status::deadline_exceeded("the peer does not respond")),
             }
         }
     }

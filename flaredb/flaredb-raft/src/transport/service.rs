@@ -228,8 +228,7 @@ impl RaftTransport for Service {
     ) -> Result<Response<v1::ReadIndexResponse>, Status> {
         let replica = self.replica(request.get_ref().route.as_ref())?;
         let index = replica.leader_index().await.map_err(stopped)?;
-        let index =
-            index.ok_or_else(|| Status::unavailable("no majority has confirmed in time who leads"))?;
+        let index = index.ok_or_else(|| Status::unavailable("no majority confirmed the leader in time"))?;
         Ok(Response::new(v1::ReadIndexResponse { index }))
     }
 }

@@ -19,21 +19,10 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle};
 use tonic::transport::server::TcpIncoming;
 
 use crate::journal::Journal;
+pub(crate) use photon_testkit::wait_for;
 
 pub(crate) const REGION: u64 = 1;
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// Waits until a condition holds.
-pub(crate) async fn wait_for<T>(what: &str, condition: impl AsyncFn() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(value) = condition().await {
-            return value;
-        }
-        assert!(started.elapsed() < PATIENCE, "in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A free port at an address of this process's own. The port of a killed node is free, and its leader goes on calling it: a node of another
 /// test that got it would join the wrong cluster.
@@ -233,7 +222,7 @@ impl Cluster {
             let leader = self.leader().await;
             match self.group(leader).propose(command.clone()).await {
                 Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable) => {
-                    assert!(started.elapsed() < PATIENCE, "nobody takes a proposal");
+                    assert!(started.elapsed() < TIMEOUT, "nobody takes a proposal");
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 answer => return answer,
@@ -255,7 +244,7 @@ impl Cluster {
             if nodes.iter().all(|node| node.applied_index >= index) {
                 break;
             }
-            assert!(started.elapsed() < PATIENCE, "not all nodes have applied {index}: {nodes:#?}");
+            assert!(started.elapsed() < TIMEOUT, "not all nodes have applied {index}: {nodes:#?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let commands = self.commands(leader);

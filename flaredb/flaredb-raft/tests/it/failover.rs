@@ -41,7 +41,7 @@ async fn acknowledged_commands_survive_the_leader_once_and_in_one_order() {
         let command = Bytes::from(format!("{round}/after"));
         cluster.propose(command.clone()).await.unwrap();
         acknowledged.push(command);
-        crate::budget::time("failover", started.elapsed(), Duration::from_secs(2));
+        photon_testkit::budget::time("failover", started.elapsed(), Duration::from_secs(2));
         cluster.restart(leader).await;
         assert_eq!(cluster.converged().await, acknowledged);
     }

@@ -2,8 +2,6 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a helper that fails is a test that fails")]
 
-#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod catching_up;
 mod cluster;
 mod disks;

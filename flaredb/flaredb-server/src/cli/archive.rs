@@ -18,7 +18,7 @@ const CHUNK_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchiveError {
     /// It is no snapshot, or of a version that this program does not know.
-    #[error("this is no FlareDB snapshot of a known version")]
+    #[error("this is not a FlareDB snapshot of a known version")]
     Foreign,
     /// It ends before its end mark.
     #[error("the snapshot ends after chunk {chunks} without an end mark: it was cut short or never finished")]
@@ -147,7 +147,7 @@ impl<R: Read> Reader<R> {
         let (sequence, length, crc32) = (fields.get_u64(), fields.get_u32(), fields.get_u32());
         let last = match fields.get_u8() {
             mark @ 0..=1 => mark == 1,
-            _ => return Err(ArchiveError::Damaged { sequence: self.next, what: "its end mark is none" }),
+            _ => return Err(ArchiveError::Damaged { sequence: self.next, what: "its end mark is invalid" }),
         };
         let length = usize::try_from(length).ok().filter(|&length| length <= CHUNK_BYTES_MAX);
         let Some(length) = length else {

@@ -6,7 +6,7 @@ use clap::Args;
 use flaredb_client::{ClientConfig, RdbClient, Tls};
 use photon_runtime::{
     Secret,
-    operator::{Given, Reach},
+    operator::{ConnectionOptions, ConnectionTarget},
 };
 
 use super::failure::Misuse;
@@ -67,7 +67,7 @@ impl Options {
 
     /// A client of one node alone.
     pub(crate) async fn client_of(&self, endpoints: Vec<String>) -> anyhow::Result<RdbClient> {
-        let Reach { credentials, .. } = self.reach()?;
+        let ConnectionTarget { credentials, .. } = self.reach()?;
         let identity = credentials.identity_pem().map(|(cert, key)| (cert.to_vec(), key.to_vec()));
         let tls = credentials.ca_pem().map(|ca| Tls { ca: ca.to_vec(), identity });
         let given = self.given_token()?;
@@ -90,11 +90,11 @@ impl Options {
         }
     }
 
-    fn reach(&self) -> anyhow::Result<Reach> {
+    fn reach(&self) -> anyhow::Result<ConnectionTarget> {
         if self.cert.is_some() != self.key.is_some() {
             return Err(Misuse("--cert and --key belong together".to_owned()).into());
         }
-        let given = Given {
+        let given = ConnectionOptions {
             context: self.context.clone(),
             endpoints: self.endpoints.clone(),
             ca: self.ca.clone(),

@@ -259,5 +259,5 @@ fn refuse_version(version: Option<u64>) -> anyhow::Result<()> {
 /// Bytes as they are given on the command line.
 pub(crate) fn bytes_of(what: &str, text: &str) -> anyhow::Result<Bytes> {
     let parsed = output::parse_bytes(text);
-    parsed.map_err(|error| Misuse(format!("the {what} is no valid base64: {error}")).into())
+    parsed.map_err(|error| Misuse(format!("the {what} is not valid base64: {error}")).into())
 }

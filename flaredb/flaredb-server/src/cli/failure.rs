@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use flaredb_client::Error;
-use photon_runtime::operator::{Exit, ReachError, unreached};
+use photon_runtime::operator::{ConnectionTargetError, Exit, unreached};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 
 use super::archive::ArchiveError;
@@ -81,7 +81,7 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
 }
 
 fn exit(error: &anyhow::Error) -> Exit {
-    if found::<Misuse>(error).is_some() || found::<ReachError>(error).is_some() {
+    if found::<Misuse>(error).is_some() || found::<ConnectionTargetError>(error).is_some() {
         return Exit::Usage;
     }
     if found::<ArchiveError>(error).is_some() {
@@ -101,9 +101,9 @@ fn exit(error: &anyhow::Error) -> Exit {
 fn next_step(error: &anyhow::Error) -> Option<&'static str> {
     if let Some(failure) = found::<Failure>(error) {
         return Some(match failure {
-            Failure::Unwell { .. } => "do what the last column says",
-            Failure::NoRecord { .. } => "see what is there: flaredb scan NAMESPACE",
-            Failure::NoNamespace { .. } => "see what is there: flaredb namespace list",
+            Failure::Unwell { .. } => "apply the fixes in the last column",
+            Failure::NoRecord { .. } => "list them with: flaredb scan NAMESPACE",
+            Failure::NoNamespace { .. } => "list them with: flaredb namespace list",
             Failure::Unready { .. } => "see why, and what to do: flaredb doctor",
             Failure::Silent { .. } => "start it with an empty cluster.initial_members, then repeat this",
             Failure::Conflict { .. } | Failure::Contended { .. } => {
@@ -118,8 +118,8 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
         Error::Unauthenticated { .. } => "give an operator's token: --token-file FILE, or photon context set",
         Error::Denied { .. } => "use the token of an operator who may do this",
         Error::Unavailable { source } => unreached(&source.message),
-        Error::Indeterminate { .. } => "it may or may not have happened: look before you repeat it",
-        Error::NotFound { .. } => "see what is there: flaredb namespace list",
+        Error::Indeterminate { .. } => "it may or may not have happened: check before you retry",
+        Error::NotFound { .. } => "list them with: flaredb namespace list",
         Error::WrongMode { .. } => "see the namespace's mode: flaredb namespace describe NAME",
         _ => return None,
     })

@@ -136,7 +136,7 @@ fn open(file: &Path) -> Result<Reader<BufReader<File>>, ArchiveError> {
 async fn restore(file: &Path, options: &Options) -> anyhow::Result<()> {
     let totals = verify(file)?;
     output::remark(&format!(
-        "{} is whole: {} bytes in {} chunks",
+        "{} is intact: {} bytes in {} chunks",
         file.display(),
         totals.bytes,
         totals.chunks

@@ -21,10 +21,10 @@ use super::Api;
 use crate::{clock, peer_status::peer_status, region::Region, status::Refusal};
 
 /// How long a new node may take to catch up, a whole snapshot included.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long a learner that should have caught up already may take.
-const PROMOTE_PATIENCE: Duration = Duration::from_secs(5);
+const PROMOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -56,7 +56,7 @@ impl Cluster for Api {
         check_vacant(&request, &region.group.status(), peer_status(self, &request.endpoint).await)?;
         region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
         if !request.learner {
-            promote(region, request.node_id, CATCH_UP_PATIENCE).await?;
+            promote(region, request.node_id, CATCH_UP_TIMEOUT).await?;
         }
         Ok(Response::new(members(region)))
     }
@@ -66,7 +66,7 @@ impl Cluster for Api {
         request: Request<PromoteMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
         let region = self.allow_cluster(&request, Action::Admin)?;
-        promote(region, request.get_ref().node_id, PROMOTE_PATIENCE).await?;
+        promote(region, request.get_ref().node_id, PROMOTE_TIMEOUT).await?;
         Ok(Response::new(members(region)))
     }
 
@@ -103,7 +103,7 @@ async fn promote(region: &Region, id: u64, patience: Duration) -> Result<(), Ref
     flaredb_node::promote(&region.group, id, patience).await.map_err(|error| match error {
         PromoteError::Change(error) => change_failed(error),
         PromoteError::Behind { id, ref endpoint, .. } => Refusal::NotNow(format!(
-            "{error}; see that it runs and is reached at {endpoint}, then: flaredb member promote {id}"
+            "{error}; check that it is running and reachable at {endpoint}, then: flaredb member promote {id}"
         )),
     })
 }

@@ -23,7 +23,7 @@ use futures::{Stream, stream};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Api, examine, off_the_reactor, state_hash};
+use super::{Api, diagnostics, off_the_reactor, state_hash};
 use crate::{
     region::{self, Region},
     status::Refusal,
@@ -71,7 +71,7 @@ impl Maintenance for Api {
 
     async fn examine(&self, request: Request<ExamineRequest>) -> Result<Response<ExamineResponse>, Status> {
         self.allow_cluster(&request, Action::Admin)?;
-        Ok(Response::new(examine::examine(self).await?))
+        Ok(Response::new(diagnostics::examine(self).await?))
     }
 }
 

@@ -31,10 +31,10 @@ use crate::{
 };
 
 /// How long a replica may take to prove that it is as fresh as the caller wants.
-const PROOF_PATIENCE: Duration = Duration::from_millis(500);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a session's place in the log is waited for, before somebody is asked whether there is such a place.
-const SESSION_PATIENCE: Duration = Duration::from_millis(100);
+const SESSION_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[tonic::async_trait]
 impl KvRaw for Api {
@@ -136,7 +136,7 @@ async fn check_lag(region: &Region, max_lag_ms: u64) -> Result<(), Refusal> {
     }
     // It is asked now and then whether it holds everything. Whoever wants to know it more exactly has it asked now.
     let asked = Instant::now();
-    if let Ok(Ok(_index)) = timeout(PROOF_PATIENCE, region.read_index()).await {
+    if let Ok(Ok(_index)) = timeout(PROOF_TIMEOUT, region.read_index()).await {
         region.hub.confirm(asked);
         return Ok(());
     }
@@ -162,7 +162,7 @@ async fn wait_for(region: &Region, token: &Bytes) -> Result<(), Refusal> {
     })?;
     let mut applied = region.group.watch_applied();
     let holds_everything = async {
-        sleep(SESSION_PATIENCE).await;
+        sleep(SESSION_TIMEOUT).await;
         region.read_index().await
     };
     tokio::select! {

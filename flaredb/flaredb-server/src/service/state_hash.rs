@@ -9,7 +9,7 @@ use super::{Api, off_the_reactor};
 use crate::status::Refusal;
 
 /// How long the hash of everything may take.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Answers it. A replica under quarantine answers as well: it is there to be compared.
 pub(super) async fn state_hash(api: &Api) -> Result<StateHashResponse, Refusal> {
@@ -19,9 +19,9 @@ pub(super) async fn state_hash(api: &Api) -> Result<StateHashResponse, Refusal> 
         let view = state.snapshot()?;
         Ok((view.applied().index, view.hash()?))
     });
-    let hashed = timeout(PATIENCE, hash).await;
+    let hashed = timeout(TIMEOUT, hash).await;
     let (applied_index, hash) = hashed.map_err(|_late| {
-        Refusal::Unavailable(format!("hashing everything takes longer than {} s", PATIENCE.as_secs()))
+        Refusal::Unavailable(format!("hashing everything takes longer than {} s", TIMEOUT.as_secs()))
     })??;
     Ok(StateHashResponse { applied_index, sha256: hash.to_vec().into() })
 }

@@ -3,11 +3,9 @@
 use std::{fs, process::Command};
 
 use flaredb_server::Config;
+use photon_testkit::disk::Disk;
 
-use crate::{
-    cloud::{Cloud, free_address},
-    disk::Disk,
-};
+use crate::cloud::{Cloud, free_address};
 
 /// Whether the check finds the configuration good, and what it says. The process may have so many files open.
 fn checked(cloud: &Cloud, config: &Config, files: u32) -> (bool, String) {
@@ -25,7 +23,7 @@ fn what_would_keep_a_node_from_starting_is_found_without_starting_it() {
     let address = free_address();
     let good = cloud.config(1, address, &[address]);
     let (is_good, words) = checked(&cloud, &good, 1_024);
-    assert!(is_good && words == "flaredb: the configuration is good\n", "{words}");
+    assert!(is_good && words == "flaredb: the configuration is valid\n", "{words}");
     assert!(!good.node.data_dir.exists());
 
     type Change = fn(&Cloud, &mut Config);

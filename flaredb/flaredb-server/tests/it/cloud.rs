@@ -12,10 +12,10 @@ use flaredb_server::{
     config::{InitialMember, NodeConfig},
 };
 use photon_runtime::{ClientTls, Process, StartError, TlsConfig, Token, client::BearerToken};
+use photon_testkit::authority::Authority;
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
-use crate::authority::Authority;
-pub(crate) use crate::authority::wait_for;
+pub(crate) use photon_testkit::wait_for;
 
 /// A connection with credentials.
 pub(crate) type Caller = InterceptedService<Channel, BearerToken>;

@@ -1,11 +1,9 @@
 //! The dashboard and the node's metrics fit together.
 
 use flaredb_proto::v1::NamespaceMode;
+use photon_testkit::monitoring;
 
-use crate::{
-    cloud::{Cloud, create},
-    monitoring,
-};
+use crate::cloud::{Cloud, create};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_of_the_dashboard_is_one_of_the_nodes_and_the_other_way_round() {

@@ -11,14 +11,12 @@ use std::{
 
 use flaredb_client::{Error, RdbClient, Swap};
 use flaredb_proto::v1::{CasRequest, NamespaceMode, kv_cas_client::KvCasClient};
+use photon_testkit::disk::Disk;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::{
-    cloud::{Cloud, Running, create, free_address, wait_for},
-    disk::Disk,
-};
+use crate::cloud::{Cloud, Running, create, free_address, wait_for};
 
 /// Writes must resume within this, once there is room.
 const RESUMED_MAX: Duration = Duration::from_secs(10);
@@ -54,7 +52,7 @@ async fn resumed(client: &RdbClient, since: Instant) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let took = since.elapsed();
-    crate::budget::time("resuming writes", took, RESUMED_MAX);
+    photon_testkit::budget::time("resuming writes", took, RESUMED_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,7 +66,7 @@ async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
     put(&client, "unwanted").await.unwrap();
     disk.fill();
     let reason = short(&node).await;
-    assert!(reason.starts_with("writes are refused, reads go on: "), "{reason}");
+    assert!(reason.starts_with("writes are refused, reads continue: "), "{reason}");
     client.cas_delete("notes", "unwanted", 2).await.unwrap();
     assert!(client.get("notes", "unwanted").await.unwrap().record.is_none(), "a deletion passes");
     let refused = put(&client, "meanwhile").await.unwrap_err();

@@ -121,5 +121,5 @@ async fn killed_leader_costs_a_short_pause_and_no_acknowledged_write() {
     }
     let pause = longest_pause(&acknowledged);
     println!("{} writes, longest pause {pause:?}", acknowledged.len());
-    crate::budget::time("the longest pause of writes", pause, PAUSE_MAX);
+    photon_testkit::budget::time("the longest pause of writes", pause, PAUSE_MAX);
 }

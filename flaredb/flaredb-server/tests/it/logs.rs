@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use photon_testkit::TIMEOUT;
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
@@ -9,10 +10,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{
-    authority::PATIENCE,
-    cloud::{Cloud, free_address},
-};
+use crate::cloud::{Cloud, free_address};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_is_a_number_in_the_log() {
@@ -33,6 +31,6 @@ async fn leader_is_a_number_in_the_log() {
             }
         }
     };
-    let event = timeout(PATIENCE, elected).await.unwrap();
+    let event = timeout(TIMEOUT, elected).await.unwrap();
     assert_eq!(event["leader"], 1, "{event}");
 }

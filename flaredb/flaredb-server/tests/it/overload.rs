@@ -103,7 +103,7 @@ async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
         config.storage.proposal_wait_ms = 0;
     })
     .await;
-    assert_eq!(overload(&cloud, &node).await, "16 writes are under way already; try again in a moment");
+    assert_eq!(overload(&cloud, &node).await, "16 writes are already in progress; try again in a moment");
     node.stop().await;
 }
 
@@ -111,7 +111,7 @@ async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
 async fn calls_beyond_the_bound_are_refused_and_the_others_served() {
     let cloud = Cloud::new();
     let node = small(&cloud, |config| config.server.requests_max = SERVED).await;
-    assert_eq!(overload(&cloud, &node).await, "16 calls are in flight, the limit; try again");
+    assert_eq!(overload(&cloud, &node).await, "the limit of 16 calls in flight is reached; try again");
     node.stop().await;
 }
 
@@ -125,7 +125,7 @@ async fn watches_beyond_the_bound_are_refused_until_others_end() {
     let _second = client.watch(request()).await.unwrap();
     let refused = client.watch(request()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().starts_with("2 watches are under way already"), "{}", refused.message());
+    assert!(refused.message().starts_with("2 watches are already in progress"), "{}", refused.message());
     drop(first);
     wait_for("there is room for another watch", async || {
         client.clone().watch(request()).await.ok().map(drop)

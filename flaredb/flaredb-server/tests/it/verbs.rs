@@ -212,7 +212,7 @@ async fn mistakes_have_one_message_and_their_exit_code() {
     let (code, message) = operator.refused(&["status", "--endpoints", &nowhere]).await;
     assert_eq!(code, 5);
     assert!(message.contains("answered\n"), "{message}");
-    assert!(message.contains("next: see that the nodes run"), "{message}");
+    assert!(message.contains("next: check that the nodes are running"), "{message}");
     let (code, message) = operator.refused(&["serve", "--set", "node.idd=1", "--check-config"]).await;
     assert_eq!(code, 64);
     assert!(message.contains("node.id"), "{message}");

@@ -7,9 +7,9 @@
 
 use super::{
     field::{Field, Reason, Words},
+    lexer::{Token, words},
     naming::Naming,
     octets, type_name, types,
-    words::{Word, words},
 };
 use crate::{Name, rdata::is_well_formed, rtype};
 
@@ -98,7 +98,7 @@ const fn words_before_text(rtype: u16) -> Option<usize> {
 }
 
 /// The words of a text that was typed: a shell takes off the quotes that a person puts around a text.
-fn typed_words(rtype: u16, text: &str) -> Result<Vec<Word<'_>>, Reason> {
+fn typed_words(rtype: u16, text: &str) -> Result<Vec<Token<'_>>, Reason> {
     if text.len() > DATA_TEXT_BYTES_MAX {
         return Err("the text is too long".into());
     }
@@ -115,7 +115,7 @@ fn typed_words(rtype: u16, text: &str) -> Result<Vec<Word<'_>>, Reason> {
     }
     check_free(free)?;
     let mut all = words(&text.as_bytes()[..text.len() - free.len()])?;
-    all.push(Word { text: free.as_bytes(), quoted: true });
+    all.push(Token { text: free.as_bytes(), quoted: true });
     Ok(all)
 }
 
@@ -145,7 +145,7 @@ fn check_free(text: &str) -> Result<(), &'static str> {
 }
 
 /// The data that `words` are the presentation form of.
-pub(super) fn read(rtype: u16, words: &[Word<'_>], naming: Naming<'_>) -> Result<Vec<u8>, Reason> {
+pub(super) fn read(rtype: u16, words: &[Token<'_>], naming: Naming<'_>) -> Result<Vec<u8>, Reason> {
     let fields = types::fields(rtype);
     let mut data = Vec::with_capacity(32);
     match words {
@@ -169,7 +169,7 @@ pub(super) fn read(rtype: u16, words: &[Word<'_>], naming: Naming<'_>) -> Result
     Ok(data)
 }
 
-fn generic_octets(words: &[Word<'_>]) -> Option<Vec<u8>> {
+fn generic_octets(words: &[Token<'_>]) -> Option<Vec<u8>> {
     let (length, hex) = words.split_first()?;
     let length: usize = std::str::from_utf8(length.text).ok()?.parse().ok()?;
     octets::unhex(hex.iter().map(|word| word.text)).filter(|octets| octets.len() == length)

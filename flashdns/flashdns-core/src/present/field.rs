@@ -14,7 +14,7 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr},
 };
 
-use super::{naming::Naming, octets, types, words::Word};
+use super::{lexer::Token, naming::Naming, octets, types};
 use crate::{Name, name::wire_length};
 
 /// What is wrong with a text.
@@ -86,20 +86,20 @@ pub(super) enum Field {
 /// The words that are not read yet.
 #[derive(Debug)]
 pub(super) struct Words<'w, 'a> {
-    left: &'w [Word<'a>],
+    left: &'w [Token<'a>],
     naming: Naming<'w>,
 }
 
 impl<'w, 'a> Words<'w, 'a> {
-    pub(super) fn new(left: &'w [Word<'a>], naming: Naming<'w>) -> Words<'w, 'a> {
+    pub(super) fn new(left: &'w [Token<'a>], naming: Naming<'w>) -> Words<'w, 'a> {
         Words { left, naming }
     }
 
-    pub(super) fn peek(&self) -> Option<Word<'a>> {
+    pub(super) fn peek(&self) -> Option<Token<'a>> {
         self.left.first().copied()
     }
 
-    fn next(&mut self) -> Result<Word<'a>, Reason> {
+    fn next(&mut self) -> Result<Token<'a>, Reason> {
         let (first, left) = self.left.split_first().ok_or("something is missing at the end")?;
         self.left = left;
         Ok(*first)

@@ -5,29 +5,29 @@
 //! has no place in the zone is left out and told as a [`FileNote`]. Equal records are one record (RFC 2181 §5), and of
 //! different TTLs in a record set the lowest holds (RFC 2181 §5.2).
 
+mod diagnostics;
 mod dialect;
 mod head;
-mod told;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt,
 };
 
-pub use self::told::{FileError, FileNote};
+pub use self::diagnostics::{FileError, FileNote};
 use self::{
+    diagnostics::Notes,
     dialect::Dialect,
     head::{Head, Kind},
-    told::Notes,
 };
 use super::{
     data::{accepted, data_text, read},
     encoding::{other_format, text_of},
     field::{Reason, seconds},
     generate::{GENERATED_MAX, Range, fill},
+    lexer::{Entries, Start, Token},
     naming::Naming,
     type_name,
-    words::{Entries, Start, Word},
 };
 use crate::{Name, RrSet, Zone, rdata, rtype};
 
@@ -85,7 +85,7 @@ pub fn parse_files(file: &[u8], included: &Included, zone: &Name) -> Result<Zone
 
 /// A record set under way.
 #[derive(Debug)]
-struct Draft {
+struct PendingSet {
     owner: Name,
     rtype: u16,
     ttl: u32,
@@ -106,7 +106,7 @@ struct Reader<'a> {
     ttl_default: Option<u32>,
     ttl_last: Option<u32>,
     dialect: Dialect,
-    drafts: Vec<Draft>,
+    drafts: Vec<PendingSet>,
     /// Where in `drafts` the set of an owner, in lower case, and a type is.
     places: HashMap<(Box<[u8]>, u16), usize>,
     records: usize,
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn directive(&mut self, start: Start, name: Word<'_>, words: &[Word<'_>]) -> Result<(), FileError> {
+    fn directive(&mut self, start: Start, name: Token<'_>, words: &[Token<'_>]) -> Result<(), FileError> {
         let line = start.line;
         match words {
             [origin] if name.is("$ORIGIN") => self.origin = self.origin_of(line, *origin)?,
@@ -180,7 +180,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn origin_of(&mut self, line: usize, word: Word<'_>) -> Result<Name, FileError> {
+    fn origin_of(&mut self, line: usize, word: Token<'_>) -> Result<Name, FileError> {
         let origin = Naming::File(&self.origin).name(word.text);
         let origin = origin.map_err(|error| wrong(line, error.to_string()))?;
         Ok(self.whole(line, origin))
@@ -196,7 +196,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads another file here; origin and owner are afterwards as they were.
-    fn include(&mut self, line: usize, file: Word<'_>, origin: Option<Word<'_>>) -> Result<(), FileError> {
+    fn include(&mut self, line: usize, file: Token<'_>, origin: Option<Token<'_>>) -> Result<(), FileError> {
         let name = String::from_utf8_lossy(file.text).into_owned();
         let included = self.included;
         let Some(text) = included.get(&name) else { return Err(FileError::NotIncluded { line, name }) };
@@ -213,7 +213,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn generate(&mut self, start: Start, range: Word<'_>, template: &[Word<'_>]) -> Result<(), FileError> {
+    fn generate(&mut self, start: Start, range: Token<'_>, template: &[Token<'_>]) -> Result<(), FileError> {
         let line = start.line;
         let range = Range::read(range).ok_or_else(|| {
             wrong(line, format!("{:?} is no range; accepted is 1-100 or 0-255/2", range.shown()))
@@ -229,14 +229,14 @@ impl<'a> Reader<'a> {
             let filled: Option<Vec<Vec<u8>>> = template.iter().map(|word| fill(word.text, number)).collect();
             let filled =
                 filled.ok_or_else(|| wrong(line, "accepted in $GENERATE are $ and ${OFFSET,WIDTH,BASE}"))?;
-            let words: Vec<Word<'_>> =
-                filled.iter().zip(template).map(|(text, word)| Word { text, quoted: word.quoted }).collect();
+            let words: Vec<Token<'_>> =
+                filled.iter().zip(template).map(|(text, word)| Token { text, quoted: word.quoted }).collect();
             self.record(start, &words)?;
         }
         Ok(())
     }
 
-    fn record(&mut self, start: Start, words: &[Word<'_>]) -> Result<(), FileError> {
+    fn record(&mut self, start: Start, words: &[Token<'_>]) -> Result<(), FileError> {
         let line = start.line;
         let mut words = words;
         if let Some((first, rest)) = words.split_first().filter(|_| !start.indented) {
@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn data(&mut self, rtype: u16, words: &[Word<'_>]) -> Result<Vec<u8>, Reason> {
+    fn data(&mut self, rtype: u16, words: &[Token<'_>]) -> Result<Vec<u8>, Reason> {
         let data = read(rtype, words, Naming::File(&self.origin));
         if self.dialect != Dialect::GoDaddy {
             return data;
@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
         Ok(meant)
     }
 
-    fn owner_of(&mut self, line: usize, word: Word<'_>) -> Result<Name, FileError> {
+    fn owner_of(&mut self, line: usize, word: Token<'_>) -> Result<Name, FileError> {
         let owner =
             Naming::File(&self.origin).name(word.text).map_err(|error| wrong(line, error.to_string()))?;
         if word.text.ends_with(b".@") && !word.text.ends_with(b"\\.@") {
@@ -329,21 +329,21 @@ impl<'a> Reader<'a> {
                 draft.ttl = draft.ttl.min(ttl);
                 draft.data.push(data);
             }
-            None => self.drafts.push(Draft { owner, rtype, ttl, data: vec![data] }),
+            None => self.drafts.push(PendingSet { owner, rtype, ttl, data: vec![data] }),
         }
     }
 
     fn finish(self) -> ZoneFile {
-        let mut sets: Vec<RrSet> = self.drafts.into_iter().map(Draft::finish).collect();
+        let mut sets: Vec<RrSet> = self.drafts.into_iter().map(PendingSet::finish).collect();
         sets.sort_by_cached_key(|set| (set.owner.canonical_key(), set.rtype));
         let records = sets.iter().map(|set| set.data.len()).sum();
         ZoneFile { sets, records, notes: self.notes.finish() }
     }
 }
 
-impl Draft {
+impl PendingSet {
     fn finish(self) -> RrSet {
-        let Draft { owner, rtype, ttl, mut data } = self;
+        let PendingSet { owner, rtype, ttl, mut data } = self;
         if data.len() > 1 {
             let mut seen = HashSet::with_capacity(data.len());
             data.retain(|data| seen.insert(rdata::canonical(rtype, data)));

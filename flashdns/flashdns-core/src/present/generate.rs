@@ -1,7 +1,7 @@
 //! `$GENERATE`, BIND's way to write many records as one line (BIND 9 Administrator Reference Manual, "The $GENERATE
 //! Directive").
 
-use super::words::Word;
+use super::lexer::Token;
 
 /// Records that a file may generate in all: four times what a reverse zone of 65,536 addresses needs.
 pub(super) const GENERATED_MAX: u64 = 1 << 18;
@@ -16,7 +16,7 @@ pub(super) struct Range {
 
 impl Range {
     /// Reads `1-100` or `0-255/2`.
-    pub(super) fn read(word: Word<'_>) -> Option<Range> {
+    pub(super) fn read(word: Token<'_>) -> Option<Range> {
         let text = std::str::from_utf8(word.text).ok()?;
         let (numbers, step) = text.split_once('/').unwrap_or((text, "1"));
         let (first, last) = numbers.split_once('-')?;
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn range_is_walked_in_steps() {
         let numbers =
-            |text: &str| Some(Range::read(Word::bare(text.as_bytes()))?.numbers().collect::<Vec<_>>());
+            |text: &str| Some(Range::read(Token::bare(text.as_bytes()))?.numbers().collect::<Vec<_>>());
         assert_eq!(numbers("1-3"), Some(vec![1, 2, 3]));
         assert_eq!(numbers("0-5/2"), Some(vec![0, 2, 4]));
         for wrong in ["3-1", "1-3/0", "1", "a-b", "-1-3", "1-4294967296"] {

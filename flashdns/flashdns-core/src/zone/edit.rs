@@ -19,7 +19,7 @@ use crate::{
 
 /// A touched name.
 #[derive(Debug)]
-struct Draft {
+struct PendingNode {
     content: Content,
     existed: bool,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Edit<'a> {
     /// What is changed; `None`: an empty zone.
     zone: Option<&'a Zone>,
     /// By name in lower case.
-    drafts: HashMap<Box<[u8]>, Draft, RandomState>,
+    drafts: HashMap<Box<[u8]>, PendingNode, RandomState>,
     /// Sets that came less those that went.
     pub(crate) sets_added: isize,
 }
@@ -120,12 +120,12 @@ impl<'a> Edit<'a> {
     }
 
     /// The draft of a name, as the zone has it if it was not touched yet.
-    fn draft(&mut self, name: &[u8]) -> &mut Draft {
+    fn draft(&mut self, name: &[u8]) -> &mut PendingNode {
         let zone = self.zone;
         self.drafts.entry(name.to_ascii_lowercase().into()).or_insert_with(|| {
             let found = zone.and_then(|zone| zone.node(name));
             let fresh = || Content { name: name.into(), ..Content::default() };
-            Draft { content: found.map_or_else(fresh, Content::of), existed: found.is_some() }
+            PendingNode { content: found.map_or_else(fresh, Content::of), existed: found.is_some() }
         })
     }
 

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{Api, status, zone_name};
 use crate::{
-    adopt::{Apex, Standing},
+    adopt::{Apex, ApexRecords},
     clock,
     editor::{EditError, Stored, ZoneName},
     import::{self, Progress, ZoneFile},
@@ -86,13 +86,13 @@ pub(super) async fn run(
 }
 
 /// What the zone has at its own name now, if it is there.
-async fn standing(api: &Api, name: &ZoneName) -> Result<Option<Standing>, EditError> {
+async fn standing(api: &Api, name: &ZoneName) -> Result<Option<ApexRecords>, EditError> {
     let Some(Stored { zone, .. }) = api.editor.find(name).await? else { return Ok(None) };
     let servers = api.editor.name_servers(name, &zone).await?;
     let sets =
         (text::rrset(&plan::soa_set(&zone)).ok(), servers.and_then(|servers| text::rrset(&servers).ok()));
     Ok(match sets {
-        (Some(soa), Some(servers)) => Some(Standing { soa, servers }),
+        (Some(soa), Some(servers)) => Some(ApexRecords { soa, servers }),
         // A zone that cannot be read is replaced whole.
         _ => None,
     })

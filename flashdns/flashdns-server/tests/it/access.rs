@@ -2,12 +2,10 @@
 
 use flashdns_proto::{FILE_DESCRIPTOR_SET, v1};
 use photon_runtime::rpc_paths;
+use photon_testkit::monitoring;
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 
-use crate::{
-    monitoring,
-    node::{Node, wait_for},
-};
+use crate::node::{Node, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_rpc_answers_unauthenticated_without_credentials() {

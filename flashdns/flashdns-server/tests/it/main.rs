@@ -8,16 +8,15 @@
 )]
 
 mod access;
-#[path = "../../../../common/photon-runtime/tests/support/budget.rs"]
-mod budget;
 mod changes;
 mod dns;
 mod files;
 mod lifecycle;
-#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
-mod monitoring;
 mod node;
-#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
-mod program;
 mod restart;
 mod transport;
+
+#[test]
+fn completions_and_manual_are_generated() {
+    photon_testkit::program::check_completions_and_manual(env!("CARGO_BIN_EXE_flashdns"), "flashdns");
+}

@@ -14,13 +14,14 @@ use flashdns_proto::v1::{
 use flashdns_server::{Config, DnsConfig, FlashDns};
 use metadata_store::MetadataConfig;
 use photon_runtime::{AuthConfig, Process, Token};
+pub(crate) use photon_testkit::wait_until as wait_for;
 use tempfile::TempDir;
 use tonic::{Request, transport::Channel};
 
 use crate::dns;
 
 /// Longest wait for anything.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Everything that outlives a process: its folder, its address, its credentials.
 #[derive(Debug)]
@@ -110,7 +111,7 @@ impl Node {
     pub(crate) async fn ready(&self) {
         let mut readiness = self.process.health().watch();
         let ready = readiness.wait_for(|readiness| readiness.is_ready());
-        tokio::time::timeout(PATIENCE, ready).await.expect("ready in time").unwrap();
+        tokio::time::timeout(TIMEOUT, ready).await.expect("ready in time").unwrap();
     }
 
     /// Waits until the condition `zones` has a reason with this in it; whether it is met.
@@ -121,7 +122,7 @@ impl Node {
                 state.ok == ok && state.reason.as_deref().is_some_and(|reason| reason.contains(wanted))
             })
         });
-        tokio::time::timeout(PATIENCE, told).await.expect("told in time").unwrap();
+        tokio::time::timeout(TIMEOUT, told).await.expect("told in time").unwrap();
     }
 
     pub(crate) fn admin_address(&self) -> SocketAddr {
@@ -246,14 +247,4 @@ pub(crate) fn set(name: &str, rtype: &str, data: &[&str]) -> RecordSetChange {
         data: data.iter().map(|text| (*text).to_owned()).collect(),
         ..Default::default()
     }
-}
-
-/// Waits until `holds`, looking again and again.
-pub(crate) async fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = async {
-        while !holds() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_late| panic!("{what}"));
 }

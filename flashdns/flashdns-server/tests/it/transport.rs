@@ -80,7 +80,7 @@ async fn connection_ends_when_idle_slow_or_without_a_query() {
     slow.0.write_all(&[0, 30, 1]).unwrap();
     assert_eq!(idle.receive(), None);
     assert_eq!(slow.receive(), None);
-    crate::budget::time("closing idle connections", opened.elapsed(), Duration::from_secs(5));
+    photon_testkit::budget::time("closing idle connections", opened.elapsed(), Duration::from_secs(5));
     let mut garbage = Tcp::connect(node.home.dns);
     garbage.send(&[0xff; 40]);
     assert_eq!(garbage.receive(), None);

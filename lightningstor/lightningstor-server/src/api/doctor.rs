@@ -14,7 +14,7 @@ use super::{allow, store_failed};
 use crate::{
     doctor::{Doctor, Examined},
     objects::Objects,
-    pace::Pace,
+    throttle::Throttle,
 };
 
 /// Between two reports of progress.
@@ -69,7 +69,7 @@ impl doctor_server::Doctor for DoctorApi {
         allow(&request, Action::Admin)?;
         let turn = self.take_turn()?;
         let ExamineRequest { read_bytes_per_s } = request.into_inner();
-        let pace = (read_bytes_per_s > 0).then(|| Pace::new(read_bytes_per_s));
+        let pace = (read_bytes_per_s > 0).then(|| Throttle::new(read_bytes_per_s));
         let (telling, examined) = watch::channel(Examined::default());
         let (doctor, last) = (self.doctor.clone(), examined.clone());
         let work = async move {

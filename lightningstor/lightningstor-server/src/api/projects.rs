@@ -15,7 +15,7 @@ use crate::{commits::Refused, quotas::Quota};
 impl Api {
     /// What a project has and may have now.
     async fn held(&self, project: Project) -> Result<v1::Project, Status> {
-        let held = self.objects.holdings.of(&project.id).await.map_err(|error| store_failed(&error))?;
+        let held = self.objects.quota_usage.of(&project.id).await.map_err(|error| store_failed(&error))?;
         let quotas = &self.objects.commits.project_quotas;
         let read = tokio::try_join!(quotas.quota(&project.id), quotas.used(&project.id));
         let ((_, quota), used) = read.map_err(|error| store_failed(&error))?;
@@ -59,7 +59,7 @@ impl Projects for Api {
         let LimitProjectRequest { project, buckets_max, access_keys_max, bytes_max, objects_max } =
             request.into_inner();
         let project = self.project(&caller, &project).await?;
-        let limited = self.objects.holdings.limit(&project.id, buckets_max, access_keys_max).await;
+        let limited = self.objects.quota_usage.limit(&project.id, buckets_max, access_keys_max).await;
         limited.map_err(|error| refused(&error))?;
         let quota = Quota { bytes: bytes_max, objects: objects_max };
         self.objects
@@ -83,13 +83,13 @@ impl Projects for Api {
                 format!("id: {id:?} is not accepted; accepted: the id of a project other than default");
             return Err(Status::invalid_argument(words));
         }
-        let holdings = &self.objects.holdings;
+        let quota_usage = &self.objects.quota_usage;
         let closed = match is_trial {
-            true => match holdings.of(&id).await {
+            true => match quota_usage.of(&id).await {
                 Ok(mut held) => held.close().map_err(Refused::from),
                 Err(error) => Err(error.into()),
             },
-            false => holdings.close(&id).await.map(drop),
+            false => quota_usage.close(&id).await.map(drop),
         };
         closed.map_err(|error| refused(&error))?;
         Ok(Response::new(CloseProjectResponse {}))

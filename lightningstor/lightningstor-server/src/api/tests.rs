@@ -32,7 +32,7 @@ use crate::{
     metadata::{FlareDbMetadataStore, NAMESPACE},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A viewer and an editor of the first project, and an editor of another one.
 static MEMBERS: LazyLock<[(photon_runtime::Token, Principal); 3]> = LazyLock::new(|| {
@@ -99,7 +99,7 @@ impl Node {
         let endpoint = format!("http://{}", process.grpc_address());
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
-        timeout(PATIENCE, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
+        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
         Self { process, channel, admin, _folder: folder }
     }
 
@@ -286,7 +286,7 @@ async fn only_an_id_says_which_project_is_closed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_have_what_is_seen_and_do_not_tell_of_the_rest() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     for number in 0..9 {
         let key = keys::access_key(&number.to_string());

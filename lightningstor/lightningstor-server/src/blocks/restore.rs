@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::placement::Code;
+use crate::placement::ErasureCode;
 use bytes::Bytes;
 use futures::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use lightningstor_extents::DiskId;
@@ -41,7 +41,7 @@ impl Blocks {
         part: Range<usize>,
         lacking: Option<DiskId>,
     ) -> Result<Bytes, BlockError> {
-        let slots = if wanted.code == Code::Copies { 0 } else { wanted.code.slots() };
+        let slots = if wanted.code == ErasureCode::Copies { 0 } else { wanted.code.slots() };
         let others = (0..).take(slots).map(|shard| ShardId { shard, ..wanted });
         let others: Vec<_> = others.filter(|shard| *shard != wanted).collect();
         // First where the map says, then wherever there is a disk.

@@ -16,7 +16,7 @@ use tokio::{sync::Notify, time::sleep};
 use super::{Cluster, KnownDisk};
 use crate::{
     clock,
-    disks::OwnDisk,
+    disks::LocalDisk,
     metadata::{
         FlareDbMetadataStore, keys,
         records::{DiskRecord, DiskState},
@@ -39,7 +39,7 @@ pub(crate) struct OwnPlace {
 pub(crate) struct Joining {
     pub(crate) store: FlareDbMetadataStore,
     pub(crate) cluster: Cluster,
-    pub(crate) disks: Vec<OwnDisk>,
+    pub(crate) disks: Vec<LocalDisk>,
     /// Why other disks of this process could not be opened.
     pub(crate) unopened: Vec<String>,
     pub(crate) place: OwnPlace,
@@ -103,7 +103,7 @@ impl Joining {
         loop {
             self.reached.notified().await;
             let view = self.cluster.view();
-            let is_news = |disk: &OwnDisk| {
+            let is_news = |disk: &LocalDisk| {
                 let Some(KnownDisk { record, .. }) = view.disks.get(&disk.id()) else { return false };
                 match disk.failure() {
                     Some(_) => record.failure.is_none(),
@@ -155,7 +155,7 @@ impl Joining {
     }
 
     /// A disk that the cluster knows is here. The sweeper deletes what was deleted while it was away.
-    async fn come_back(&self, disk: &OwnDisk, record: &DiskRecord) -> Result<(), StoreError> {
+    async fn come_back(&self, disk: &LocalDisk, record: &DiskRecord) -> Result<(), StoreError> {
         if let Some(failure) = disk.failure() {
             let failed = |record| Some(DiskRecord { failure: Some(failure.clone()), ..record });
             return self.cluster.change_disk(disk.id(), failed).await;
@@ -170,7 +170,7 @@ impl Joining {
         self.cluster.change_disk(disk.id(), |_before| Some(record.clone())).await
     }
 
-    fn record(&self, disk: &OwnDisk, state: DiskState, added_unix_ms: u64) -> DiskRecord {
+    fn record(&self, disk: &LocalDisk, state: DiskState, added_unix_ms: u64) -> DiskRecord {
         let bytes = disk.disk().usage().map_or(0, |usage| usage.size_bytes);
         let (address, zone) = (self.place.address.to_string(), self.place.zone.clone());
         DiskRecord { address, zone, bytes, state, added_unix_ms, failure: None, reduces_redundancy: false }

@@ -8,7 +8,7 @@ use photon_runtime::errors::chain;
 use prost::Message;
 
 use super::Data;
-use crate::{blocks::Block, catalog::Bucket, metadata::head::Head, placement::Code};
+use crate::{blocks::Block, catalog::Bucket, metadata::head::Head, placement::ErasureCode};
 
 /// The last number that a block can have. Data ends far below it.
 const NUMBER: u32 = (1 << 24) - 1;
@@ -52,5 +52,5 @@ impl Data {
 }
 
 fn block(data: DataId) -> Block {
-    Block { data, number: NUMBER, code: Code::Copies, bytes: 0 }
+    Block { data, number: NUMBER, code: ErasureCode::Copies, bytes: 0 }
 }

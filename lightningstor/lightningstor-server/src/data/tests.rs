@@ -10,7 +10,7 @@ use crate::{
     encryption::Sealed,
     metadata::head::{Details, Listed},
     objects::PART_NUMBER_MAX,
-    site::Site,
+    test_cluster::TestCluster,
 };
 
 /// The database takes 1,024 writes of a commit, and 1 MiB of a value.
@@ -32,7 +32,7 @@ fn object_of_all_the_parts_there_can_be_is_buried_by_one_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_comes_back_as_it_was_sent_whatever_was_announced() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let data = site.objects().data;
     for (bytes, announced, is_sealed) in [

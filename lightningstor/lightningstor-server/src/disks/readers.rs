@@ -41,7 +41,7 @@ impl Readers {
         &self,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, DiskError> {
-        let ending = || DiskError::Away("the process is ending".to_owned());
+        let ending = || DiskError::Away("the process is shutting down".to_owned());
         let thread = Arc::clone(&self.0.free).acquire_owned().await.map_err(|_closed| ending())?;
         *self.moved() = Instant::now();
         let readers = self.clone();
@@ -74,7 +74,7 @@ mod tests {
     use tokio::{sync::OwnedSemaphorePermit, task::JoinSet};
 
     use super::*;
-    use crate::site::wait_for;
+    use crate::test_cluster::wait_for;
 
     impl Readers {
         /// Has the disk hang until what is returned is dropped.

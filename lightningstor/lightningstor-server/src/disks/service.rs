@@ -13,19 +13,19 @@ use photon_runtime::{Action, Resource, authorize, principal};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
-use super::{DiskError, OwnDisk, block_id, block_message, sixteen};
+use super::{DiskError, LocalDisk, block_id, block_message, sixteen};
 use crate::{clock, metadata::NAMESPACE};
 
 /// Answers the other processes, and nobody else.
 #[derive(Debug)]
 pub(crate) struct PeersApi {
-    pub(crate) disks: Vec<OwnDisk>,
+    pub(crate) disks: Vec<LocalDisk>,
     /// Told when the process that acts has reached this one.
     pub(crate) reached: Arc<Notify>,
 }
 
 impl PeersApi {
-    fn disk(&self, id: &Bytes) -> Result<&OwnDisk, DiskError> {
+    fn disk(&self, id: &Bytes) -> Result<&LocalDisk, DiskError> {
         let id = DiskId(sixteen(id)?);
         self.disks.iter().find(|disk| disk.id() == id).ok_or(DiskError::Unknown(id))
     }
@@ -53,7 +53,7 @@ impl Peers for PeersApi {
         }
         Ok(Response::new(PingResponse {
             unix_ms: clock::unix_ms(),
-            disks: self.disks.iter().map(OwnDisk::usage).collect(),
+            disks: self.disks.iter().map(LocalDisk::usage).collect(),
         }))
     }
 

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{
     Doctor,
-    shelves::{Shelves, left_over},
+    inventory::{Inventory, left_over},
 };
 use crate::{
     commits::Change,
@@ -67,7 +67,7 @@ impl Doctor {
             .get(keys::ORPHANS, Version::ABSENT)
             .await?
             .map_or(Version::ABSENT, |found| found.version);
-        let (mut shelves, mut left) = (Shelves::new(&self.disks), BTreeSet::new());
+        let (mut shelves, mut left) = (Inventory::new(&self.disks), BTreeSet::new());
         request.ids.sort_unstable();
         loop {
             let mut unnamed = shelves.next(self.pieces_max).await;

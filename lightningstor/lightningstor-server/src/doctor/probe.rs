@@ -12,13 +12,13 @@ use tokio::time::timeout;
 use crate::{
     cluster::View,
     disks::{DiskError, Disks},
-    pace::Pace,
-    placement::{Code, Group},
+    placement::{ErasureCode, Group},
     shards::ShardId,
+    throttle::Throttle,
 };
 
 /// A disk answers within this time, or counts as silent.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Damaged blocks that are counted.
 const DAMAGED_MAX: usize = 100_000;
 
@@ -27,7 +27,7 @@ const DAMAGED_MAX: usize = 100_000;
 pub(super) struct Probe {
     disks: Disks,
     /// How fast shards are read and checked; `None`: it is enough that they are there.
-    pace: Option<Pace>,
+    pace: Option<Throttle>,
     /// Disks that did not answer, and why.
     pub(super) silent: BTreeMap<DiskId, String>,
     pub(super) damaged: BTreeSet<(DiskId, BlockId)>,
@@ -64,7 +64,7 @@ struct Answer {
 }
 
 impl Probe {
-    pub(super) fn new(disks: Disks, pace: Option<Pace>) -> Self {
+    pub(super) fn new(disks: Disks, pace: Option<Throttle>) -> Self {
         Self { disks, pace, silent: BTreeMap::new(), damaged: BTreeSet::new() }
     }
 
@@ -78,7 +78,8 @@ impl Probe {
     pub(super) async fn find(&mut self, blocks: &[ShardId]) -> Vec<Found> {
         let mut found = self.find_as_coded(blocks).await;
         // What is not whole as its head says may have been re-encoded.
-        let is_doubtful = |at: &usize| blocks[*at].code != Code::Copies && found[*at] != Found::default();
+        let is_doubtful =
+            |at: &usize| blocks[*at].code != ErasureCode::Copies && found[*at] != Found::default();
         let doubtful: Vec<_> = (0..blocks.len()).filter(is_doubtful).collect();
         let copies: Vec<_> = doubtful.iter().map(|at| blocks[*at].as_copy()).collect();
         for (at, copy) in doubtful.into_iter().zip(self.find_as_coded(&copies).await) {
@@ -116,7 +117,7 @@ impl Probe {
     async fn look_everywhere(&mut self, view: &View, blocks: &[ShardId], found: &mut [Found]) {
         let mut asked = Asked::new();
         for (at, block) in blocks.iter().enumerate().filter(|(at, _)| found[*at].is_lost) {
-            let shards = if block.code == Code::Copies { 1 } else { block.code.slots() };
+            let shards = if block.code == ErasureCode::Copies { 1 } else { block.code.slots() };
             for shard in (0_u8..).take(shards) {
                 let on_disk = ShardId { shard, ..*block }.on_disk();
                 view.with_data().for_each(|disk| asked.entry(disk).or_default().push((at, shard, on_disk)));
@@ -152,7 +153,7 @@ impl Probe {
 /// Which of these shards a disk has. With a pace, they are read.
 async fn answer(
     disks: &Disks,
-    pace: Option<&Pace>,
+    pace: Option<&Throttle>,
     disk: DiskId,
     shards: Vec<(usize, u8, BlockId)>,
 ) -> (DiskId, Answer) {
@@ -189,7 +190,7 @@ async fn answer(
 }
 
 /// Reads a shard. Its disk checks all of it.
-async fn read(disks: &Disks, pace: &Pace, disk: DiskId, shard: BlockId) -> Result<(), DiskError> {
+async fn read(disks: &Disks, pace: &Throttle, disk: DiskId, shard: BlockId) -> Result<(), DiskError> {
     let data = in_time(disks.read(disk, shard, 0..usize::MAX)).await?;
     pace.take(data.len()).await;
     Ok(())
@@ -198,11 +199,11 @@ async fn read(disks: &Disks, pace: &Pace, disk: DiskId, shard: BlockId) -> Resul
 /// What a disk answers, if it does not take too long.
 pub(super) async fn in_time<T>(answer: impl Future<Output = Result<T, DiskError>>) -> Result<T, DiskError> {
     let late = |_elapsed| DiskError::Away("it takes too long to answer".to_owned());
-    timeout(PATIENCE, answer).await.map_err(late)?
+    timeout(TIMEOUT, answer).await.map_err(late)?
 }
 
 /// What it means for a block that these slots of its group, by their bits, have what they should.
-fn judge(group: &Group<DiskId>, code: Code, there: u8, silent: &BTreeMap<DiskId, String>) -> Found {
+fn judge(group: &Group<DiskId>, code: ErasureCode, there: u8, silent: &BTreeMap<DiskId, String>) -> Found {
     let mut found = Found { is_lost: is_too_little(there, code), ..Found::default() };
     for (place, slot) in group.iter().enumerate().take(code.slots()) {
         match slot {
@@ -212,14 +213,14 @@ fn judge(group: &Group<DiskId>, code: Code, there: u8, silent: &BTreeMap<DiskId,
                 is_explained: slot.is_filling || silent.contains_key(&slot.disk),
             }),
             // Copies are as many as there are disks for them.
-            None => found.lacks_disks |= code != Code::Copies,
+            None => found.lacks_disks |= code != ErasureCode::Copies,
         }
     }
     found
 }
 
 /// Whether so many different shards do not make a block.
-fn is_too_little(there: u8, code: Code) -> bool {
+fn is_too_little(there: u8, code: ErasureCode) -> bool {
     there.count_ones() < u32::try_from(code.parts()).unwrap_or(u32::MAX)
 }
 
@@ -239,19 +240,19 @@ mod tests {
         let silent = BTreeMap::from([(disk(5), "away".to_owned())]);
         let lack = |number, is_explained| Lack { disk: disk(number), is_explained };
         for (code, there, is_lost, lacking) in [
-            (Code::FourAndTwo, 0b11_1111, false, vec![]),
-            (Code::FourAndTwo, 0b00_1111, false, vec![lack(4, true), lack(5, true)]),
-            (Code::FourAndTwo, 0b00_0111, true, vec![lack(3, false), lack(4, true), lack(5, true)]),
-            (Code::TwoAndOne, 0b110, false, vec![lack(0, false)]),
-            (Code::TwoAndOne, 0b100, true, vec![lack(0, false), lack(1, false)]),
-            (Code::Copies, 0b100, false, vec![lack(0, false), lack(1, false)]),
-            (Code::Copies, 0, true, vec![lack(0, false), lack(1, false), lack(2, false)]),
+            (ErasureCode::FourAndTwo, 0b11_1111, false, vec![]),
+            (ErasureCode::FourAndTwo, 0b00_1111, false, vec![lack(4, true), lack(5, true)]),
+            (ErasureCode::FourAndTwo, 0b00_0111, true, vec![lack(3, false), lack(4, true), lack(5, true)]),
+            (ErasureCode::TwoAndOne, 0b110, false, vec![lack(0, false)]),
+            (ErasureCode::TwoAndOne, 0b100, true, vec![lack(0, false), lack(1, false)]),
+            (ErasureCode::Copies, 0b100, false, vec![lack(0, false), lack(1, false)]),
+            (ErasureCode::Copies, 0, true, vec![lack(0, false), lack(1, false), lack(2, false)]),
         ] {
             let wanted = Found { is_lost, lacking, lacks_disks: false };
             assert_eq!(judge(&group, code, there, &silent), wanted, "{code:?} {there:b}");
         }
         group[2] = None;
-        assert!(judge(&group, Code::TwoAndOne, 0b11, &silent).lacks_disks);
-        assert_eq!(judge(&group, Code::Copies, 0b11, &silent), Found::default());
+        assert!(judge(&group, ErasureCode::TwoAndOne, 0b11, &silent).lacks_disks);
+        assert_eq!(judge(&group, ErasureCode::Copies, 0b11, &silent), Found::default());
     }
 }

@@ -15,20 +15,20 @@ use crate::{
         keys,
         records::{BucketRecord, DeadRecord},
     },
-    placement::Code,
-    site::Site,
+    placement::ErasureCode,
+    test_cluster::TestCluster,
 };
 
 const BUCKET: Uuid = Uuid::from_u128(1);
 
-async fn put(site: &Site, key: String, value: Bytes) {
+async fn put(site: &TestCluster, key: String, value: Bytes) {
     let writes = vec![Write::Put { key, value }];
     site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 }
 
 /// A cluster with a bucket.
-async fn site(disks: usize, wanted: Code) -> Site {
-    let site = Site::new(disks, wanted).await;
+async fn site(disks: usize, wanted: ErasureCode) -> TestCluster {
+    let site = TestCluster::new(disks, wanted).await;
     site.settled().await;
     let bucket = BucketRecord { id: BUCKET, ..BucketRecord::default() };
     put(&site, keys::bucket("backups"), metadata_store::encode(&bucket).unwrap()).await;
@@ -44,25 +44,25 @@ fn head(block: Block) -> Bytes {
 }
 
 /// Writes an object of one block.
-async fn write(site: &Site, key: &str) -> DataId {
+async fn write(site: &TestCluster, key: &str) -> DataId {
     let (block, _) = site.write(20_000).await;
     put(site, keys::object(BUCKET, key), head(block)).await;
     block.data
 }
 
 /// Leaves data to the dead, as an upload does when it begins.
-async fn announce(site: &Site, data: DataId) {
+async fn announce(site: &TestCluster, data: DataId) {
     let dead = DeadRecord::of(&[data], 0);
     put(site, keys::dead(u64::from(u32::MAX), data), metadata_store::encode(&dead).unwrap()).await;
 }
 
 /// Deletes data from a disk without telling the cluster.
-async fn lose(site: &Site, disk: usize, data: DataId) {
+async fn lose(site: &TestCluster, disk: usize, data: DataId) {
     let disk = site.disks()[disk].disk();
     disk.delete(disk.blocks_of(data)).await.unwrap();
 }
 
-async fn examine(site: &Site, pieces_max: usize, pace: Option<Pace>) -> (Findings, Examined) {
+async fn examine(site: &TestCluster, pieces_max: usize, pace: Option<Throttle>) -> (Findings, Examined) {
     let doctor = Doctor::new(site.store.clone(), site.blocks.disks().clone());
     let doctor = Doctor { pieces_max, pause: Duration::from_millis(10), ..doctor };
     let (telling, told) = watch::channel(Examined::default());
@@ -73,7 +73,7 @@ async fn examine(site: &Site, pieces_max: usize, pace: Option<Pace>) -> (Finding
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_found_where_all_is_well_and_uploads_are_under_way() {
-    let site = site(4, Code::Copies).await;
+    let site = site(4, ErasureCode::Copies).await;
     for number in 0..20 {
         write(&site, &format!("photos/{number}")).await;
     }
@@ -82,7 +82,7 @@ async fn nothing_is_found_where_all_is_well_and_uploads_are_under_way() {
     let part = site.write(20_000).await.0;
     put(&site, keys::part(Uuid::now_v7(), 1), head(part)).await;
     // All at once, a few at a time, and read as well.
-    for (pieces_max, pace) in [(1_000, None), (7, None), (1_000, Some(Pace::new(u64::MAX)))] {
+    for (pieces_max, pace) in [(1_000, None), (7, None), (1_000, Some(Throttle::new(u64::MAX)))] {
         let (findings, examined) = examine(&site, pieces_max, pace).await;
         assert_eq!(findings, Findings::default());
         assert_eq!(examined, Examined { data: 22, objects: 20, bytes: 400_000 });
@@ -91,7 +91,7 @@ async fn nothing_is_found_where_all_is_well_and_uploads_are_under_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn object_is_weakened_by_each_lost_shard_until_it_cannot_be_read() {
-    let site = site(6, Code::FourAndTwo).await;
+    let site = site(6, ErasureCode::FourAndTwo).await;
     let (data, _) = (write(&site, "a/b").await, write(&site, "c").await);
     let name = UnreadableObject {
         bucket: "backups".to_owned(),
@@ -109,7 +109,7 @@ async fn object_is_weakened_by_each_lost_shard_until_it_cannot_be_read() {
 }
 
 /// What is found when so many disks have lost some data. A disk that was slow at the write may get it back at once.
-async fn lost_on(site: &Site, disks: usize, data: DataId) -> Findings {
+async fn lost_on(site: &TestCluster, disks: usize, data: DataId) -> Findings {
     for _ in 0..20 {
         for disk in 0..disks {
             lose(site, disk, data).await;
@@ -124,7 +124,7 @@ async fn lost_on(site: &Site, disks: usize, data: DataId) -> Findings {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_no_record_names_is_left_over() {
-    let site = site(3, Code::Copies).await;
+    let site = site(3, ErasureCode::Copies).await;
     write(&site, "a").await;
     let left = [site.write(20_000).await.0.data, site.write(10_000).await.0.data];
     write(&site, "b").await;
@@ -141,7 +141,7 @@ async fn data_that_no_record_names_is_left_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_that_nobody_has_completed_for_a_day_are_told() {
-    let site = site(1, Code::Copies).await;
+    let site = site(1, ErasureCode::Copies).await;
     // Version 7, and a moment of 1970.
     let (old, new) = (Uuid::from_u128(0x7000_8000_0000_0000_0001), Uuid::now_v7());
     for upload in [old, new] {

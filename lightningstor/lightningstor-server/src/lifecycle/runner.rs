@@ -219,11 +219,11 @@ impl Runner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{metadata::records::BucketRecord, placement::Code, site::Site};
+    use crate::{metadata::records::BucketRecord, placement::ErasureCode, test_cluster::TestCluster};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn upload_goes_by_the_rules_that_its_bucket_has_now() {
-        let site = Site::new(1, Code::Copies).await;
+        let site = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = site.objects();
         objects.create_bucket(photon_projects::DEFAULT_PROJECT, "photos", false).await.unwrap();
         let bucket = async || objects.catalog.bucket_now("photos").await.unwrap().unwrap();

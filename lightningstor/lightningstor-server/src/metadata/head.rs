@@ -146,7 +146,7 @@ pub(crate) struct Stored {
     pub(crate) code: i32,
 }
 
-/// How the blocks are kept: see [`crate::placement::Code`].
+/// How the blocks are kept: see [`crate::placement::ErasureCode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum KeptAs {

@@ -9,15 +9,13 @@ use std::{
 
 use metadata_store::MetadataConfig;
 use photon_runtime::{AuthConfig, Process, Role, Token, add_sealing_key, auth::add_token};
+use photon_testkit::monitoring;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::{Config, LightningStor, S3Config, site::wait_for};
+use crate::{Config, LightningStor, S3Config, test_cluster::wait_for};
 
-#[path = "../../../../common/photon-runtime/tests/support/monitoring.rs"]
-mod monitoring;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configuration of a process with everything in one folder, and S3 at an address.
 fn config(folder: &TempDir, s3: SocketAddr) -> Config {
@@ -52,7 +50,7 @@ async fn dashboard_and_alerts_fit_the_metrics_and_requests_are_counted() {
     let process = Box::pin(Process::start::<LightningStor>(config(&folder, s3))).await.unwrap();
     let mut readiness = process.health().watch();
     let ready = readiness.wait_for(|readiness| readiness.is_ready());
-    drop(timeout(PATIENCE, ready).await.unwrap().unwrap());
+    drop(timeout(TIMEOUT, ready).await.unwrap().unwrap());
     let answer = ask(s3);
     assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
     for line in [

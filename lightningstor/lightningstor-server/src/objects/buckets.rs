@@ -10,13 +10,13 @@ use crate::{
     catalog::Bucket,
     clock,
     commits::{Change, Refused},
-    holdings::Kind,
     locks::BucketLock,
     metadata::{
         keys,
         records::{BucketRecord, Owner, Versioning},
         replacing,
     },
+    quota_usage::Kind,
 };
 
 impl Objects {
@@ -42,7 +42,7 @@ impl Objects {
             writes: vec![Write::Put { key, value: metadata_store::encode(&record)? }],
             ..Change::default()
         };
-        let refused = match self.holdings.gain(&record.project, Kind::Bucket, &change).await {
+        let refused = match self.quota_usage.gain(&record.project, Kind::Bucket, &change).await {
             Ok(_version) => return Ok(true),
             Err(refused @ Refused::Store(_)) => return Err(refused.into()),
             Err(refused) => refused,
@@ -77,7 +77,7 @@ impl Objects {
                     .collect(),
                 ..Change::default()
             };
-            match self.holdings.lose(&bucket.record.project, Kind::Bucket, &change).await {
+            match self.quota_usage.lose(&bucket.record.project, Kind::Bucket, &change).await {
                 Ok(_) => {
                     self.forget_usage(bucket.record.id).await;
                     return Ok(());

@@ -26,9 +26,9 @@ use crate::{
         keys,
         records::{BucketRecord, UploadRecord, Versioning},
     },
-    placement::Code,
+    placement::ErasureCode,
     quotas::Quota,
-    site::Site,
+    test_cluster::TestCluster,
     usage::{Row, Usage},
 };
 
@@ -175,7 +175,7 @@ proptest! {
     fn versions_are_those_of_the_model_whatever_is_done(steps in prop::collection::vec(step(), 1..50), limit in 1_usize..5) {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().worker_threads(2).build().unwrap();
         runtime.block_on(async {
-            let site = Site::new(1, Code::Copies).await;
+            let site = TestCluster::new(1, ErasureCode::Copies).await;
             let objects = site.objects();
             objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
             let mut model = Model::default();
@@ -189,7 +189,7 @@ proptest! {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_that_begin_alike_are_told_together_and_once() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     set_versioning(&objects, Versioning::Enabled).await;
@@ -217,7 +217,7 @@ async fn versions_that_begin_alike_are_told_together_and_once() {
 /// Concurrent writes of one key make a version each.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_version_is_lost_when_many_write_one_key() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     set_versioning(&objects, Versioning::Enabled).await;
@@ -243,7 +243,7 @@ async fn no_version_is_lost_when_many_write_one_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_bucket_takes_only_what_replaces_something() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     let own = bucket(&objects).await;
@@ -269,7 +269,7 @@ async fn full_bucket_takes_only_what_replaces_something() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_is_refused_stays_until_its_last_blocks_have_come() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
@@ -287,7 +287,7 @@ async fn data_that_is_refused_stays_until_its_last_blocks_have_come() {
 /// As after many disks have joined and left.
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_is_deleted_with_all_that_was_counted_of_it() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     let own = bucket(&objects).await;
@@ -304,7 +304,7 @@ async fn bucket_is_deleted_with_all_that_was_counted_of_it() {
 /// As with a process that does not know yet what another one has changed.
 #[tokio::test(flavor = "multi_thread")]
 async fn object_is_locked_and_encrypted_as_its_bucket_wants_it_by_now() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, true).await.unwrap();
@@ -345,7 +345,7 @@ fn new_upload(key: &str) -> UploadRecord {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn object_has_all_its_parts_however_many_pages_they_fill() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     let own = bucket(&objects).await;
@@ -376,7 +376,7 @@ async fn object_has_all_its_parts_however_many_pages_they_fill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_is_deleted_with_more_uploads_than_a_page_has() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     let own = bucket(&objects).await;
@@ -391,7 +391,7 @@ async fn bucket_is_deleted_with_more_uploads_than_a_page_has() {
 /// Clients write and delete between the moment when a rule judges a version and that when it is deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_ends_only_what_it_has_judged() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     set_versioning(&objects, Versioning::Suspended).await;
@@ -430,7 +430,7 @@ async fn rule_ends_only_what_it_has_judged() {
 /// One request can delete many versions.
 #[tokio::test(flavor = "multi_thread")]
 async fn object_comes_back_when_all_that_is_newer_is_deleted_at_once() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     set_versioning(&objects, Versioning::Enabled).await;
@@ -453,12 +453,12 @@ async fn object_comes_back_when_all_that_is_newer_is_deleted_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clock_that_is_ahead_of_the_others_ends_no_lock() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let mut objects = site.objects();
     // These peers are asked by nobody, so that their clocks stay as they are.
     let disks = Disks::new(site.disks().to_vec(), site.blocks.disks().cluster().clone(), Peers::new(None));
-    let (blocks, hashing) = (Blocks::new(disks.clone(), Code::Copies), Hashing::start().unwrap());
+    let (blocks, hashing) = (Blocks::new(disks.clone(), ErasureCode::Copies), Hashing::start().unwrap());
     objects.data = Data::new(blocks, objects.commits.clone(), hashing);
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, true).await.unwrap();
     let own = bucket(&objects).await;

@@ -12,7 +12,7 @@ use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Vers
 use uuid::Uuid;
 
 pub(crate) use self::completion::{WantedObject, WantedPart};
-use super::{Begun, Encryption, ObjectError, Objects};
+use super::{Encryption, ObjectError, Objects, PendingUpload};
 use crate::{
     catalog::Bucket,
     clock,
@@ -224,7 +224,7 @@ impl Objects {
         bucket: &Bucket,
         is_so: impl Fn(&UploadRecord) -> bool + Send + Sync,
     ) -> Result<(), ObjectError> {
-        let mut wanted = Begun { limit: AT_ONCE, ..Begun::default() };
+        let mut wanted = PendingUpload { limit: AT_ONCE, ..PendingUpload::default() };
         loop {
             let page = self.begun(bucket, &wanted).await?;
             for upload in page.uploads.iter().filter(|upload| is_so(&upload.record)) {

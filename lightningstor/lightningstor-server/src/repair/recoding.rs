@@ -9,7 +9,7 @@ use lightningstor_extents::{BlockId, DiskId};
 use lightningstor_proto::v1::DiskUsage;
 
 use super::{Repair, RepairError};
-use crate::{cluster::View, disks::Disks, placement::Code, shards::ShardId};
+use crate::{cluster::View, disks::Disks, placement::ErasureCode, shards::ShardId};
 
 /// What is to be re-encoded at the moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,24 +33,27 @@ impl Recoding {
         }
         // Both codes take one and a half times the data. A node takes no more than its share of the copies.
         let (data_bytes, copies) =
-            (shard_bytes / 3 * 2, view.used().count().min(Code::Copies.slots()) as u64);
+            (shard_bytes / 3 * 2, view.used().count().min(ErasureCode::Copies.slots()) as u64);
         let share = data_bytes * copies.div_ceil(free.len().max(1) as u64);
         let fits = free.values().map(|free| share.min(*free)).sum::<u64>() >= data_bytes * copies;
         Self { has_room: fits && disks.all_read_recoded(), ..recoding }
     }
 
-    fn is_unfit(self, code: Code) -> bool {
-        code != Code::Copies && self.failure_domains < code.slots()
+    fn is_unfit(self, code: ErasureCode) -> bool {
+        code != ErasureCode::Copies && self.failure_domains < code.slots()
     }
 
     /// Whether copies are made of blocks of this code.
-    pub(super) fn applies_to(self, code: Code) -> bool {
+    pub(super) fn applies_to(self, code: ErasureCode) -> bool {
         self.has_room && self.is_unfit(code)
     }
 
     /// Bytes of a disk's shards that should become copies.
     pub(crate) fn bytes_on(self, disk: &DiskUsage) -> u64 {
-        let coded = [(Code::TwoAndOne, disk.two_and_one_bytes), (Code::FourAndTwo, disk.four_and_two_bytes)];
+        let coded = [
+            (ErasureCode::TwoAndOne, disk.two_and_one_bytes),
+            (ErasureCode::FourAndTwo, disk.four_and_two_bytes),
+        ];
         coded.into_iter().filter_map(|(code, bytes)| self.is_unfit(code).then_some(bytes)).sum()
     }
 }
@@ -72,7 +75,7 @@ impl Repair {
             .filter_map(|block| ShardId::of(*block))
             .filter(|shard| recoding.is_unfit(shard.code))
         {
-            for slot in view.map.groups()[shard.group()][..Code::Copies.slots()].iter().flatten() {
+            for slot in view.map.groups()[shard.group()][..ErasureCode::Copies.slots()].iter().flatten() {
                 asked.entry(slot.disk).or_default().push(shard);
             }
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::{fs, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{clock, disks::OwnDisk, pace::Pace};
+use crate::{clock, disks::LocalDisk, throttle::Throttle};
 
 /// Blocks between two saves of the position.
 const BLOCKS_MAX: usize = 1_000;
@@ -22,7 +22,7 @@ struct Position {
 }
 
 /// Reads all blocks of a disk, again and again. Reading a damaged block has it restored.
-pub(crate) async fn scrub(disk: OwnDisk, pace: Pace, every: Duration, stop: CancellationToken) {
+pub(crate) async fn scrub(disk: LocalDisk, pace: Throttle, every: Duration, stop: CancellationToken) {
     let work = async {
         let saved = fs::read(file(&disk)).await.unwrap_or_default();
         let mut position: Position = serde_json::from_slice(&saved).unwrap_or_default();
@@ -52,7 +52,7 @@ pub(crate) async fn scrub(disk: OwnDisk, pace: Pace, every: Duration, stop: Canc
     stop.run_until_cancelled(work).await;
 }
 
-fn file(disk: &OwnDisk) -> PathBuf {
+fn file(disk: &LocalDisk) -> PathBuf {
     disk.disk().folder().join("scrub.json")
 }
 
@@ -61,12 +61,12 @@ mod tests {
     use lightningstor_extents::{Disk, Options};
 
     use super::*;
-    use crate::site::wait_for;
+    use crate::test_cluster::wait_for;
 
     #[tokio::test]
     async fn scrub_resumes_behind_its_saved_position() {
         let folder = tempfile::tempdir().unwrap();
-        let disk = OwnDisk::new(
+        let disk = LocalDisk::new(
             Disk::open(folder.path(), &Options { extent_bytes: 1 << 20, free_bytes_min: 0 }).unwrap(),
         );
         let block = |index| BlockId { data: DataId([1; 16]), index };
@@ -78,7 +78,7 @@ mod tests {
         let position = Position { begun_unix_ms: clock::unix_ms(), last: Some(([1; 16], 1)) };
         std::fs::write(file(&disk), serde_json::to_vec(&position).unwrap()).unwrap();
         tokio::select! {
-            () = scrub(disk.clone(), Pace::new(u64::MAX), Duration::from_secs(3_600), CancellationToken::new()) => {}
+            () = scrub(disk.clone(), Throttle::new(u64::MAX), Duration::from_secs(3_600), CancellationToken::new()) => {}
             () = wait_for("the pass ends", || std::fs::read_to_string(file(&disk)).unwrap().contains("null")) => {}
         }
         assert_eq!(disk.checks().take().damaged, [block(2)].into());

@@ -17,25 +17,25 @@ use crate::{
         keys,
         records::{DiskRecord, DiskState},
     },
-    pace::Pace,
-    placement::{Code, GROUPS},
+    placement::{ErasureCode, GROUPS},
     shards::ShardId,
-    site::{Site, wait_for},
+    test_cluster::{TestCluster, wait_for},
+    throttle::Throttle,
 };
 
 /// Writes so many blocks, each so much longer than the one before.
-async fn written(site: &Site, blocks: usize, longer: usize) -> Vec<(Block, Bytes)> {
+async fn written(site: &TestCluster, blocks: usize, longer: usize) -> Vec<(Block, Bytes)> {
     let bytes = (0..blocks).map(|number| 10_000 + longer * number);
     stream::iter(bytes).map(|bytes| site.write(bytes)).buffered(16).collect().await
 }
 
-async fn put_state(site: &Site, disk: usize, state: DiskState) {
+async fn put_state(site: &TestCluster, disk: usize, state: DiskState) {
     let change = |record| Some(DiskRecord { state, ..record });
     site.blocks.disks().cluster().change_disk(site.id(disk), change).await.unwrap();
 }
 
 /// How many of the shards that there should be are on their disks.
-fn shards(site: &Site, written: &[(Block, Bytes)]) -> usize {
+fn shards(site: &TestCluster, written: &[(Block, Bytes)]) -> usize {
     let view = site.blocks.disks().cluster().view();
     let of_block = |(block, _): &(Block, Bytes)| {
         let Block { data, number, code, .. } = *block;
@@ -52,10 +52,10 @@ fn shards(site: &Site, written: &[(Block, Bytes)]) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_lost_disks_are_made_again_from_the_others() {
-    let site = Site::new(8, Code::FourAndTwo).await;
+    let site = TestCluster::new(8, ErasureCode::FourAndTwo).await;
     site.settled().await;
     let written = written(&site, 40, 7_919).await;
-    assert!(written.iter().all(|(block, _)| block.code == Code::FourAndTwo));
+    assert!(written.iter().all(|(block, _)| block.code == ErasureCode::FourAndTwo));
     for disk in [1, 6] {
         put_state(&site, disk, DiskState::Away).await;
         let disk = site.disks()[disk].disk();
@@ -68,7 +68,7 @@ async fn two_lost_disks_are_made_again_from_the_others() {
 }
 
 /// Has a disk fail: it finds no place for anything new, and not for want of room.
-async fn fail(site: &Site, disk: usize) {
+async fn fail(site: &TestCluster, disk: usize) {
     let folder = site.folder.path().join(format!("disk-{disk}"));
     fs::rename(&folder, folder.with_extension("lost")).unwrap();
     let (disk, mut written) = (site.disks()[disk].disk(), Vec::new());
@@ -83,7 +83,7 @@ async fn fail(site: &Site, disk: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_that_fails_is_replaced_and_holds_up_no_deletion() {
-    let site = Site::new(4, Code::Copies).await;
+    let site = TestCluster::new(4, ErasureCode::Copies).await;
     site.settled().await;
     let written = written(&site, 20, 7_919).await;
     fail(&site, 1).await;
@@ -104,14 +104,14 @@ async fn disk_that_fails_is_replaced_and_holds_up_no_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_of_six_disks_take_new_data_in_three_copies() {
-    let site = Site::new(6, Code::FourAndTwo).await;
+    let site = TestCluster::new(6, ErasureCode::FourAndTwo).await;
     site.settled().await;
     fail(&site, 1).await;
     fail(&site, 4).await;
     let written = written(&site, 40, 79).await;
     for (block, _) in &written {
         let copies = site.disks().iter().filter(|disk| !disk.disk().blocks_of(block.data).is_empty());
-        assert_eq!(block.code, Code::Copies);
+        assert_eq!(block.code, ErasureCode::Copies);
         assert!(copies.count() >= 3, "{block:?}");
     }
     site.check(&written).await;
@@ -119,7 +119,7 @@ async fn four_of_six_disks_take_new_data_in_three_copies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_waits_for_disks_that_hang_if_another_has_the_data() {
-    let site = Site::new(3, Code::Copies).await;
+    let site = TestCluster::new(3, ErasureCode::Copies).await;
     site.settled().await;
     // No more than 1 MiB at a time is read from the page cache without waiting.
     let written: Vec<_> = stream::iter(0..20).then(|_| site.write((1 << 20) + 1)).collect().await;
@@ -131,13 +131,13 @@ async fn nobody_waits_for_disks_that_hang_if_another_has_the_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mended_disk_comes_back_like_one_that_was_away() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let unrecorded = [site.write(20_000).await];
     let failed = |record| Some(DiskRecord { failure: Some("it is broken".to_owned()), ..record });
     site.blocks.disks().cluster().change_disk(site.id(0), failed).await.unwrap();
     site.until(|view| view.disks.values().all(|known| known.record.state == DiskState::Failed)).await;
-    let site = site.restart(1, Code::Copies).await;
+    let site = site.restart(1, ErasureCode::Copies).await;
     site.until(|view| view.disks.values().all(|known| known.record.state == DiskState::Used)).await;
     assert!(!site.blocks.disks().cluster().view().has_failed(site.id(0)));
     let dead = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
@@ -147,7 +147,7 @@ async fn mended_disk_comes_back_like_one_that_was_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_that_was_taken_for_away_is_used_again_once_it_is_reached() {
-    let site = Site::new(4, Code::Copies).await;
+    let site = TestCluster::new(4, ErasureCode::Copies).await;
     site.settled().await;
     put_state(&site, 1, DiskState::Away).await;
     site.until(|view| view.used().count() == 3).await;
@@ -157,7 +157,7 @@ async fn disk_that_was_taken_for_away_is_used_again_once_it_is_reached() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_that_was_away_gives_others_nothing_before_it_is_used_again() {
-    let site = Site::new(4, Code::Copies).await;
+    let site = TestCluster::new(4, ErasureCode::Copies).await;
     site.settled().await;
     let Block { data, number, code, .. } = site.write(20_000).await.0;
     let block = ShardId { data, number, code, shard: 0 }.on_disk();
@@ -166,7 +166,7 @@ async fn disk_that_was_away_gives_others_nothing_before_it_is_used_again() {
     site.until(|view| view.used().count() == 3).await;
     site.settled().await;
     let (disk, blocks) = (site.disks()[holder].clone(), site.blocks.clone());
-    let repair = Repair { disk, blocks, pace: Arc::new(Pace::new(u64::MAX)) };
+    let repair = Repair { disk, blocks, pace: Arc::new(Throttle::new(u64::MAX)) };
     repair.trim(&site.blocks.disks().cluster().view()).await.unwrap();
     assert!(site.disks()[holder].has(block), "it was left to the others");
 }
@@ -174,7 +174,7 @@ async fn disk_that_was_away_gives_others_nothing_before_it_is_used_again() {
 /// As with blocks that were written by an older map.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
-    let site = Site::with_full(5, Code::Copies, 4).await;
+    let site = TestCluster::with_full(5, ErasureCode::Copies, 4).await;
     site.settled().await;
     let view = site.blocks.disks().cluster().view();
     let has =
@@ -183,8 +183,12 @@ async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
     // Which disks share groups depends on their ids, and on the order in which they have joined.
     let has_kind = |source, is_refused| (0..GROUPS).any(|group| is_of_kind(group, source, is_refused));
     let source = (0..4).find(|source| has_kind(*source, false) && has_kind(*source, true)).unwrap();
-    let any =
-        || ShardId { data: DataId(Uuid::now_v7().into_bytes()), number: 0, code: Code::Copies, shard: 0 };
+    let any = || ShardId {
+        data: DataId(Uuid::now_v7().into_bytes()),
+        number: 0,
+        code: ErasureCode::Copies,
+        shard: 0,
+    };
     let mut written = Vec::new();
     for is_refused in [false, true] {
         for shard in repeat_with(any).filter(|shard| is_of_kind(shard.group(), source, is_refused)).take(60) {
@@ -193,7 +197,7 @@ async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
         }
     }
     let (disk, blocks) = (site.disks()[source].clone(), site.blocks.clone());
-    let repair = Repair { disk, blocks, pace: Arc::new(Pace::new(u64::MAX)) };
+    let repair = Repair { disk, blocks, pace: Arc::new(Throttle::new(u64::MAX)) };
     repair.trim(&view).await.unwrap();
     for (block, is_left) in written {
         let there: Vec<_> = site.disks().iter().map(|disk| disk.has(block)).collect();
@@ -207,13 +211,13 @@ async fn full_disk_keeps_no_other_disk_from_getting_what_it_should_have() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_moves_to_new_disks_and_leaves_the_old_one() {
-    let site = Site::new(1, Code::FourAndTwo).await;
+    let site = TestCluster::new(1, ErasureCode::FourAndTwo).await;
     site.settled().await;
     assert!(!site.blocks.disks().cluster().view().can_empty(site.id(0), false), "there is no other disk");
     let written = written(&site, 20, 7_919).await;
-    assert!(written.iter().all(|(block, _)| block.code == Code::Copies));
+    assert!(written.iter().all(|(block, _)| block.code == ErasureCode::Copies));
     // Three copies of what was one, as soon as there are disks for them.
-    let site = site.restart(5, Code::FourAndTwo).await;
+    let site = site.restart(5, ErasureCode::FourAndTwo).await;
     site.settled().await;
     assert_eq!(shards(&site, &written), 20 * 3);
     let view = site.blocks.disks().cluster().view();
@@ -229,11 +233,11 @@ async fn data_moves_to_new_disks_and_leaves_the_old_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_blocks_are_never_served_and_made_anew() {
-    let site = Site::new(3, Code::TwoAndOne).await;
+    let site = TestCluster::new(3, ErasureCode::TwoAndOne).await;
     site.settled().await;
     let written = written(&site, 1_000, 79).await;
     let folder = site.folder.path().join("disk-1");
-    let site = site.restart(3, Code::TwoAndOne).await;
+    let site = site.restart(3, ErasureCode::TwoAndOne).await;
     // One byte in each record of a disk, behind the back of its process.
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -259,14 +263,14 @@ async fn damaged_blocks_are_never_served_and_made_anew() {
     wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= 1_000).await;
 }
 
-fn new_block(code: Code, bytes: usize) -> (Block, Bytes) {
+fn new_block(code: ErasureCode, bytes: usize) -> (Block, Bytes) {
     let data = DataId(Uuid::now_v7().into_bytes());
     (Block { data, number: 0, code, bytes }, (0..251).cycle().take(bytes).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_that_began_as_four_and_two_goes_on_in_copies() {
-    let site = Site::new(6, Code::FourAndTwo).await;
+    let site = TestCluster::new(6, ErasureCode::FourAndTwo).await;
     site.settled().await;
     let (block, sent) = new_block(site.blocks.code(), 30_001);
     fail(&site, 1).await;
@@ -277,16 +281,16 @@ async fn upload_that_began_as_four_and_two_goes_on_in_copies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_with_a_full_disk_refuses_data_that_would_have_one_copy() {
-    let site = Site::with_full(2, Code::Copies, 1).await;
+    let site = TestCluster::with_full(2, ErasureCode::Copies, 1).await;
     site.settled().await;
-    let (block, sent) = new_block(Code::Copies, 9_000);
+    let (block, sent) = new_block(ErasureCode::Copies, 9_000);
     assert!(matches!(site.blocks.write(block, &sent).await, Err(BlockError::Full)));
     assert!(crate::health::warnings(site.blocks.disks(), site.id(1))[0].starts_with("is full"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_leave_down_to_one_and_shards_become_copies_on_the_way() {
-    let site = Site::new(6, Code::FourAndTwo).await;
+    let site = TestCluster::new(6, ErasureCode::FourAndTwo).await;
     site.settled().await;
     let written = written(&site, 20, 79).await;
     for leaving in [0..3, 3..5] {
@@ -309,8 +313,10 @@ async fn disks_leave_down_to_one_and_shards_become_copies_on_the_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_anywhere_in_an_extent_costs_nothing_with_redundancy() {
-    for (seed, (disks, code)) in (0..6).zip([(2, Code::Copies), (3, Code::TwoAndOne)].into_iter().cycle()) {
-        let (site, mut random) = (Site::new(disks, code).await, StdRng::seed_from_u64(seed));
+    for (seed, (disks, code)) in
+        (0..6).zip([(2, ErasureCode::Copies), (3, ErasureCode::TwoAndOne)].into_iter().cycle())
+    {
+        let (site, mut random) = (TestCluster::new(disks, code).await, StdRng::seed_from_u64(seed));
         site.settled().await;
         let written = written(&site, 20, 997).await;
         let file = fs::File::options()

@@ -6,7 +6,7 @@
 //! A key that may only read changes nothing, whatever a policy allows.
 
 mod actions;
-mod asked;
+mod condition_keys;
 
 use async_trait::async_trait;
 use http::header::CONTENT_LENGTH;
@@ -19,7 +19,7 @@ use s3s::{
 };
 
 use self::actions::Needed;
-pub(super) use self::asked::{Asked, SaidOfLock};
+pub(super) use self::condition_keys::{Asked, SaidOfLock};
 use crate::{
     catalog::Bucket,
     metadata::records::Owner,
@@ -34,7 +34,7 @@ pub(super) struct Access(pub(super) Objects);
 
 /// What somebody wants to do.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct AccessRequest<'a> {
     /// As policies call it.
     pub(super) action: &'static str,
     pub(super) key: Option<&'a str>,
@@ -88,7 +88,12 @@ impl Access {
     }
 
     /// Lets somebody do something, or refuses it.
-    pub(super) async fn check_one(&self, asked: &Asked<'_>, bucket: &Bucket, wanted: Wanted<'_>) -> S3Result {
+    pub(super) async fn check_one(
+        &self,
+        asked: &Asked<'_>,
+        bucket: &Bucket,
+        wanted: AccessRequest<'_>,
+    ) -> S3Result {
         if self.allows(asked, bucket, wanted).await? { Ok(()) } else { Err(denied()) }
     }
 
@@ -101,7 +106,7 @@ impl Access {
         let bucket = self.find(asked, bucket).await?;
         asked.expects("x-amz-source-expected-bucket-owner", &bucket.record.account)?;
         let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
-        self.check_one(asked, &bucket, Wanted { action, key: Some(key), version }).await?;
+        self.check_one(asked, &bucket, AccessRequest { action, key: Some(key), version }).await?;
         Ok(bucket)
     }
 
@@ -110,11 +115,11 @@ impl Access {
         if error.code() != &S3ErrorCode::NoSuchKey {
             return error;
         }
-        let wanted = Wanted { action: "s3:ListBucket", key: None, version: None };
+        let wanted = AccessRequest { action: "s3:ListBucket", key: None, version: None };
         self.check_one(asked, bucket, wanted).await.err().unwrap_or(error)
     }
 
-    async fn allows(&self, asked: &Asked<'_>, bucket: &Bucket, wanted: Wanted<'_>) -> S3Result<bool> {
+    async fn allows(&self, asked: &Asked<'_>, bucket: &Bucket, wanted: AccessRequest<'_>) -> S3Result<bool> {
         let is_own = asked.identity.project() == Some(&bucket.record.project);
         let Some(policy) = bucket.policy.as_ref().filter(|_| !actions::is_on_policy(wanted.action)) else {
             return Ok(is_own);
@@ -181,7 +186,7 @@ impl Access {
             Needed::Actions(first) => {
                 let version = version.as_deref();
                 for action in [first].into_iter().chain(actions::besides(first, asked.headers)) {
-                    self.check_one(asked, &bucket, Wanted { action, key, version }).await?;
+                    self.check_one(asked, &bucket, AccessRequest { action, key, version }).await?;
                 }
             }
             Needed::ForEach if is_own || bucket.policy.is_some() => {}

@@ -18,7 +18,7 @@ mod lists;
 mod locks;
 mod policies;
 mod reads;
-mod sent;
+mod request_body;
 mod subresources;
 mod tags;
 mod times;
@@ -35,7 +35,7 @@ use s3s::{
 
 pub(super) use self::{
     documents::Document,
-    sent::{Sent, readable},
+    request_body::{Sent, readable},
 };
 use self::{
     subresources::{refuse_other_list, refuse_parameters, refuse_subresource},
@@ -78,7 +78,7 @@ fn invalid(words: &'static str) -> S3Error {
 }
 
 /// Refuses what this server does not do yet, instead of passing it over.
-fn lacking(features: &[(&str, bool)]) -> S3Result {
+fn unsupported_feature(features: &[(&str, bool)]) -> S3Result {
     match features.iter().find(|(_, is_wanted)| *is_wanted) {
         None => Ok(()),
         Some((name, _)) => {

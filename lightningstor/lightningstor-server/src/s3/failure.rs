@@ -10,8 +10,8 @@ use s3s::{S3Error, S3ErrorCode};
 
 use super::payload::Broken;
 use crate::{
-    blocks::BlockError, catalog::KeyError, commits::Refused, data::ArrivalError, holdings::Withheld,
-    objects::ObjectError,
+    blocks::BlockError, catalog::KeyError, commits::Refused, data::ArrivalError, objects::ObjectError,
+    quota_usage::QuotaError,
 };
 
 fn coded(code: Code, words: String) -> S3Error {
@@ -111,7 +111,9 @@ impl From<ObjectError> for S3Error {
             ObjectError::PartOrder => S3ErrorCode::InvalidPartOrder,
             ObjectError::SmallPart(_) => S3ErrorCode::EntityTooSmall,
             ObjectError::Full(..) | ObjectError::Refused(Refused::Full(_)) => return full(error.to_string()),
-            ObjectError::Refused(Refused::Withheld(Withheld::TooMany { .. })) => S3ErrorCode::TooManyBuckets,
+            ObjectError::Refused(Refused::Withheld(QuotaError::TooMany { .. })) => {
+                S3ErrorCode::TooManyBuckets
+            }
             ObjectError::Refused(Refused::Withheld(_)) => S3ErrorCode::AccessDenied,
             ObjectError::Store(error) => return of_store(error),
             ObjectError::Refused(Refused::Store(error)) => return of_store(error),

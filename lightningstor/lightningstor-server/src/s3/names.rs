@@ -5,7 +5,7 @@ use s3s::{
     path::{check_bucket_name, check_key},
 };
 
-use super::stripped::decoded;
+use super::normalize::decoded;
 
 /// Checks the names in the path of a request: `/bucket/key`.
 pub(super) fn check(path: &str) -> Result<(), S3Error> {

@@ -8,7 +8,7 @@ use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
 
 use super::*;
-use crate::{placement::Code, site::Site};
+use crate::{placement::ErasureCode, test_cluster::TestCluster};
 
 mod copies;
 mod documents;
@@ -30,7 +30,7 @@ type Headers<'a> = &'a [(&'a str, &'a str)];
 /// The owner of a bucket.
 struct Owner {
     s3: S3,
-    _site: Site,
+    _site: TestCluster,
 }
 
 struct Answer {
@@ -46,7 +46,7 @@ fn own() -> Identity {
 
 impl Owner {
     async fn new() -> Self {
-        let site = Site::new(1, Code::Copies).await;
+        let site = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = site.objects();
         objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
         Self { s3: S3::new(objects, &S3Config::default()), _site: site }
@@ -166,10 +166,10 @@ async fn new_bucket_is_not_made_public_in_passing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_beyond_the_limit_of_the_project_is_refused_with_the_limit() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
-    objects.holdings.limit(DEFAULT_PROJECT, Some(1), None).await.unwrap();
+    objects.quota_usage.limit(DEFAULT_PROJECT, Some(1), None).await.unwrap();
     let owner = Owner { s3: S3::new(objects, &S3Config::default()), _site: site };
     let answer = owner.ask_as(own(), "PUT", "/more", (&[], "")).await;
     assert_eq!(answer.status, 400, "{}", answer.text);

@@ -8,7 +8,7 @@ use photon_records::{BackupHold, BackupHolds};
 use tokio::sync::Mutex;
 
 use super::{RECORDS_MAX, SweepError, Sweeper, Targets, dead_of, removal};
-use crate::{metadata::keys, placement::Code};
+use crate::{metadata::keys, placement::ErasureCode};
 
 /// What is retained, and how much may be.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Sweeper {
         };
         let view = self.disks.cluster().view();
         let size_bytes: u64 = view.used().filter_map(|disk| Some(view.disks.get(&disk)?.record.bytes)).sum();
-        let copies = view.used().count().min(Code::Copies.slots()) as u64;
+        let copies = view.used().count().min(ErasureCode::Copies.slots()) as u64;
         let is_over = counted.bytes * copies > size_bytes / 100 * u64::from(self.retention.percent);
         let is_short = view.used().any(|disk| self.disks.usage(disk).is_some_and(|usage| usage.is_short));
         if let Some(oldest) =

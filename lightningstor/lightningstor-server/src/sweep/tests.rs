@@ -19,12 +19,12 @@ use crate::{
         records::{DiskRecord, DiskState, ShareRecord},
     },
     objects::Condition,
-    placement::Code,
-    site::Site,
+    placement::ErasureCode,
+    test_cluster::TestCluster,
 };
 
 /// A sweeper that sweeps for all.
-fn sweeper(site: &Site, disks: Disks, grace_s: u64) -> Sweeper {
+fn sweeper(site: &TestCluster, disks: Disks, grace_s: u64) -> Sweeper {
     Sweeper {
         store: site.store.clone(),
         commits: site.commits.clone(),
@@ -39,7 +39,7 @@ fn sweeper(site: &Site, disks: Disks, grace_s: u64) -> Sweeper {
 /// An object of two pieces of data on several disks, among others that live.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_data_of_a_dead_object_goes_and_nothing_else() {
-    let site = Site::new(4, Code::Copies).await;
+    let site = TestCluster::new(4, ErasureCode::Copies).await;
     site.settled().await;
     let (one, two, alive) = (site.write(20_000).await, site.write(9_000).await, site.write(9_000).await);
     let stored = |(block, _): &(Block, Bytes)| Stored {
@@ -65,7 +65,7 @@ async fn all_data_of_a_dead_object_goes_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_that_comes_back_loses_what_was_swept_meanwhile_but_not_what_has_no_record() {
-    let site = Site::new(2, Code::Copies).await;
+    let site = TestCluster::new(2, ErasureCode::Copies).await;
     site.settled().await;
     let data = site.write(20_000).await.0.data;
     let unknown = site.write(20_000).await;
@@ -89,7 +89,7 @@ async fn disk_that_comes_back_loses_what_was_swept_meanwhile_but_not_what_has_no
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_data_waits_until_its_disks_are_known() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let record =
         metadata_store::encode(&DeadRecord { data: vec![Uuid::nil()], ..DeadRecord::default() }).unwrap();
     let writes = vec![Write::Put { key: keys::dead(0, DataId([0; 16])), value: record }];
@@ -103,7 +103,7 @@ async fn dead_data_waits_until_its_disks_are_known() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clock_that_is_ahead_of_the_others_deletes_nothing_too_soon() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let data = site.write(20_000).await.0.data;
     let value = metadata_store::encode(&DeadRecord::of(&[data], 0)).unwrap();
@@ -122,7 +122,7 @@ async fn clock_that_is_ahead_of_the_others_deletes_nothing_too_soon() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sweep_goes_on_until_all_that_had_shared_data_are_counted() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let data = DataId([7; 16]);
     let value = metadata_store::encode(&DeadRecord::of(&[data], 0)).unwrap();
@@ -140,7 +140,7 @@ async fn sweep_goes_on_until_all_that_had_shared_data_are_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_objects_share_goes_with_the_last_of_them() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let (objects, sent) = (site.objects(), Bytes::from(vec![7; 30_000]));
     objects.create_bucket(DEFAULT_PROJECT, "photos", false).await.unwrap();
@@ -168,7 +168,7 @@ async fn data_that_objects_share_goes_with_the_last_of_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_data_stays_while_a_backup_needs_it_and_the_oldest_backup_gives_way_first() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let (holds, sweeper) =
         (BackupHolds::new(&site.store, keys::PREFIX), sweeper(&site, site.blocks.disks().clone(), 0));

@@ -22,7 +22,7 @@ const HEADER_BYTES_MAX: u64 = 256;
 const CHUNK_BYTES: usize = 64 << 10;
 const TAG_BYTES: usize = 16;
 const PASSPHRASE_CHARS: std::ops::RangeInclusive<usize> = 8..=1_024;
-const FOREIGN: &str = "it is no backup, or its beginning is damaged";
+const FOREIGN: &str = "it is not a backup, or its beginning is damaged";
 const FAILED: &str = "encryption has failed";
 
 /// The one line of a file, without a byte order mark or line end.

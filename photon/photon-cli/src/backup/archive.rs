@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::Papers;
+use photon_join::CredentialStore;
 use photon_records::unix_ms;
 use photon_up::{
     admin::{Admin, Workspace},
@@ -61,7 +61,7 @@ pub(super) fn name_prefix(layout: &Layout, kind: &str) -> Result<String> {
 
 impl Manifest {
     pub(super) fn new(layout: &Layout, kind: &str) -> Result<Self> {
-        let (keys, now) = (Papers::new(layout.pki()).cloud_keys()?.into_iter(), unix_ms());
+        let (keys, now) = (CredentialStore::new(layout.pki()).cloud_keys()?.into_iter(), unix_ms());
         let time = shown_time(now).replace(['-', ':', 'Z'], "");
         Ok(Self {
             format: FORMAT,
@@ -127,7 +127,7 @@ impl Archive {
         );
         decrypted.and(extracted)?;
         let manifest: serde_json::Value = serde_json::from_slice(
-            &fs::read(folder.join(MANIFEST)).context("it is no backup of PhotonCloud")?,
+            &fs::read(folder.join(MANIFEST)).context("it is not a PhotonCloud backup")?,
         )?;
         ensure!(
             manifest["format"] == FORMAT,

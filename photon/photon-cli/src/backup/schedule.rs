@@ -17,7 +17,7 @@ use super::{
     location::Location,
     shown_time,
 };
-use crate::{failure::Misuse, outcome, service::span::span};
+use crate::{failure::Misuse, outcome, service::duration::span};
 
 const KIND: &str = "scheduled";
 /// A failed backup is tried again after this time at the latest.

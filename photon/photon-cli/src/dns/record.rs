@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use flashdns_proto::v1::{self, record_set_change::Precondition};
 use serde::Serialize;
 
-use super::{absolute, owner, told, within};
+use super::{absolute, display, owner, within};
 use crate::{
     connect::FlashDns,
     outcome::report,
@@ -160,7 +160,7 @@ async fn write(
     wanted.exact_ttl_s = set.ttl_s;
     wanted.keep_ttl = set.ttl_s.is_none();
     let changed = commit(client, &set.which.zone, wanted, set.comment).await?;
-    told::notes(&changed.notes);
+    display::notes(&changed.notes);
     Ok(output.rows(&changed.record_sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?)
 }
 
@@ -194,7 +194,7 @@ async fn list(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
         let page = page.with_context(|| format!("the records of {zone} cannot be listed"))?.into_inner();
         sets.extend(page.record_sets);
         if page.next_page_token.is_empty() {
-            sets.sort_by_cached_key(told::place);
+            sets.sort_by_cached_key(display::place);
             return Ok(output.rows(&sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?);
         }
         page_token = page.next_page_token;

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use flashdns_proto::v1;
 use serde::Serialize;
 
-use super::{absolute, import, told, whole};
+use super::{absolute, display, import, whole};
 use crate::{
     connect::FlashDns,
     failure::Misuse,
@@ -201,7 +201,7 @@ impl From<v1::Change> for ChangeRow {
         Self {
             serial: change.serial,
             at_unix_ms: change.at_unix_ms,
-            at: told::utc(change.at_unix_ms),
+            at: display::utc(change.at_unix_ms),
             actor: change.actor,
             comment: change.comment,
             removed: words(change.removed),
@@ -250,7 +250,7 @@ pub(super) async fn run(verb: Verb, client: FlashDns, output: Output, timeout: D
         Verb::Delete { zone, yes, if_version } => delete(&client, &zone, yes, if_version).await,
         Verb::Import(import) => {
             let imported = import::run(import, &client, timeout).await?;
-            told::notes(&imported.notes);
+            display::notes(&imported.notes);
             Ok(output.row(&ZoneRow::from(imported.zone.unwrap_or_default()))?)
         }
         Verb::Export { zone } => export(&client, &zone).await,
@@ -260,7 +260,7 @@ pub(super) async fn run(verb: Verb, client: FlashDns, output: Output, timeout: D
 
 fn show(zone: tonic::Response<v1::Zone>, output: Output) -> Result<()> {
     let zone = zone.into_inner();
-    told::notes(&zone.notes);
+    display::notes(&zone.notes);
     Ok(output.row(&ZoneRow::from(zone))?)
 }
 
@@ -314,9 +314,9 @@ async fn update(
 }
 
 async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Result<()> {
-    if !yes && told::is_watched() {
+    if !yes && display::is_watched() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
-        if !told::confirmed(&format!("{name} has {record_sets} record sets. Delete it?"))? {
+        if !display::confirmed(&format!("{name} has {record_sets} record sets. Delete it?"))? {
             return Err(Misuse(format!("{name} was not deleted; answer y, or give --yes")).into());
         }
     }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     failure::Misuse,
     storage::Progress,
-    vm::{Session, answer, given},
+    vm::{Session, answer, parse},
 };
 
 /// So many messages are read ahead.
@@ -55,13 +55,13 @@ pub(super) struct Import {
     )]
     kernel_arguments: String,
     /// Minimum instance memory, e.g. 512M.
-    #[arg(long, value_name = "SIZE", value_parser = given::memory)]
+    #[arg(long, value_name = "SIZE", value_parser = parse::memory)]
     memory: Option<u32>,
     /// Share the image with all projects. Operators only.
     #[arg(long)]
     public: bool,
     /// A tag. Repeatable.
-    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
     /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -122,7 +122,7 @@ impl Import {
             member: self.member.clone().unwrap_or_default(),
             memory_mib_min: self.memory.unwrap_or_default(),
             kernel_arguments: self.kernel_arguments.clone(),
-            tags: given::tags(self.tags.clone()),
+            tags: parse::tags(self.tags.clone()),
         })
     }
 }
@@ -134,7 +134,7 @@ fn name_of(file: &Path) -> Result<String> {
     let packed = if is_compressed { file.file_stem().map(Path::new) } else { None };
     let name = packed.unwrap_or(file).file_stem().unwrap_or_default().to_string_lossy().into_owned();
     if file.as_os_str() == STDIN || name.is_empty() {
-        let words = "what comes from stdin needs a name: photon image import - --name NAME";
+        let words = "an image from stdin needs a name: photon image import - --name NAME";
         return Err(Misuse(words.to_owned()).into());
     }
     Ok(name)

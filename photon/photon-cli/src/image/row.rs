@@ -7,11 +7,11 @@ use plasmavmc_proto::v1::Image;
 use serde::Serialize;
 
 use crate::{
-    dns::told::utc,
+    dns::display::utc,
     service::called,
     vm::{
-        facts::{Fact, facts, tags},
-        given::{MIB, shown},
+        details::{Detail, facts, tags},
+        parse::{MIB, shown},
     },
 };
 
@@ -70,7 +70,7 @@ impl ImageRow {
     }
 
     /// Everything that people may want to know.
-    pub(super) fn facts(&self) -> Vec<Fact> {
+    pub(super) fn facts(&self) -> Vec<Detail> {
         let memory = match self.memory_mib_min {
             0 => String::new(),
             mib => format!("at least {}", shown(u64::from(mib) * MIB)),

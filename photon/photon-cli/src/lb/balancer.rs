@@ -20,9 +20,9 @@ use super::{
     change::{Change, Naming, State, Terms, Wait},
     check::CheckArgs,
     clients::persistence,
-    given::{self, Port},
     https::Identity,
     listener,
+    parse::{self, Port},
     pool::Algorithm,
     rows::BalancerRow,
     show,
@@ -42,7 +42,7 @@ pub(super) struct Create {
     #[arg(
         long,
         value_name = "PORT[/http|/https|/tcp|/udp]",
-        value_parser = given::port,
+        value_parser = parse::port,
         value_delimiter = ',',
         required = true
     )]
@@ -181,8 +181,8 @@ impl Create {
 /// The call's status, or [`Unserved`] when clients do not reach it everywhere.
 pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
     let ports: Vec<String> = wanted.listen.iter().map(ToString::to_string).collect();
-    given::once(&ports)?;
-    given::once(&wanted.members)?;
+    parse::once(&ports)?;
+    parse::once(&wanted.members)?;
     let wait = Wait { no_wait: wanted.wait.no_wait };
     let is_ordered = wanted.identity.is_ordered();
     submit(wanted.spec()?, is_ordered, wait, session).await

@@ -10,8 +10,8 @@ use photon_runtime::output::remark;
 use super::{
     Session, balancer,
     change::Wait,
-    given::{self, Port},
     https::Protocol,
+    parse::{self, Port},
     streams,
     target::{self, Target},
 };
@@ -37,7 +37,7 @@ const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60 * 1_000;
 fn mapping(text: &str) -> Result<(Port, u16), String> {
     let (numbers, transport) = text.split_once('/').unwrap_or((text, "tcp"));
     let (outer, inner) = numbers.split_once(':').unwrap_or((numbers, numbers));
-    match (given::port(&format!("{outer}/{transport}")), given::port(inner)) {
+    match (parse::port(&format!("{outer}/{transport}")), parse::port(inner)) {
         (Ok(outer @ Port { protocol: Some(Protocol::Tcp | Protocol::Udp), .. }), Ok(inner)) => {
             Ok((outer, inner.number))
         }

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use fiberlb_proto::v1::{CertificateNames, CertificateSpec, ListenerProtocol, ListenerSpec};
 
-use super::{given::Port, issue};
+use super::{issue, parse::Port};
 use crate::failure::Misuse;
 
 /// Here nobody expects HTTPS, whatever else a load balancer does.
@@ -177,7 +177,7 @@ fn is_file(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lb::given::port;
+    use crate::lb::parse::port;
 
     fn applied(ports: &[&str], certificate: Option<&str>) -> Result<Vec<Option<String>>> {
         let ports: Vec<Port> = ports.iter().map(|text| port(text).unwrap()).collect();

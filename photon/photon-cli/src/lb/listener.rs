@@ -14,8 +14,8 @@ use super::{
     Session, all, answer, called,
     change::{Change, Naming, State, Terms, Wait},
     clients::Treatment,
-    given::{self, Port},
     https::{Protocol, Shown},
+    parse::{self, Port},
     pool,
     rows::ListenerRow,
     streams::{KernelPath, Proxies},
@@ -54,7 +54,7 @@ pub(super) struct Create {
     /// Load balancer name or ID.
     balancer: String,
     /// Port to listen on, e.g. 8080.
-    #[arg(value_name = "PORT[/http|/https|/tcp|/udp]", value_parser = given::port)]
+    #[arg(value_name = "PORT[/http|/https|/tcp|/udp]", value_parser = parse::port)]
     port: Port,
     /// Listener protocol. Default: https with a certificate, otherwise http.
     #[arg(long, value_enum, ignore_case = true)]

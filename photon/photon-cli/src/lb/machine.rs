@@ -85,13 +85,13 @@ pub(super) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
     match verb {
         MachineVerb::List => {
             let listed = machines.list_machines(session.request(ListMachinesRequest {})).await;
-            let listed = answer(listed, || "the machines cannot be listed".to_owned())?.machines;
+            let listed = answer(listed, || "the nodes cannot be listed".to_owned())?.machines;
             Ok(session.output.rows(&listed.into_iter().map(MachineRow::from).collect::<Vec<_>>())?)
         }
         MachineVerb::Remove { machine } => {
             let request = session.request(RemoveMachineRequest { name: machine.clone() });
             let removed = machines.remove_machine(request).await;
-            answer(removed, || format!("machine {machine} was not removed"))?;
+            answer(removed, || format!("node {machine} was not removed"))?;
             Ok(report(&format!("removed {machine}"))?)
         }
     }

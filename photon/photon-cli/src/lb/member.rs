@@ -14,7 +14,7 @@ use tonic::Status;
 use super::{
     Session, after, all, answer,
     change::{State, Terms, Wait},
-    given,
+    parse,
     rows::MemberRow,
     target::Target,
 };
@@ -53,7 +53,7 @@ pub(super) struct Add {
     #[arg(long)]
     backup: bool,
     /// Alternate health check target.
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = given::member)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse::member)]
     check_at: Option<SocketAddr>,
     /// Host name to verify in the members' TLS certificates. Default: the pool's setting.
     #[arg(long, value_name = "HOST")]
@@ -76,7 +76,7 @@ pub(super) struct Update {
     #[arg(long, value_name = "true|false")]
     backup: Option<bool>,
     /// Alternate health check target.
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = given::member)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse::member)]
     check_at: Option<SocketAddr>,
     /// Host name to verify in the member's TLS certificate. An empty string uses the pool's setting.
     #[arg(long, value_name = "HOST")]
@@ -134,7 +134,7 @@ pub(super) async fn run(verb: MemberVerb, session: &Session) -> Result<()> {
 
 async fn add(wanted: Add, session: &Session) -> Result<()> {
     let Add { pool, members, weight, backup, check_at, tls_server_name, wait } = wanted;
-    given::once(&members)?;
+    parse::once(&members)?;
     let (mut rows, mut version) = (Vec::new(), 0);
     let add_groups: Vec<_> = members.iter().filter_map(Target::group).collect();
     if !add_groups.is_empty() {
@@ -269,7 +269,7 @@ async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Resul
 }
 
 async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Result<()> {
-    given::once(&members)?;
+    parse::once(&members)?;
     let mut version = 0;
     for (removed, member) in members.iter().enumerate() {
         if let Some(group) = Target::parse(member).ok().and_then(|target| target.group()) {

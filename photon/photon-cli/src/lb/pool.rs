@@ -14,7 +14,7 @@ use super::{
     change::{Change, Naming, State, Terms, Wait},
     check::CheckArgs,
     clients::persistence,
-    given,
+    parse,
     rows::PoolRow,
     streams::{Introduction, Speech},
     target::{self, Target},
@@ -154,7 +154,7 @@ pub(super) async fn run(verb: PoolVerb, session: &Session) -> Result<()> {
 async fn create(wanted: Create, session: &Session) -> Result<()> {
     let Create { balancer, name, protocol, members, algorithm, persistence, check, introduction, tls, wait } =
         wanted;
-    given::once(&members)?;
+    parse::once(&members)?;
     let spec = PoolSpec {
         name: Some(name.clone()),
         protocol: Speech::number(protocol),

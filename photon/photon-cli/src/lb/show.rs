@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::{
     Session, Unserved, answer,
     change::Wait,
+    convert,
     rows::{BalancerRow, FindingRow, ListenerRow, MemberRow, PoolRow},
-    typed,
 };
 
 /// What is said of a member whose first check has not ended.
@@ -147,7 +147,7 @@ impl Shown {
     }
 
     fn without_members(&self, pool: &PoolRow) -> Said {
-        let next = typed::WORDS.command(&self.project, &["member", "add", &pool.called(), "ADDRESS:PORT"]);
+        let next = convert::WORDS.command(&self.project, &["member", "add", &pool.called(), "ADDRESS:PORT"]);
         Said {
             what: "no member".to_owned(),
             pool: pool.called(),

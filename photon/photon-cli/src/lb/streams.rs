@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 use fiberlb_proto::v1::{self, Cidrs, ListenerSpec, PoolSpec};
 
-use super::{given::Port, https::Protocol};
+use super::{https::Protocol, parse::Port};
 
 /// Backend protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -142,7 +142,7 @@ pub(super) fn pools(pool: PoolSpec, wanted: Option<Speech>, ports: &[Port]) -> V
 
 #[cfg(test)]
 mod tests {
-    use super::{super::given::port, *};
+    use super::{super::parse::port, *};
 
     #[test]
     fn each_port_has_a_pool_that_speaks_as_its_clients_do() {

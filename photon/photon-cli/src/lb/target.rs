@@ -4,7 +4,7 @@ use std::{fmt, net::SocketAddr};
 
 use fiberlb_proto::v1::{Member, MemberGroup, MemberSpec, PoolSpec};
 
-use super::given;
+use super::parse;
 
 /// A member, or a group of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,9 +26,9 @@ impl Target {
             ("group", _) => Self::Group,
             (_, Some((_, ""))) => return Err("the subnet is missing, as in 10.0.0.5:8080@shop"),
             (_, Some((address, subnet))) => {
-                return Ok(Self::InSubnet(given::member(address)?, subnet.to_owned()));
+                return Ok(Self::InSubnet(parse::member(address)?, subnet.to_owned()));
             }
-            (_, None) => return given::member(text).map(Self::Address),
+            (_, None) => return parse::member(text).map(Self::Address),
         };
         match rest.rsplit_once(':').map(|(name, port)| (name, port.parse())) {
             Some((name, Ok(port @ 1..))) if !name.is_empty() => Ok(named(name.to_owned(), port)),

@@ -146,7 +146,7 @@ fn words(status: &Status) -> String {
     let Status { service, phase, paused, source_records, target_records, report, left_ms, .. } = status;
     match phase {
         Phase::Untouched => format!("{source_records} records to copy"),
-        Phase::Copying if *paused => format!("paused; go on with photon migrate resume {service}"),
+        Phase::Copying if *paused => format!("paused; continue with photon migrate resume {service}"),
         Phase::Copying => {
             let rate = report.as_ref().map(|report| format!("; {} a second", report.records_per_s));
             let left = left_ms.map(|ms| format!(", {} left", seconds(ms)));
@@ -180,12 +180,16 @@ fn metrics(status: &Status) -> Result<String, std::fmt::Error> {
     gauge("source_records", "Records in ChainFire", status.source_records);
     gauge("target_records", "Records in FlareDB", status.target_records);
     gauge("paused", "1 while the move is paused", status.paused.into());
-    gauge("left_ms", "About how long copying still takes", status.left_ms.unwrap_or(0));
+    gauge("left_ms", "Estimated remaining copy time", status.left_ms.unwrap_or(0));
     if let Some(report) = &status.report {
-        gauge("records_per_second", "Records that are copied in a second", report.records_per_s);
-        gauge("lag_revisions", "Revisions that the cluster which follows lacks", report.lag_revisions);
-        gauge("lag_ms", "For how long it has lacked any", report.lag_ms);
-        gauge("pace_percent", "The share of its time that the move copies in", report.pace_percent.into());
+        gauge("records_per_second", "Records copied per second", report.records_per_s);
+        gauge("lag_revisions", "Revisions by which the following cluster lags", report.lag_revisions);
+        gauge("lag_ms", "Time for which the following cluster has lagged", report.lag_ms);
+        gauge(
+            "pace_percent",
+            "The share of time that the migration spends copying",
+            report.pace_percent.into(),
+        );
     }
     let mut text = String::new();
     encode(&mut text, &registry)?;

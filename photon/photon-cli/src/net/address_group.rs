@@ -15,8 +15,8 @@ use serde::Serialize;
 use super::{
     Session, all, answer, called,
     change::{Terms, Wait},
-    given,
     names::Names,
+    parse,
 };
 use crate::outcome::report;
 
@@ -58,7 +58,7 @@ pub(super) struct Addressed {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     group: String,
     /// IP addresses or CIDRs, e.g. 192.0.2.0/24.
-    #[arg(value_name = "ADDRESS", value_parser = given::prefix, required = true)]
+    #[arg(value_name = "ADDRESS", value_parser = parse::prefix, required = true)]
     addresses: Vec<String>,
     #[command(flatten)]
     wait: Wait,

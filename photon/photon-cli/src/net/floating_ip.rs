@@ -16,7 +16,7 @@ use tonic::{Response, Status};
 use super::{
     Session, all, answer,
     change::{Terms, Wait},
-    given, network, port,
+    network, parse, port,
 };
 use crate::outcome::report;
 
@@ -70,7 +70,7 @@ pub(super) struct Create {
     #[arg(
         long,
         value_name = "ADDRESS",
-        value_parser = given::address,
+        value_parser = parse::address,
         default_value = "",
         hide_default_value = true
     )]
@@ -146,9 +146,9 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
             let created = answer(created, || match is_apart {
                 true => {
                     let words = ["router", "create", "NAME", "--subnet", "SUBNET", "--external", "NETWORK"];
-                    format!("there is no new floating IP without a router: {}", session.command(&words))
+                    format!("no floating IP can be created without a router: {}", session.command(&words))
                 }
-                false => "there is no new floating IP".to_owned(),
+                false => "the floating IP was not created".to_owned(),
             })?;
             show(created, &wait, session).await
         }
@@ -157,7 +157,7 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
             let moved =
                 update(&address, FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() }, session)
                     .await;
-            show(answer(moved, || format!("{address} stays where it is"))?, &wait, session).await
+            show(answer(moved, || format!("{address} was not changed"))?, &wait, session).await
         }
         FloatingIpVerb::Name { address, dns_name, wait } => {
             let named = update(
@@ -169,7 +169,7 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
             show(answer(named, || format!("{address} was not changed"))?, &wait, session).await
         }
         FloatingIpVerb::Release { address, yes, terms } => {
-            confirm(&format!("This gives {address} back, and others may get it."), yes, Alone::Done)?;
+            confirm(&format!("This releases {address}, and others may get it."), yes, Alone::Done)?;
             let (project, expected_version) = (session.project(), terms.if_version);
             let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };
             let released = floating_ips.delete_floating_ip(session.request(request)).await;

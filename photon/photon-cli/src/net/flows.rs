@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::{Session, answer, names::Names, port, span};
-use crate::dns::told::utc;
+use crate::dns::display::utc;
 
 /// Between two looks at what is new.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -179,7 +179,7 @@ pub(super) async fn run(wanted: Flows, session: &Session) -> Result<()> {
             remark(&format!("{lost_records} records of flows are missing, as there were too many at a time"));
         }
         for machine in unanswered {
-            remark(&format!("machine {machine} does not say which flows it has had"));
+            remark(&format!("node {machine} did not return its flows"));
         }
         return Ok(());
     }

@@ -76,5 +76,5 @@ async fn machines(session: &Session) -> Result<Vec<Machine>> {
     if listed.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied) {
         return Ok(Vec::new());
     }
-    Ok(answer(listed, || "the machines cannot be listed".to_owned())?.machines)
+    Ok(answer(listed, || "the nodes cannot be listed".to_owned())?.machines)
 }

@@ -285,7 +285,7 @@ async fn allow(wanted: Allow, session: &Session) -> Result<()> {
     rules.iter_mut().for_each(|rule| rule.description.clone_from(&description));
     let added = match add(&group, rules.clone(), session).await {
         Err(status) if status.code() == Code::AlreadyExists => add_new(&group, rules, session).await?,
-        added => answer(added, || format!("security group {group} allows no more than before"))?.rules,
+        added => answer(added, || format!("no rule was added to security group {group}"))?.rules,
     };
     if let Some(version) = added.iter().map(|rule| rule.version).max() {
         session.until_served(version, &wait).await?;

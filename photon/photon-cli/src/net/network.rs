@@ -18,9 +18,8 @@ use tonic::Code;
 use super::{
     Session, addresses, all, answer, called,
     change::{Change, Naming, State, Terms, Wait, state},
-    given,
     names::Names,
-    subnet,
+    parse, subnet,
 };
 use crate::outcome::report;
 
@@ -31,10 +30,10 @@ pub(super) struct Create {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
     /// Subnet CIDR, e.g. 10.0.0.0/24. Repeatable or comma-separated.
-    #[arg(long = "subnet", value_name = "CIDR", value_parser = given::cidr, value_delimiter = ',')]
+    #[arg(long = "subnet", value_name = "CIDR", value_parser = parse::cidr, value_delimiter = ',')]
     subnets: Vec<String>,
     /// Allocation range, e.g. the unused addresses of a LAN. Default: all of each subnet.
-    #[arg(long = "range", value_name = "FIRST-LAST", value_parser = given::range, value_delimiter = ',', requires = "subnets")]
+    #[arg(long = "range", value_name = "FIRST-LAST", value_parser = parse::range, value_delimiter = ',', requires = "subnets")]
     ranges: Vec<AddressRange>,
     /// Mark as an external network for routers and floating IPs. Operators only.
     #[arg(long)]
@@ -320,7 +319,7 @@ pub(super) async fn delete(Delete { network, yes, terms }: Delete, session: &Ses
     let deleted = answer(deleted, || match is_used {
         true => {
             let next = session.command(&["port", "list", &network]);
-            format!("network {network} was not deleted; see who is in it: {next}")
+            format!("network {network} was not deleted; list its ports: {next}")
         }
         false => format!("network {network} was not deleted"),
     })?;

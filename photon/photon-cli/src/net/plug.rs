@@ -6,7 +6,7 @@ use prismnet_proto::v1::{
     Binding, NamespacePlace, PlugPortRequest, PortSpec, TapPlace, UnplugPortRequest, binding::Place,
 };
 
-use super::{Session, Unserved, answer, change::Wait, given, port, show};
+use super::{Session, Unserved, answer, change::Wait, parse, port, show};
 use crate::outcome::report;
 
 /// Who gets a port.
@@ -77,7 +77,7 @@ pub(super) async fn plug(wanted: Plug, session: &Session) -> Result<()> {
     let binding = Some(Binding { machine: machine.unwrap_or_default(), place: Some(place) });
     let plugged = match new {
         Some(network) => {
-            let spec = PortSpec { name, security_groups: given::texts(groups), ..PortSpec::default() };
+            let spec = PortSpec { name, security_groups: parse::texts(groups), ..PortSpec::default() };
             port::create(&network, spec, binding, session).await?
         }
         None => {

@@ -15,9 +15,9 @@ use self::row::PortRow;
 use super::{
     Session, all, answer,
     change::{Change, Naming, State, Terms, Wait},
-    given, group,
+    group,
     names::Names,
-    network, show,
+    network, parse, show,
 };
 use crate::outcome::report;
 
@@ -89,7 +89,7 @@ pub(super) struct Update {
 #[derive(Debug, Args)]
 struct Settings {
     /// Fixed IP address. Repeatable. Default: one IPv4 and one IPv6 address if the network has both, plus all SLAAC addresses.
-    #[arg(long = "address", value_name = "ADDRESS", value_parser = given::address, value_delimiter = ',')]
+    #[arg(long = "address", value_name = "ADDRESS", value_parser = parse::address, value_delimiter = ',')]
     addresses: Vec<String>,
     /// Subnet to allocate an address from (name or ID). Repeatable. A single subnet and a single --address form a pair.
     #[arg(long = "subnet", value_name = "SUBNET", value_delimiter = ',')]
@@ -105,7 +105,7 @@ struct Settings {
     #[arg(
         long = "allow-address",
         value_name = "ADDRESS[=MAC]",
-        value_parser = given::allowed,
+        value_parser = parse::allowed,
         value_delimiter = ','
     )]
     allowed: Vec<AllowedAddress>,
@@ -124,9 +124,9 @@ impl Settings {
         };
         PortSpec {
             mac_address: self.mac,
-            fixed_ips: given::list(fixed_ips).map(|fixed_ips| FixedIpSpecs { fixed_ips }),
-            security_groups: given::texts(self.groups),
-            allowed_addresses: given::list(self.allowed).map(|addresses| AllowedAddresses { addresses }),
+            fixed_ips: parse::list(fixed_ips).map(|fixed_ips| FixedIpSpecs { fixed_ips }),
+            security_groups: parse::texts(self.groups),
+            allowed_addresses: parse::list(self.allowed).map(|addresses| AllowedAddresses { addresses }),
             dns_name: self.dns_name,
             ..PortSpec::default()
         }
@@ -188,9 +188,9 @@ pub(super) async fn create(
     answer(created, || match is_full {
         true => {
             let next = session.command(&["subnet", "create", network, "CIDR"]);
-            format!("network {network} has no new port; for more addresses: {next}")
+            format!("no port was created in network {network}; for more addresses: {next}")
         }
-        false => format!("network {network} has no new port"),
+        false => format!("no port was created in network {network}"),
     })
 }
 

@@ -16,9 +16,10 @@ use tonic::Code;
 use super::{
     Session, all, answer, called,
     change::{Change, Naming, State, Terms, Wait, state},
-    given::{self, RouteRow},
     names::Names,
-    network, subnet,
+    network,
+    parse::{self, RouteRow},
+    subnet,
 };
 use crate::outcome::report;
 
@@ -111,10 +112,10 @@ struct Settings {
     #[arg(long, value_name = "NETWORK")]
     external: Option<String>,
     /// The router's external IP. Default: any free address.
-    #[arg(long, value_name = "ADDRESS", value_parser = given::address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse::address)]
     external_address: Option<String>,
     /// Static route, e.g. 10.9.0.0/16=10.0.0.9. Replaces the existing routes. Repeatable; an empty string clears the list.
-    #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = given::route, value_delimiter = ',')]
+    #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = parse::route, value_delimiter = ',')]
     routes: Vec<Route>,
 }
 
@@ -123,7 +124,7 @@ impl Settings {
         RouterSpec {
             external_network: self.external,
             external_address: self.external_address,
-            routes: given::routes(self.routes),
+            routes: parse::routes(self.routes),
             ..RouterSpec::default()
         }
     }
@@ -203,7 +204,7 @@ impl Row for RouterRow {
             self.subnets.clone(),
             self.outside.clone(),
             self.external_address.clone(),
-            given::shown(&self.routes),
+            parse::shown(&self.routes),
             state(self.admin_state_up),
             self.description.clone(),
         ]
@@ -335,7 +336,7 @@ mod tests {
         let router = Router {
             name: "r1".to_owned(),
             interfaces: vec![at("a"), at("b")],
-            routes: vec![given::route("10.9.0.0/16=10.0.0.9").unwrap()],
+            routes: vec![parse::route("10.9.0.0/16=10.0.0.9").unwrap()],
             admin_state_up: true,
             ..Router::default()
         };

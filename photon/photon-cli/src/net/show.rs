@@ -10,12 +10,11 @@ use prismnet_proto::v1::{Finding, GetNetworkRequest, GetPortStatusRequest, GetPo
 use serde::Serialize;
 
 use super::{
-    Session, answer, group,
+    Session, answer, convert, group,
     names::Names,
     network::{self, NetworkRow},
     port::{self, row::PortRow},
     subnet::{self, SubnetRow},
-    typed,
 };
 
 /// So many ports are asked about at a time.
@@ -104,11 +103,11 @@ impl PortShown {
         if self.port.is_of_networks() {
             Some((true, "it belongs to a router or a floating IP".to_owned()))
         } else if self.port.is_idle() {
-            let next = typed::WORDS
+            let next = convert::WORDS
                 .command(&self.project, &["plug", &self.port.called(), "--namespace", "NAMESPACE"]);
-            Some((false, format!("it is plugged in nowhere; give it to somebody: {next}")))
+            Some((false, format!("it is not plugged in; to plug it in: {next}")))
         } else if self.findings.is_empty() {
-            Some((false, "there is no machine in the networks".to_owned()))
+            Some((false, "no node runs PrismNET".to_owned()))
         } else {
             None
         }
@@ -133,11 +132,11 @@ impl NetworkShown {
         let why = match self.subnets.is_empty() {
             true => {
                 let next = session.command(&["subnet", "create", &network, "CIDR"]);
-                format!("the network has no addresses; give it some: {next}")
+                format!("the network has no subnet; create one: {next}")
             }
             false => {
                 let next = session.command(&["port", "create", &network, "--name", "NAME"]);
-                format!("nobody is in the network; create a port: {next}")
+                format!("the network has no ports; create a port: {next}")
             }
         };
         let (addresses, machines) = (String::new(), String::new());
@@ -246,15 +245,15 @@ mod tests {
     #[test]
     fn each_thing_that_machines_say_is_a_row() {
         let findings = vec![
-            finding(false, "there is no network namespace web", &["host-1"]),
+            finding(false, "there is not a network namespace web", &["host-1"]),
             finding(true, "it is known here", &["host-2", "host-3"]),
         ];
         let broken = port(false, Some(Binding::default()), findings);
         expect_test::expect![[r#"
-            web-1 | 10.0.0.5 | no | there is no network namespace web | host-1
+            web-1 | 10.0.0.5 | no | there is not a network namespace web | host-1
             web-1 | 10.0.0.5 | yes | it is known here | host-2, host-3"#]]
         .assert_eq(&lines(&broken));
-        let complaint = "it does not work on host-1: there is no network namespace web";
+        let complaint = "it does not work on host-1: there is not a network namespace web";
         assert_eq!(broken.complaint().as_deref(), Some(complaint));
         let well =
             port(true, Some(Binding::default()), vec![finding(true, "it works", &["host-1", "host-2"])]);
@@ -267,6 +266,6 @@ mod tests {
     #[test]
     fn port_that_nobody_has_says_what_to_type() {
         let next = "photon net plug web-1 --namespace NAMESPACE";
-        assert!(lines(&port(false, None, Vec::new())).contains(&format!("give it to somebody: {next} |")));
+        assert!(lines(&port(false, None, Vec::new())).contains(&format!("to plug it in: {next} |")));
     }
 }

@@ -16,9 +16,9 @@ use tonic::Code;
 use super::{
     Session, all, answer, called,
     change::{Naming, Terms, Wait},
-    given::{self, RouteRow},
     names::Names,
     network,
+    parse::{self, RouteRow},
 };
 use crate::outcome::report;
 
@@ -53,7 +53,7 @@ pub(super) struct Create {
     /// Network name or ID.
     network: String,
     /// Subnet CIDR, e.g. 10.0.1.0/24.
-    #[arg(value_parser = given::cidr)]
+    #[arg(value_parser = parse::cidr)]
     cidr: String,
     /// Subnet name. Default: the network name and first address, e.g. shop-10.0.1.0.
     #[arg(long)]
@@ -87,16 +87,16 @@ pub(super) struct Update {
 #[derive(Debug, Args)]
 struct Settings {
     /// Gateway address, or none. Default: the first address.
-    #[arg(long, value_name = "ADDRESS", value_parser = given::gateway)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse::gateway)]
     gateway: Option<String>,
     /// Range for automatic address allocation, e.g. 10.0.1.10-10.0.1.99. Repeatable. Default: the whole subnet.
-    #[arg(long = "range", value_name = "FIRST-LAST", value_parser = given::range, value_delimiter = ',')]
+    #[arg(long = "range", value_name = "FIRST-LAST", value_parser = parse::range, value_delimiter = ',')]
     ranges: Vec<AddressRange>,
     /// DNS server for guests. Repeatable. Default, or with an empty string: the cloud's DNS server.
-    #[arg(long, value_name = "ADDRESS", value_parser = given::address, value_delimiter = ',')]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse::address, value_delimiter = ',')]
     dns: Vec<String>,
     /// Route to advertise to guests, e.g. 10.9.0.0/16=10.0.1.9. Repeatable; an empty string clears the list.
-    #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = given::route, value_delimiter = ',')]
+    #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = parse::route, value_delimiter = ',')]
     routes: Vec<Route>,
     /// IPv6 address mode. Default: stateful.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
@@ -131,9 +131,9 @@ impl Settings {
     fn spec(self) -> SubnetSpec {
         SubnetSpec {
             gateway: self.gateway,
-            allocation_ranges: given::list(self.ranges).map(|ranges| AddressRanges { ranges }),
-            dns_servers: given::texts(self.dns),
-            host_routes: given::routes(self.routes),
+            allocation_ranges: parse::list(self.ranges).map(|ranges| AddressRanges { ranges }),
+            dns_servers: parse::texts(self.dns),
+            host_routes: parse::routes(self.routes),
             ipv6_mode: Mode::number(self.ipv6_mode),
             ..SubnetSpec::default()
         }
@@ -214,7 +214,7 @@ impl Row for SubnetRow {
             ranges.collect::<Vec<_>>().join(", "),
             dhcp,
             self.dns_servers.join(", "),
-            given::shown(&self.host_routes),
+            parse::shown(&self.host_routes),
         ]
     }
 }
@@ -285,7 +285,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
     let request =
         CreateSubnetRequest { project: session.project(), network: network.clone(), spec: Some(spec) };
     let created = session.client.subnets().create_subnet(session.request(request)).await;
-    let created = answer(created, || format!("network {network} does not have the addresses {cidr}"))?;
+    let created = answer(created, || format!("network {network} did not get the subnet {cidr}"))?;
     session.until_served(created.version, &wait).await?;
     show(created, session).await
 }
@@ -320,7 +320,7 @@ async fn delete(subnet: &str, yes: bool, terms: &Terms, session: &Session) -> Re
     let deleted = answer(deleted, || match is_used {
         true => {
             let next = session.command(&["port", "list"]);
-            format!("subnet {subnet} was not deleted; see who has its addresses: {next}")
+            format!("subnet {subnet} was not deleted; list the ports that use it: {next}")
         }
         false => format!("subnet {subnet} was not deleted"),
     })?;

@@ -69,7 +69,7 @@ impl From<TraceResponse> for Traced {
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn run(Trace { from, to, traffic }: Trace, session: &Session) -> Result<()> {
     let Traffic { protocol, port } = traffic;
-    let what = format!("no packet was tried from {from} to {to}");
+    let what = format!("could not trace a packet from {from} to {to}");
     let request =
         TraceRequest { project: session.project(), from, to, protocol, port, ..TraceRequest::default() };
     let traced = session.client.explanations().trace(session.request(request)).await;

@@ -59,7 +59,7 @@ pub(super) fn traffic(text: &str) -> Result<Traffic, &'static str> {
 
 /// An answer, as the API has it.
 #[derive(Debug, Serialize)]
-struct Told {
+struct ExplanationRow {
     outcome: &'static str,
     message: String,
     /// As it can be typed; empty: there is none.
@@ -93,7 +93,7 @@ impl Row for StepRow {
     }
 }
 
-impl Told {
+impl ExplanationRow {
     /// `command` makes a command of the words behind `photon net`.
     fn new(told: WhyResponse, command: impl Fn(&[&str]) -> String) -> Self {
         let outcome = told.outcome().as_str_name().trim_start_matches("OUTCOME_");
@@ -145,7 +145,7 @@ pub(super) async fn run(
     };
     let request = WhyRequest { project: session.project(), from, to, protocol, port };
     let told = session.client.explanations().why(session.request(request)).await;
-    let told = Told::new(answer(told, || what)?, |words| session.command(words));
+    let told = ExplanationRow::new(answer(told, || what)?, |words| session.command(words));
     match session.output {
         Output::Json => Ok(line(&serde_json::to_string_pretty(&told)?)?),
         Output::Table => {
@@ -188,11 +188,11 @@ mod tests {
             ..WhyResponse::default()
         };
         let command = |words: &[&str]| format!("photon net {}", words.join(" "));
-        let told = Told::new(response.clone(), command);
+        let told = ExplanationRow::new(response.clone(), command);
         assert_eq!(told.outcome, "STOPPED");
         assert!(told.sentence().ends_with("; to change that: photon net port update db-1 --state on"));
         assert_eq!(told.steps[0].cells(), ["no", "port db-1 is disabled", ""]);
-        let told = Told::new(WhyResponse { remedy: Vec::new(), ..response }, command);
+        let told = ExplanationRow::new(WhyResponse { remedy: Vec::new(), ..response }, command);
         assert_eq!(told.sentence(), told.message);
     }
 }

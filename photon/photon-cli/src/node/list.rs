@@ -6,7 +6,7 @@ use anyhow::Result;
 use futures::future::join_all;
 use photon_join::cloud::{Empty, Node};
 use photon_projects::Machine;
-use photon_up::layout::Door;
+use photon_up::layout::JoinService;
 use serde::Serialize;
 
 use super::{maintenance, voters::listens};
@@ -50,7 +50,7 @@ impl Row for NodeRow {
 
 pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Result<()> {
     let machines = all(context, timeout_s).await?;
-    let are_up = join_all(machines.iter().map(|machine| listens(machine, Door::USUAL.port))).await;
+    let are_up = join_all(machines.iter().map(|machine| listens(machine, JoinService::USUAL.port))).await;
     let cordoned = cordoned(context, timeout_s).await.unwrap_or_default();
     let row = |(Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }, is_up)| {
         let status = match (is_up, cordoned.contains(&name)) {

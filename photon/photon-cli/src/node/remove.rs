@@ -31,7 +31,7 @@ pub(super) async fn run(meant: &Meant<'_>) -> Result<()> {
     let number = machine.number.to_string();
     meant.editor.remove_machine(&number, successor.map(|successor| successor.number)).await?;
     let refused = Instant::now() + REFUSED_WITHIN;
-    report(&format!("removed {}; its certificates no longer count", machine.name))?;
+    report(&format!("removed {}; its certificates are revoked", machine.name))?;
     let promoted = match successor {
         Some(successor) => voters::until_promoted(successor, meant).await,
         None => Ok(()),
@@ -41,11 +41,9 @@ pub(super) async fn run(meant: &Meant<'_>) -> Result<()> {
     if machine.voter {
         let left = meant.others.iter().filter(|other| other.voter).count() + usize::from(successor.is_some());
         if left < 3 {
-            remark(
-                "fewer than three machines hold the data now; add one: photon token create --join --voter",
-            );
+            remark("fewer than three nodes hold the data now; add one: photon token create --join --voter");
         }
-        remark("it had the operator's token; if you do not trust it, see \"A stolen machine\" in install.md");
+        remark("it had the operator's token; if you do not trust it, see \"A stolen node\" in install.md");
     }
     promoted
 }

@@ -56,7 +56,7 @@ pub(super) async fn until_promoted(machine: &Machine, meant: &Meant<'_>) -> Resu
     while !votes().await.unwrap_or(false) {
         if started.elapsed() > PROMOTED_WITHIN {
             bail!(
-                "{name} does not have it after {} s, and goes on by itself; see what `photon up` says there, or `journalctl -u photon-promote`",
+                "{name} does not have it after {} s, and continues in the background; see what `photon up` says there, or `journalctl -u photon-promote`",
                 PROMOTED_WITHIN.as_secs()
             );
         }
@@ -96,12 +96,12 @@ pub(super) async fn dismiss(meant: &Meant<'_>) -> Result<()> {
 fn check_quorum(name: &str, others: usize, away: &[&str]) -> Result<(), Misuse> {
     if others == 0 {
         return Err(Misuse(
-            "no other machine holds the data of FlareDB and ChainFire; add one first: photon token create --join --voter".to_owned(),
+            "no other node holds the data of FlareDB and ChainFire; add one first: photon token create --join --voter".to_owned(),
         ));
     }
     if 2 * away.len() >= others {
         return Err(Misuse(format!(
-            "without {name}, too few machines that hold the data of FlareDB and ChainFire would run; first start or remove {}",
+            "without {name}, too few nodes that hold the data of FlareDB and ChainFire would run; first start or remove {}",
             away.join(" or ")
         )));
     }
@@ -122,8 +122,7 @@ async fn leave_chainfire(meant: &Meant<'_>) -> Result<()> {
             Err(status) => failed = Some(status),
         }
     }
-    Err(failed.context("ChainFire has no other node")?)
-        .context("ChainFire has not removed the machine's node")
+    Err(failed.context("ChainFire has no other node")?).context("ChainFire has not removed the node's node")
 }
 
 async fn members(meant: &Meant<'_>) -> Result<Vec<Member>> {

@@ -89,7 +89,8 @@ pub(super) async fn run(named: &str, yes: bool, context: &Context, timeout_s: u6
     confirm(&format!("This deletes {what}."), yes, Alone::Done)?;
     close(false).await?;
     let deleted = editor.delete_project(&project.id).await;
-    deleted.with_context(|| format!("{what} cannot be deleted yet, but gets nothing new; try again"))?;
+    deleted
+        .with_context(|| format!("{what} cannot be deleted yet, but accepts no new resources; try again"))?;
     Ok(report(&format!("deleted {what}"))?)
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Result;
-use photon_join::Papers;
+use photon_join::CredentialStore;
 use photon_projects::{Editor, Machine, NAMESPACE, Newcomer, Ticket};
 use photon_runtime::output::remark;
 use photon_up::admin::Admin;
@@ -63,7 +63,8 @@ pub(super) async fn replace_voters(admin: &Admin, origin: Option<IpAddr>) -> Res
         }
     }
     if origin.is_some() && !nodes.is_empty() {
-        let (secret, keys) = (Uuid::new_v4().simple().to_string(), Papers::new(layout.pki()).keys()?);
+        let (secret, keys) =
+            (Uuid::new_v4().simple().to_string(), CredentialStore::new(layout.pki()).keys()?);
         editor
             .create_join_token(&secret, Ticket { uses: 1, lifetime: Duration::from_secs(600), voter: true })
             .await?;

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
 use photon_runtime::roster::Roster;
-use photon_up::layout::Door;
+use photon_up::layout::JoinService;
 
-use super::ask::Kind;
+use super::probe::Kind;
 
 type Processes = BTreeSet<(Kind, String)>;
 
@@ -22,7 +22,7 @@ fn everywhere(named: Processes, roster: &Roster) -> Processes {
     let addresses = || roster.machines.iter().map(|machine| machine.address);
     let at_all =
         |kind, port| addresses().map(move |ip| (kind, format!("https://{}", SocketAddr::new(ip, port))));
-    let mut all: Processes = at_all(Kind::Join, Door::USUAL.port).collect();
+    let mut all: Processes = at_all(Kind::Join, JoinService::USUAL.port).collect();
     for (kind, endpoint) in named {
         let socket = endpoint.strip_prefix("https://").and_then(|socket| socket.parse::<SocketAddr>().ok());
         match (kind, socket) {

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{
     clear::clear,
-    own::{Cloud, with_s3},
+    local_cloud::{Cloud, with_s3},
     spellings::BothSpellings,
     time,
 };

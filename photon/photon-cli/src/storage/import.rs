@@ -21,7 +21,7 @@ use photon_runtime::{
 };
 use serde::Serialize;
 
-use super::{open, own::Cloud, progress::Progress};
+use super::{local_cloud::Cloud, open, progress::Progress};
 use crate::connect::LightningStor;
 
 /// Where AWS's tools look as well.

@@ -17,7 +17,7 @@ use photon_runtime::{
 };
 use serde_json::{Map, Value, json};
 
-use super::own::{Cloud, with_s3};
+use super::local_cloud::{Cloud, with_s3};
 use crate::{connect::LightningStor, outcome::report};
 
 /// What S3 calls the settings.

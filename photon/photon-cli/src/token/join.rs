@@ -49,7 +49,7 @@ pub(crate) async fn create(ticket: &Ticket, context: &Context, output: Output, t
         machines.iter().filter(|machine| machine.voter).map(|machine| reached_at(machine.address)).collect();
     if doors.is_empty() {
         let words =
-            "this cloud is for one machine; to let others join, stop it and type `photon up --address IP`";
+            "this cloud is for one node; to let others join, stop it and type `photon up --address IP`";
         return Err(Misuse(words.to_owned()).into());
     }
     let ca = fs::read(&context.ca).with_context(|| format!("{} cannot be read", context.ca.display()))?;
@@ -68,7 +68,7 @@ pub(crate) async fn create(ticket: &Ticket, context: &Context, output: Output, t
         }
     }
     let machines = if uses == 1 { "one machine".to_owned() } else { format!("{uses} machines") };
-    remark(&format!("Type this at the new machine. It lets in {machines} within {minutes} minutes."));
+    remark(&format!("Type this at the new node. It lets in {machines} within {minutes} minutes."));
     if !voter && doors.len() < 3 {
         remark(
             "warning: the cloud tolerates no failure before it has three voters, and this adds none; use --voter",

@@ -13,8 +13,8 @@ use photon_runtime::{
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
-use super::{Session, answer, given::shown, launch, span, transfer};
-use crate::{connect::PrismNet, dns::told::utc, outcome::report};
+use super::{Session, answer, launch, parse::shown, span, transfer};
+use crate::{connect::PrismNet, dns::display::utc, outcome::report};
 
 #[derive(Debug, Args)]
 pub(super) struct Backups {

@@ -23,7 +23,7 @@ use tokio::{
 };
 use tonic::Request;
 
-use super::{Session, answer, typed};
+use super::{Session, answer, convert};
 use crate::{failure::Misuse, storage::parse_size};
 
 /// Ctrl-], as in telnet and virsh.
@@ -59,7 +59,7 @@ pub(super) async fn log(Log { instance, follow, last }: Log, session: &Session) 
     let opened = session.client.consoles().read_console(Request::new(request)).await;
     let mut written = answer(opened, failed)?;
     let print = async {
-        while let Some(more) = written.message().await.map_err(|status| typed::WORDS.explain(status))? {
+        while let Some(more) = written.message().await.map_err(|status| convert::WORDS.explain(status))? {
             bytes(&more.data)?;
         }
         anyhow::Ok(())
@@ -121,14 +121,14 @@ pub(super) async fn open(instance: &str, session: &Session) -> Result<()> {
     let opened = session.client.consoles().open_console(Request::new(keys)).await;
     let mut screen = answer(opened, failed)?;
     remark(&format!("this is the console of {instance}; to leave it, type Ctrl-]"));
-    let raw = Raw::begin().context("the terminal does not pass on keys")?;
+    let raw = Raw::begin().context("the terminal cannot be switched to raw mode")?;
     let (typing, has_left) = oneshot::channel::<()>();
     thread::spawn(move || {
         pass_on(io::stdin().lock(), &sender);
         drop(typing);
     });
     let show = async {
-        while let Some(more) = screen.message().await.map_err(|status| typed::WORDS.explain(status))? {
+        while let Some(more) = screen.message().await.map_err(|status| convert::WORDS.explain(status))? {
             bytes(&more.data)?;
         }
         anyhow::Ok(())

@@ -77,7 +77,7 @@ pub(super) async fn run(wanted: Exec, session: &Session) -> Result<()> {
     let (exit_code, is_cut) = (ended.exit_code, ended.is_cut);
     print(ended, session.output)?;
     if is_cut {
-        remark("it has printed more than this, which is lost");
+        remark("the rest of its output was truncated");
     }
     if exit_code == 0 { Ok(()) } else { Err(Ended(exit_code).into()) }
 }

@@ -17,12 +17,11 @@ use self::row::InstanceRow;
 use super::{
     Session, all, answer,
     change::Naming,
-    facts,
-    given::{self, Expected},
-    group,
+    details, group,
     hardware::{Devices, Platform},
     names::Names,
     operation::{self, Wait},
+    parse::{self, Expected},
     volume,
 };
 use crate::{image, outcome::report};
@@ -38,7 +37,7 @@ pub(super) struct Update {
     #[arg(long, value_name = "true|false")]
     recovers: Option<bool>,
     /// Tag; replaces the existing tags. Repeatable; an empty string clears the list.
-    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
     #[command(flatten)]
     expected: Expected,
@@ -56,10 +55,10 @@ pub(super) struct Resize {
     #[arg(long, value_name = "NUMBER", group = "what")]
     cpus: Option<u32>,
     /// Memory, e.g. 2G. Applies at the next start.
-    #[arg(long, value_name = "SIZE", value_parser = given::memory, group = "what")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::memory, group = "what")]
     memory: Option<u32>,
     /// Boot disk size, e.g. 40G. Cannot shrink. Applies immediately.
-    #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "what")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk, group = "what")]
     disk: Option<u64>,
 }
 
@@ -95,7 +94,7 @@ pub(super) async fn list(machine: &str, session: &Session) -> Result<()> {
 pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
     let row = InstanceRow::new(find(instance, session).await?, &image::names(session).await?);
     let (volumes, groups) = (volume::names(session).await?, group::names(session).await?);
-    facts::print(&row, &row.facts(&volumes, &groups, &session.project), session.output)
+    details::print(&row, &row.facts(&volumes, &groups, &session.project), session.output)
 }
 
 /// An instance as it is now.
@@ -123,7 +122,7 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         recovers,
         hardware: devices.request(&Platform::default()),
         cdrom: devices.cdrom,
-        tags: (!tags.is_empty()).then(|| Tags { tags: given::tags(tags) }),
+        tags: (!tags.is_empty()).then(|| Tags { tags: parse::tags(tags) }),
         ..UpdateInstanceRequest::default()
     };
     let updated = session.client.instances().update_instance(session.request(request)).await;
@@ -150,8 +149,7 @@ pub(super) async fn resize(wanted: Resize, session: &Session) -> Result<()> {
         ..UpdateInstanceRequest::default()
     };
     let resized = session.client.instances().update_instance(session.request(request)).await;
-    let resized =
-        answer(resized, || format!("instance {instance} has the processors and memory that it had"))?;
+    let resized = answer(resized, || format!("instance {instance} was not resized"))?;
     let is_off = resized.power() == Power::Off;
     print(Some(resized), session).await?;
     if !is_off {
@@ -173,7 +171,7 @@ async fn grow(instance: &str, bytes: u64, session: &Session) -> Result<()> {
         ..UpdateVolumeRequest::default()
     };
     let grown = session.client.volumes().update_volume(session.request(request)).await;
-    answer(grown, || format!("the disk of instance {instance} is as large as it was")).map(drop)
+    answer(grown, || format!("the disk of instance {instance} was not resized")).map(drop)
 }
 
 /// Deletes an instance, and waits until nothing of it is left.

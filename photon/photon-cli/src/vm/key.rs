@@ -11,7 +11,7 @@ use photon_runtime::output::Row;
 use plasmavmc_proto::v1::{DeleteKeyPairRequest, ImportKeyPairRequest, KeyPair, ListKeyPairsRequest};
 use serde::Serialize;
 
-use super::{Session, all, answer, called, given, text_file};
+use super::{Session, all, answer, called, parse, text_file};
 use crate::{failure::Misuse, outcome::report};
 
 /// What `ssh-keygen` calls the files, the best one first.
@@ -89,7 +89,7 @@ pub(super) async fn run(verb: KeyVerb, session: &Session) -> Result<()> {
                 ..Default::default()
             };
             let imported = key_pairs.import_key_pair(session.request(request)).await;
-            let imported = answer(imported, || format!("there is no new key {name}"))?;
+            let imported = answer(imported, || format!("key {name} was not created"))?;
             Ok(session.output.row(&KeyRow::from(imported))?)
         }
         KeyVerb::List => {
@@ -145,14 +145,14 @@ fn read(file: Option<&Path>, folder: &Path) -> Result<(PathBuf, String)> {
 
 /// What a key is called that nobody has named: by its comment, or else by its file.
 fn name_of(file: &Path, public_key: &str) -> String {
-    let comment = given::stem(
+    let comment = parse::stem(
         public_key
             .splitn(3, [' ', '\t'])
             .nth(2)
             .filter(|_| !public_key.contains(RFC_4716))
             .unwrap_or_default(),
     );
-    let file = file.file_stem().map(|stem| given::stem(&stem.to_string_lossy())).unwrap_or_default();
+    let file = file.file_stem().map(|stem| parse::stem(&stem.to_string_lossy())).unwrap_or_default();
     if comment.is_empty() { file } else { comment }
 }
 

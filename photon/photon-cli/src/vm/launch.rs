@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::{
     Session, answer,
-    given::{self, shown},
     hardware::{Devices, Platform},
     instance,
     operation::{self, Wait},
+    parse::{self, shown},
     ssh, text_file,
 };
 use crate::{connect::PrismNet, failure::Misuse};
@@ -30,7 +30,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(super) struct Launch {
     /// Image name or ID, volume:NAME to boot from a volume, or template:NAME to resume from a template.
-    #[arg(value_name = "IMAGE", value_parser = given::source)]
+    #[arg(value_name = "IMAGE", value_parser = parse::source)]
     source: Source,
     #[command(flatten)]
     options: Options,
@@ -53,7 +53,7 @@ pub(super) struct Options {
     #[arg(long = "volume", value_name = "VOLUME", value_delimiter = ',')]
     volumes: Vec<String>,
     /// A tag. Repeatable.
-    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
     /// Description.
     #[arg(long, value_name = "TEXT")]
@@ -76,10 +76,10 @@ struct Size {
     #[arg(long, value_name = "NUMBER")]
     cpus: Option<u32>,
     /// Memory, e.g. 512M or 2G. Default: the image's minimum, or 1G.
-    #[arg(long, value_name = "SIZE", value_parser = given::memory)]
+    #[arg(long, value_name = "SIZE", value_parser = parse::memory)]
     memory: Option<u32>,
     /// Disk size, e.g. 20G. Default: the image size. With an ISO image, creates an empty disk.
-    #[arg(long, value_name = "SIZE", value_parser = given::disk)]
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk)]
     disk: Option<u64>,
 }
 
@@ -88,7 +88,7 @@ struct Size {
 struct Wiring {
     /// Network name or ID, optionally followed by an address and security groups. Repeatable. Default: the project's network, or a new
     /// default network.
-    #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = given::interface)]
+    #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = parse::interface)]
     networks: Vec<InterfaceSpec>,
     /// Existing `photon net` port to attach (name or ID). Repeatable. Kept when the instance is deleted.
     #[arg(long = "port", value_name = "PORT", value_delimiter = ',')]
@@ -177,7 +177,7 @@ impl Options {
             machine: self.place.machine,
             zone: self.place.zone,
             group: self.place.group,
-            tags: given::tags(self.tags),
+            tags: parse::tags(self.tags),
             recovers: self.place.recovers,
             client_token: Uuid::new_v4().to_string(),
             ..origin
@@ -215,14 +215,14 @@ pub(super) async fn launch(
     }
     let wanted = request.name.clone();
     let begun = answer(create(request, session).await, || match wanted.as_str() {
-        "" => "there is no new instance".to_owned(),
+        "" => "the instance was not created".to_owned(),
         name => format!("instance {name} was not created"),
     })?;
     let name = begun.instance.as_ref().map_or(&begun.instance_id, |instance| &instance.name).clone();
     let launched = operation::until_done(begun, &wait, session).await.with_context(|| {
         let (log, delete) = (session.command(&["log", &name]), session.command(&["delete", &name]));
         format!(
-            "instance {name} is there, but does not run; what it has written: {log}; to delete it: {delete}"
+            "instance {name} was created, but is not running; its console log: {log}; to delete it: {delete}"
         )
     })?;
     instance::print(launched, session).await

@@ -9,9 +9,9 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{
-    Session, answer, called,
-    given::{GIB, MIB, shown},
-    moves, volume,
+    Session, answer, called, moves,
+    parse::{GIB, MIB, shown},
+    volume,
 };
 use crate::outcome::report;
 
@@ -140,7 +140,7 @@ pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
         MachineVerb::Uncordon { machine } => cordon(machine, true, session).await,
         MachineVerb::Remove { machine } => {
             let request = session.request(RemoveMachineRequest { machine: machine.clone() });
-            answer(machines.remove_machine(request).await, || format!("machine {machine} was not removed"))?;
+            answer(machines.remove_machine(request).await, || format!("node {machine} was not removed"))?;
             for left in volume::detached_at(&machine, session).await.unwrap_or_default() {
                 remark(&format!(
                     "warning: the data of volume {} is still on {machine}",
@@ -155,13 +155,13 @@ pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
 /// All machines that instances may be at.
 pub(crate) async fn all(session: &Session) -> Result<Vec<Machine>> {
     let listed = session.client.machines().list_machines(session.request(ListMachinesRequest {})).await;
-    Ok(answer(listed, || "the machines cannot be listed".to_owned())?.machines)
+    Ok(answer(listed, || "the nodes cannot be listed".to_owned())?.machines)
 }
 
 async fn cordon(machine: String, is_cancelled: bool, session: &Session) -> Result<()> {
     let request = CordonMachineRequest { machine: machine.clone(), is_cancelled };
     let cordoned = session.client.machines().cordon_machine(session.request(request)).await;
-    answer(cordoned, || format!("machine {machine} is as it was"))?;
+    answer(cordoned, || format!("node {machine} was not changed"))?;
     let news = if is_cancelled { "gets new instances again" } else { "gets no new instances" };
     Ok(report(&format!("{machine} {news}"))?)
 }

@@ -90,7 +90,7 @@ pub(super) async fn drain(machine: &str, session: &Session) -> Result<()> {
     match left.as_slice() {
         [] => Ok(report(&format!("no instances are left at {machine}"))?),
         left => bail!(
-            "{} of its instances and volumes are still at machine {machine}: {}",
+            "{} of its instances and volumes are still at node {machine}: {}",
             left.len(),
             left.join(", ")
         ),

@@ -12,7 +12,7 @@ use plasmavmc_proto::v1::{Instance, Operation, OperationState, WatchOperationReq
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use super::{Session, Unserved, typed};
+use super::{Session, Unserved, convert};
 
 /// So long nobody may answer who knows how far it is.
 const UNANSWERED_AT_MOST: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(super) async fn until_done(begun: Operation, wait: &Wait, session: &Session)
     let ended = screen.during(timeout(at_most, follow(begun, &screen, session))).await;
     let ended = ended.map_err(|_elapsed| {
         let next = session.command(&["show", &instance]);
-        Unserved(format!("it is still under way after {} s; to see how it is: {next}", at_most.as_secs()))
+        Unserved(format!("it is still in progress after {} s; to see its status: {next}", at_most.as_secs()))
     })?;
     outcome(ended?)
 }
@@ -85,7 +85,7 @@ async fn follow(mut now: Operation, screen: &Screen, session: &Session) -> Resul
     while is_under_way(&now) {
         match listen(&mut now, &mut heard, screen, session).await {
             Err(status) if !is_open(&status) || heard.elapsed() > UNANSWERED_AT_MOST => {
-                return Err(typed::WORDS.explain(status).into());
+                return Err(convert::WORDS.explain(status).into());
             }
             Err(_unanswered) => screen.0.set_message("waiting for PlasmaVMC to answer"),
             Ok(()) => {}
@@ -148,10 +148,10 @@ fn outcome(ended: Operation) -> Result<Option<Instance>> {
         OperationState::Failed => Err(anyhow!("{}", ended.error)),
         OperationState::Superseded => {
             let why = match ended.error.as_str() {
-                "" => "something newer is wanted of the instance",
+                "" => "superseded by a newer change to the instance",
                 why => why,
             };
-            Err(Status::aborted(why)).context("this will not be")
+            Err(Status::aborted(why)).context("the operation cannot complete")
         }
         _ => Ok(ended.instance),
     }

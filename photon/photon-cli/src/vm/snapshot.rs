@@ -18,13 +18,12 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use super::{
-    Session, Unserved, all, answer, called,
-    given::{self, Expected},
-    instance,
+    Session, Unserved, all, answer, called, instance,
     names::Names,
     operation::{self, Wait},
+    parse::{self, Expected},
 };
-use crate::{dns::told::utc, outcome::report};
+use crate::{dns::display::utc, outcome::report};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// What takes longer does not come about by waiting.
@@ -166,11 +165,11 @@ pub(super) async fn run(verb: SnapshotVerb, session: &Session) -> Result<()> {
 /// A name that tells when that was.
 fn name_now(instance: &str) -> String {
     let now_unix_ms = OffsetDateTime::now_utc().unix_timestamp().saturating_mul(1_000);
-    format!("{}-{}", given::stem(instance), utc(now_unix_ms).replace(' ', "-").replace(':', ""))
+    format!("{}-{}", parse::stem(instance), utc(now_unix_ms).replace(' ', "-").replace(':', ""))
 }
 
 async fn create(request: CreateSnapshotRequest, wait: &Wait, session: &Session) -> Result<()> {
-    let failed = format!("instance {} has no new snapshot", request.instance);
+    let failed = format!("no snapshot of instance {} was created", request.instance);
     let created = session.client.snapshots().create_snapshot(session.request(request)).await;
     let mut snapshot = answer(created, || failed.clone())?;
     if !wait.no_wait {
@@ -197,7 +196,7 @@ async fn restore(snapshot: &str, yes: bool, wait: &Wait, session: &Session) -> R
         snapshot: found.id,
     };
     let begun = session.client.instances().restore_snapshot(session.request(request)).await;
-    let failed = || format!("instance {instance} was not taken back to snapshot {snapshot}");
+    let failed = || format!("instance {instance} was not restored to snapshot {snapshot}");
     let restored = operation::until_done(answer(begun, failed)?, wait, session).await;
     instance::print(restored.with_context(failed)?, session).await
 }
@@ -210,12 +209,12 @@ async fn find(snapshot: &str, session: &Session) -> Result<Snapshot> {
 
 /// Waits until a machine has taken a snapshot, or has taken it away: then there is none.
 async fn until_settled(id: &str, session: &Session) -> Result<Option<Snapshot>> {
-    let words = || "waiting for the instance's machine".to_owned();
+    let words = || "waiting for the instance's node".to_owned();
     let settled = timeout(AT_MOST, told(look(id, session), words)).await;
     settled.unwrap_or_else(|_elapsed| {
         let seconds = AT_MOST.as_secs();
         Err(Unserved(format!(
-            "the instance's machine has not done it after {seconds} s; see photon vm machine list"
+            "the instance's node has not done it after {seconds} s; see photon vm machine list"
         ))
         .into())
     })
@@ -226,7 +225,7 @@ async fn look(id: &str, session: &Session) -> Result<Option<Snapshot>> {
         let request = GetSnapshotRequest { project: session.project(), snapshot: id.to_owned() };
         let found = match session.client.snapshots().get_snapshot(session.request(request)).await {
             Err(status) if status.code() == Code::NotFound => return Ok(None),
-            found => answer(found, || "what becomes of the snapshot is not known".to_owned())?,
+            found => answer(found, || "the snapshot's status is unknown".to_owned())?,
         };
         if !matches!(found.state(), SnapshotState::Creating | SnapshotState::Deleting) {
             return Ok(Some(found));

@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Session, Unserved, all, answer, called,
-    given::{self, Expected, MIB, shown},
     names::Names,
     operation::Wait,
+    parse::{self, Expected, MIB, shown},
 };
 use crate::{image, outcome::report};
 
@@ -57,7 +57,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "NUMBER")]
     cpus: Option<u32>,
     /// Memory per instance, e.g. 512M or 2G. Default: the image's minimum, or 1G.
-    #[arg(long, value_name = "SIZE", value_parser = given::memory)]
+    #[arg(long, value_name = "SIZE", value_parser = parse::memory)]
     memory: Option<u32>,
     /// Console output that signals readiness, e.g. "login:". Default: ready when the guest agent responds.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -190,7 +190,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         let settled = until_settled(&template.id, session).await;
         template = settled.with_context(|| {
             let delete = session.command(&["template", "delete", &name]);
-            format!("template {name} is there, but cannot be used; to delete it: {delete}")
+            format!("template {name} was created, but cannot be used; to delete it: {delete}")
         })?;
     }
     Ok(session.output.row(&TemplateRow::new(template, &image::names(session).await?))?)
@@ -203,7 +203,7 @@ async fn until_settled(id: &str, session: &Session) -> Result<Template> {
     settled.unwrap_or_else(|_elapsed| {
         let next = session.command(&["template", "list"]);
         let seconds = AT_MOST.as_secs();
-        Err(Unserved(format!("it still boots after {seconds} s; to see how it is: {next}")).into())
+        Err(Unserved(format!("it is still booting after {seconds} s; to see its status: {next}")).into())
     })
 }
 
@@ -211,7 +211,7 @@ async fn look(id: &str, session: &Session) -> Result<Template> {
     loop {
         let request = GetTemplateRequest { project: session.project(), template: id.to_owned() };
         let found = session.client.templates().get_template(session.request(request)).await;
-        let found = answer(found, || "what becomes of the template is not known".to_owned())?;
+        let found = answer(found, || "the template's status is unknown".to_owned())?;
         if found.copies.iter().any(|copy| copy.state() == TemplateState::Ready) {
             return Ok(found);
         }

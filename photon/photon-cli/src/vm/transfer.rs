@@ -7,7 +7,7 @@ use photon_runtime::WholeFile;
 use plasmavmc_proto::v1::{ExportVolumeRequest, MoveVolumeRequest, TransferUpdate};
 use tonic::{Response, Status, Streaming};
 
-use super::{Session, answer, typed};
+use super::{Session, answer, convert};
 use crate::{failure::Misuse, outcome::report, storage::Progress};
 
 /// Waits for the end of a transfer, and returns the id of its result. Data goes to `file`.
@@ -18,7 +18,7 @@ pub(crate) async fn follow(
 ) -> Result<String> {
     let (mut updates, progress, mut length) = (answer(begun, || failed.clone())?, Progress::new(Some(0)), 0);
     let listen = async {
-        while let Some(update) = updates.message().await.map_err(|status| typed::WORDS.explain(status))? {
+        while let Some(update) = updates.message().await.map_err(|status| convert::WORDS.explain(status))? {
             if !update.result_id.is_empty() {
                 file.map_or(Ok(()), |file| file.set_len(length))?;
                 return Ok(update.result_id);

@@ -14,11 +14,10 @@ use plasmavmc_proto::v1::{
 
 use self::row::VolumeRow;
 use super::{
-    Session, all, answer, facts,
-    given::{self, Expected},
-    instance,
+    Session, all, answer, details, instance,
     names::Names,
     operation::{self, Wait},
+    parse::{self, Expected},
     transfer,
 };
 use crate::{image, outcome::report};
@@ -40,7 +39,7 @@ pub(super) enum VolumeVerb {
         /// Volume name or ID.
         volume: String,
         /// New size, e.g. 40G. Cannot shrink.
-        #[arg(value_parser = given::disk)]
+        #[arg(value_parser = parse::disk)]
         size: u64,
     },
     /// Attach a volume to an instance, which may be running.
@@ -91,13 +90,13 @@ pub(super) struct Create {
     /// Volume name.
     name: String,
     /// Volume size, e.g. 100G. Default: the image size.
-    #[arg(long, value_name = "SIZE", value_parser = given::disk, required_unless_present = "image")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk, required_unless_present = "image")]
     size: Option<u64>,
     /// Source image name or ID.
     #[arg(long, value_name = "IMAGE", default_value = "", hide_default_value = true)]
     image: String,
     /// A tag. Repeatable.
-    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = given::tag)]
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
     /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -114,7 +113,7 @@ pub(super) async fn run(verb: VolumeVerb, session: &Session) -> Result<()> {
         VolumeVerb::List => Ok(session.output.rows(&rows(all_of(session).await?, session).await?)?),
         VolumeVerb::Show { volume } => {
             let found = rows(vec![find(&volume, session).await?], session).await?;
-            found.iter().try_for_each(|row| facts::print(row, &row.facts(), session.output))
+            found.iter().try_for_each(|row| details::print(row, &row.facts(), session.output))
         }
         VolumeVerb::Grow { volume, size } => {
             let request = UpdateVolumeRequest {
@@ -124,7 +123,7 @@ pub(super) async fn run(verb: VolumeVerb, session: &Session) -> Result<()> {
                 ..UpdateVolumeRequest::default()
             };
             let grown = session.client.volumes().update_volume(session.request(request)).await;
-            print(answer(grown, || format!("volume {volume} is as large as it was"))?, session).await
+            print(answer(grown, || format!("volume {volume} was not resized"))?, session).await
         }
         VolumeVerb::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
         VolumeVerb::Detach { volume, wait } => detach(&volume, &wait, session).await,
@@ -152,7 +151,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         description,
         size_bytes: size.unwrap_or_default(),
         image,
-        tags: given::tags(tags),
+        tags: parse::tags(tags),
         ..Default::default()
     };
     let created = session.client.volumes().create_volume(session.request(request)).await;
@@ -160,7 +159,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
 }
 
 async fn attach(volume: String, instance: String, wait: &Wait, session: &Session) -> Result<()> {
-    let failed = format!("instance {instance} does not have volume {volume}");
+    let failed = format!("instance {instance} did not get volume {volume}");
     let request = AttachVolumeRequest {
         project: session.project(),
         instance,
@@ -182,7 +181,7 @@ async fn detach(volume: &str, wait: &Wait, session: &Session) -> Result<()> {
     let (project, instance) = (session.project(), found.instance_id);
     let request = DetachVolumeRequest { project, instance, volume: found.id };
     let begun = session.client.instances().detach_volume(session.request(request)).await;
-    let failed = || format!("volume {volume} is where it was");
+    let failed = || format!("volume {volume} was not detached");
     operation::until_done(answer(begun, failed)?, wait, session).await.with_context(failed)?;
     print(find(volume, session).await?, session).await
 }

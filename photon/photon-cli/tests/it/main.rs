@@ -9,11 +9,14 @@ mod net;
 mod openapi;
 mod photon;
 mod pki;
-#[path = "../../../../common/photon-runtime/tests/support/program.rs"]
-mod program;
 mod projects;
 mod secrets;
 mod status;
 mod storage;
 mod usage;
 mod vm;
+
+#[test]
+fn completions_and_manual_are_generated() {
+    photon_testkit::program::check_completions_and_manual(env!("CARGO_BIN_EXE_photon-cli"), "photon");
+}

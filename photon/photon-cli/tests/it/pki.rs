@@ -63,7 +63,7 @@ fn authority_is_never_replaced_and_a_name_has_one_token() {
     let again = home.photon(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
     assert_eq!((again.code, fs::read(home.path().join("pki/ca.key")).unwrap()), (64, before));
     expect![[r#"
-        error: pki/ca.crt is there already, and replacing it voids every certificate; choose another --dir
+        error: pki/ca.crt already exists, and replacing it invalidates every certificate; choose another --dir
     "#]]
     .assert_eq(&again.stderr);
     home.must(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "viewer"]);
@@ -114,7 +114,7 @@ fn certificate_without_an_authority_is_refused_with_the_way_to_make_one() {
     ]);
     assert_eq!(ended.code, 64);
     expect![[r#"
-        error: pki/ca.crt is not there; make an authority: photon pki init --dir pki --cluster NAME
+        error: pki/ca.crt does not exist; create a CA: photon pki init --dir pki --cluster NAME
     "#]]
     .assert_eq(&ended.stderr);
 }

@@ -48,7 +48,7 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
             "version": "-",
             "applied": null,
             "lag": null,
-            "why": "nobody listens there (connection refused); the context names no other node to ask: add them all (photon context update)"
+            "why": "nothing is listening there (connection refused); the context names no other node to ask: add them all (photon context update)"
           },
           {
             "process": "flashdns/1",

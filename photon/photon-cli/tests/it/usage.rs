@@ -213,8 +213,8 @@ fn context_is_changed_in_part_and_deleted() {
     let set = home.photon(&[&set[..], &["--flaredb-endpoint", "https://db1:1,https://db2:1"]].concat());
     assert_eq!(set.code, 0);
     expect![[r#"
-        warning: ~/ca.crt is not there
-        warning: ~/t is not there
+        warning: ~/ca.crt does not exist
+        warning: ~/t does not exist
     "#]]
     .assert_eq(&set.stderr);
     let both = home.must(&["--output", "json", "context", "show"]);

@@ -38,7 +38,7 @@ fn sizes_and_networks_are_read_before_anybody_is_asked() {
     refused(
         "vm launch debian --network shop,10.0.0.5",
         expect![[r#"
-            error: invalid value 'shop,10.0.0.5' for '--network <NETWORK[,address=ADDRESS][,group=GROUP]>': expected a network, and behind it what its port gets, such as shop or shop,address=10.0.0.5,group=web
+            error: invalid value 'shop,10.0.0.5' for '--network <NETWORK[,address=ADDRESS][,group=GROUP]>': expected a network, followed by options for its port, such as shop or shop,address=10.0.0.5,group=web
 
             For more information, try '--help'.
         "#]],

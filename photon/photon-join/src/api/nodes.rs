@@ -9,7 +9,7 @@ use photon_runtime::{Action, Resource, authorize, errors::chain, pki::Certified,
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, status};
-use crate::{LAST_BACKUP_FILE, Papers, PapersError};
+use crate::{CredentialError, CredentialStore, LAST_BACKUP_FILE};
 
 #[tonic::async_trait]
 impl Nodes for Api {
@@ -30,7 +30,7 @@ impl Nodes for Api {
     async fn inspect_node(&self, request: Request<cloud::Empty>) -> Reply<cloud::Inspection> {
         authorize(principal(&request)?, Action::Read, &Resource::Cluster)?;
         let disk = rustix::fs::statvfs(&self.pki).map_err(io::Error::from)?;
-        let first = first_to_expire(&Papers::new(&self.pki));
+        let first = first_to_expire(&CredentialStore::new(&self.pki));
         let (certificate_expires_unix_s, certificate) =
             first.map_err(|error| Status::internal(chain(&error).to_string()))?;
         let backup = fs::read_to_string(self.pki.with_file_name(LAST_BACKUP_FILE)).unwrap_or_default();
@@ -71,7 +71,7 @@ impl Api {
     }
 }
 
-fn first_to_expire(papers: &Papers) -> Result<(u64, String), PapersError> {
+fn first_to_expire(papers: &CredentialStore) -> Result<(u64, String), CredentialError> {
     let authority = ("ca".to_owned(), Certified::of_pem(&papers.authority_pem()?)?);
     let all = papers.certificates()?.into_iter().chain([authority]);
     Ok(all.map(|(name, it)| (it.expires_unix_s, format!("{name}.crt"))).min().unwrap_or_default())

@@ -11,7 +11,7 @@ use super::*;
 use crate::{
     binaries::Servers,
     machine::{Machine, Part},
-    place::Place,
+    paths::Paths,
     plan,
 };
 
@@ -34,7 +34,7 @@ fn by_hand(service: &str) -> String {
 
 /// Units of a cloud whose programs are none.
 fn of_whole_cloud(folder: &Path) -> Vec<(String, String)> {
-    let place = Place { data: folder.to_owned(), configs: folder.join("config") };
+    let place = Paths { data: folder.to_owned(), configs: folder.join("config") };
     let layout = plan::layout(&place, 3, true, true);
     let binaries = Binaries::link(folder, Path::new("/bin/true"), Servers::Within).unwrap();
     let processes = layout.processes();
@@ -60,18 +60,18 @@ fn units_for_configurations_by_hand_are_those_in_the_folder_nix() {
 #[test]
 fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place { data: folder.path().to_owned(), configs: folder.path().join("config") };
+    let place = Paths { data: folder.path().to_owned(), configs: folder.path().join("config") };
     let (name, address) = ("m2".to_owned(), [10, 0, 0, 2].into());
     let machine =
         Machine { is_public: true, name, address, number: 2, part: Part::Worker, voters: Vec::new() };
     let layout = machine.layout(plan::layout(&place, 1, true, true));
     let binaries = Binaries::link(folder.path(), Path::new("/bin/true"), Servers::Within).unwrap();
-    let keeper = layout.processes().into_iter().find(|process| process.name == "photon-join").unwrap();
-    let keeper = of_cloud(&keeper, &layout, &binaries);
-    assert!(keeper.contains(&format!("/photon-join {}\n", place.pki().display())), "{keeper}");
+    let supervisor = layout.processes().into_iter().find(|process| process.name == "photon-join").unwrap();
+    let supervisor = of_cloud(&supervisor, &layout, &binaries);
+    assert!(supervisor.contains(&format!("/photon-join {}\n", place.pki().display())), "{supervisor}");
     let [path, service] = promotion(&place, &binaries);
     assert!(service.1.contains(&format!("up --install --data {}\n", place.data.display())), "{}", service.1);
-    let units = [path, service, ("photon-join.service", keeper), (TARGET, target().to_owned())];
+    let units = [path, service, ("photon-join.service", supervisor), (TARGET, target().to_owned())];
     units.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     let files = units.map(|(name, _)| format!("./{name}"));
     let words: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();

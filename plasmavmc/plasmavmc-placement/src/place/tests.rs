@@ -9,7 +9,7 @@ use super::*;
 
 /// A wish that owns what it names.
 #[derive(Debug, Clone)]
-struct Wanted {
+struct OwnedRequest {
     resources: Resources,
     machine: Option<String>,
     among: Option<BTreeSet<String>>,
@@ -18,10 +18,10 @@ struct Wanted {
     members: BTreeMap<Uuid, String>,
 }
 
-impl Wanted {
-    fn wish(&self) -> Wish<'_> {
+impl OwnedRequest {
+    fn wish(&self) -> PlacementRequest<'_> {
         let group = |(rule, domain, is_soft)| Group { rule, domain, is_soft, members: &self.members };
-        Wish {
+        PlacementRequest {
             resources: self.resources,
             machine: self.machine.as_deref(),
             among: self.among.as_ref(),
@@ -86,7 +86,7 @@ fn machines() -> impl Strategy<Value = BTreeMap<String, Machine>> {
 }
 
 /// Some members are at machines that are gone.
-fn wanted() -> impl Strategy<Value = Wanted> {
+fn wanted() -> impl Strategy<Value = OwnedRequest> {
     let rule = select(vec![Rule::Apart, Rule::Together]);
     let group = option::of((rule, select(vec![Domain::Machine, Domain::Zone]), any::<bool>()));
     let machine = prop_oneof![4 => Just(None), 1 => (0..9_usize).prop_map(|index| Some(name(index)))];
@@ -96,7 +96,7 @@ fn wanted() -> impl Strategy<Value = Wanted> {
     (resources(3), machine, among, zone, group, vec(0..9_usize, 0..4)).prop_map(
         |(resources, machine, among, zone, group, members)| {
             let members = (0..).map(Uuid::from_u128).zip(members.into_iter().map(name)).collect();
-            Wanted { resources, machine, among, zone, group, members }
+            OwnedRequest { resources, machine, among, zone, group, members }
         },
     )
 }
@@ -151,7 +151,7 @@ fn machine(memory_mib: u64, reserved_mib: u64) -> Machine {
     Machine { capacity: memory(memory_mib), reserved: memory(reserved_mib), ..Machine::default() }
 }
 
-const SMALL: Wish<'_> = Wish {
+const SMALL: PlacementRequest<'_> = PlacementRequest {
     resources: Resources { cpus: 0, memory_mib: 1_024, disk_gib: 0 },
     machine: None,
     among: None,

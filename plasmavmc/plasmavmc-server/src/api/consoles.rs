@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     Api, Caller,
-    peers::{Papers, Seat},
+    peers::{PeerCredentials, Seat},
 };
 use crate::{
     editor::{EditError, Stored},
@@ -36,10 +36,14 @@ const TIMEOUT_S_MAX: u32 = 3_600;
 
 impl Api {
     /// Where the guest of an instance is.
-    async fn seat(&self, stored: &Stored<InstanceRecord>, papers: Papers) -> Result<Seat<Guest>, Status> {
-        let off = || Status::failed_precondition(format!("instance {} does not run", stored.record.name));
+    async fn seat(
+        &self,
+        stored: &Stored<InstanceRecord>,
+        papers: PeerCredentials,
+    ) -> Result<Seat<Guest>, Status> {
+        let off = || Status::failed_precondition(format!("instance {} is not running", stored.record.name));
         match self.node(&stored.record.machine, papers).await? {
-            Seat::Here(keeper) => keeper.guest(stored.id).map(Seat::Here).ok_or_else(off),
+            Seat::Here(reconciler) => reconciler.guest(stored.id).map(Seat::Here).ok_or_else(off),
             Seat::There(peer) => Ok(Seat::There(peer)),
         }
     }
@@ -50,7 +54,7 @@ impl Api {
         request: Request<Streaming<OpenConsoleRequest>>,
         is_screen: bool,
     ) -> Result<Response<Output>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let mut typed = request.into_inner();
         let first = typed.message().await?.unwrap_or_default();
         let stored = self.get(&caller, &first.project, (Kind::Instance, &first.instance)).await?;
@@ -102,7 +106,7 @@ impl Consoles for Api {
         &self,
         request: Request<ReadConsoleRequest>,
     ) -> Result<Response<Self::ReadConsoleStream>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Read)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Read)?);
         let ReadConsoleRequest { project, instance, last_bytes, follows } = request.into_inner();
         let stored = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
         let written = match self.seat(&stored, papers).await? {
@@ -138,7 +142,7 @@ impl Consoles for Api {
         &self,
         request: Request<RunProgramRequest>,
     ) -> Result<Response<RunProgramResponse>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let request = request.into_inner();
         let stored = self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
         let program = program(&request).map_err(EditError::from)?;
@@ -212,7 +216,7 @@ async fn type_in(
     loop {
         if !data.is_empty() {
             let lost =
-                |error: io::Error| Status::unavailable(format!("nobody can type at the console: {error}"));
+                |error: io::Error| Status::unavailable(format!("cannot write to the console: {error}"));
             console.type_in(&data).await.map_err(lost)?;
         }
         let Some(next) = typed.message().await? else { return Ok(()) };

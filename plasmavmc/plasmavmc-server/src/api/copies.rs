@@ -11,17 +11,17 @@ use uuid::Uuid;
 use super::{Api, Caller};
 use crate::{
     copies::{Writer, hex},
-    keeper::Keeper,
+    reconciler::Reconciler,
 };
 
 /// What a key has.
 const KEY_BYTES: usize = 32;
 
 impl Api {
-    fn own_node(&self) -> Result<&Keeper, Status> {
-        self.keeper.as_ref().ok_or_else(|| {
-            Status::failed_precondition("there are no volumes here; this process has no machine")
-        })
+    fn own_node(&self) -> Result<&Reconciler, Status> {
+        self.reconciler
+            .as_ref()
+            .ok_or_else(|| Status::failed_precondition("there are no volumes here; this process has no node"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! EC2's Query API of 2016-11-15, so that boto3, awscli and what others have made with them run instances here.
 //!
 //! It is a translation: each action becomes calls of the gRPC API, in the name of whoever has signed it, and goes the same way. So no rule stands
-//! twice. Who signs has an access key of LightningSTOR's ([`signatories`]): they are a member of its project, and may change something unless the
+//! twice. Who signs has an access key of LightningSTOR's ([`signing_keys`]): they are a member of its project, and may change something unless the
 //! key may only read.
 //!
 //! # What is different
@@ -17,21 +17,21 @@ mod fault;
 mod form;
 mod ids;
 mod images;
+mod instance_actions;
+mod instance_metadata;
+mod instance_view;
 mod instances;
 mod key_pairs;
-mod known;
 mod lists;
 mod networks;
-mod orders;
-mod places;
 mod run;
-mod signatories;
-mod spot;
+mod signing_keys;
 mod tags;
 mod terminated;
 mod types;
 mod volumes;
 mod xml;
+mod zones;
 
 use std::sync::Arc;
 
@@ -48,11 +48,11 @@ use lightningstor_sigv4::Endpoint;
 use photon_runtime::{ConfigError, Context};
 use uuid::Uuid;
 
-pub(crate) use self::spot::Spot;
+pub(crate) use self::instance_metadata::InstanceLocation;
 use self::{
     call::Call,
     fault::{Code, Fault},
-    signatories::Signatories,
+    signing_keys::SigningKeys,
     terminated::Terminated,
     xml::Xml,
 };
@@ -68,7 +68,7 @@ pub(crate) struct Ec2(Arc<Inner>);
 
 struct Inner {
     api: Api,
-    signatories: Signatories,
+    signatories: SigningKeys,
     terminated: Terminated,
     /// What signatures have to be for.
     endpoint: Endpoint,
@@ -77,7 +77,7 @@ struct Inner {
 impl Ec2 {
     /// Starts to follow what becomes of instances.
     pub(crate) fn start(api: &Api, config: &Ec2Config, context: &Context) -> Result<Self, ConfigError> {
-        let signatories = Signatories::new(config, context)?;
+        let signatories = SigningKeys::new(config, context)?;
         let terminated = Terminated::default();
         let following = terminated.clone().follow(api.editor.store().clone());
         let stopping = context.tasks.shutdown();
@@ -109,7 +109,7 @@ async fn answer(State(ec2): State<Ec2>, parts: Parts, body: Result<Bytes, BytesR
 }
 
 async fn nothing() -> Response {
-    let fault = Fault::new(Code::NotThere, "Actions are at /, and nothing is elsewhere");
+    let fault = Fault::new(Code::NotThere, "Actions are served only at /");
     let (status, document) = fault.answer(&Uuid::new_v4().to_string());
     told(status, document)
 }
@@ -137,14 +137,14 @@ fn begin(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
         "DeleteTags" => tags::delete(call).boxed(),
         "DeleteVolume" => volumes::delete(call).boxed(),
         "DeregisterImage" => images::deregister(call).boxed(),
-        "DescribeAvailabilityZones" => places::zones(call).boxed(),
+        "DescribeAvailabilityZones" => zones::zones(call).boxed(),
         "DescribeImages" => images::describe(call).boxed(),
         "DescribeInstanceAttribute" => attributes::describe(call).boxed(),
         "DescribeInstanceStatus" => instances::status(call).boxed(),
         "DescribeInstanceTypes" => types::describe(call).boxed(),
         "DescribeInstances" => instances::describe(call).boxed(),
         "DescribeKeyPairs" => key_pairs::describe(call).boxed(),
-        "DescribeRegions" => places::regions(call).boxed(),
+        "DescribeRegions" => zones::regions(call).boxed(),
         "DescribeSecurityGroups" => networks::security_groups(call).boxed(),
         "DescribeSubnets" => networks::subnets(call).boxed(),
         "DescribeTags" => tags::describe(call).boxed(),
@@ -157,11 +157,11 @@ fn begin(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
         "ModifyInstanceAttribute" => attributes::modify(call).boxed(),
         "ModifyNetworkInterfaceAttribute" => attributes::modify_interface(call).boxed(),
         "ModifyVolume" => volumes::modify(call).boxed(),
-        "RebootInstances" => orders::reboot(call).boxed(),
+        "RebootInstances" => instance_actions::reboot(call).boxed(),
         "RunInstances" => run::run(call).boxed(),
-        "StartInstances" => orders::start(call).boxed(),
-        "StopInstances" => orders::stop(call).boxed(),
-        "TerminateInstances" => orders::terminate(call).boxed(),
+        "StartInstances" => instance_actions::start(call).boxed(),
+        "StopInstances" => instance_actions::stop(call).boxed(),
+        "TerminateInstances" => instance_actions::terminate(call).boxed(),
         action => {
             let words = format!("The action {action} is not valid for this web service");
             return Err(Fault::new(Code::InvalidAction, words));

@@ -7,7 +7,8 @@ use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
 use crate::{
-    editor::EditError, holdings::Withheld, hypervisor::Trouble, images::ImageError, volumes::VolumeError,
+    editor::EditError, hypervisor::HypervisorError, images::ImageError, quota::QuotaError,
+    volumes::VolumeError,
 };
 
 /// Whether a change may have been made all the same.
@@ -40,10 +41,10 @@ impl From<EditError> for Status {
             | EditError::Apart { .. }
             | EditError::NotReady { .. }
             | EditError::NotInSnapshot { .. }
-            | EditError::Withheld(Withheld::Closed | Withheld::Going(_) | Withheld::InUse { .. }) => {
+            | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }
-            EditError::NoRoom(_) | EditError::Alone | EditError::Withheld(Withheld::TooMany { .. }) => {
+            EditError::NoRoom(_) | EditError::Alone | EditError::Withheld(QuotaError::TooMany { .. }) => {
                 Code::ResourceExhausted
             }
             EditError::Changed { .. } | EditError::Contended => Code::Aborted,
@@ -63,10 +64,10 @@ impl From<ImageError> for Status {
     }
 }
 
-impl From<Trouble> for Status {
-    fn from(trouble: Trouble) -> Self {
-        let code = if trouble.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable };
-        Self::new(code, chain(&trouble).to_string())
+impl From<HypervisorError> for Status {
+    fn from(problem: HypervisorError) -> Self {
+        let code = if problem.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable };
+        Self::new(code, chain(&problem).to_string())
     }
 }
 

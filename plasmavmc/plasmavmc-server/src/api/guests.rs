@@ -41,10 +41,12 @@ impl Guests for Api {
         let no_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is no id"));
         let port: Uuid = port.parse().map_err(no_id)?;
         // Without a machine, there are no guests here.
-        let Some(keeper) = &self.keeper else { return Ok(Response::new(DescribeGuestResponse::default())) };
-        let plan = keeper.plan();
+        let Some(reconciler) = &self.reconciler else {
+            return Ok(Response::new(DescribeGuestResponse::default()));
+        };
+        let plan = reconciler.plan();
         if plan.version == Version::ABSENT {
-            return Err(Status::unavailable("this machine does not know its instances yet"));
+            return Err(Status::unavailable("this node does not know its instances yet"));
         }
         let guest = plan.instance_at(port).map(|instance| self.told(instance)).transpose()?;
         Ok(Response::new(DescribeGuestResponse { guest }))

@@ -11,15 +11,15 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, failure::may_have_happened, remains, wire};
+use super::{Api, Caller, Place, failure::may_have_happened, image_gc, wire};
 use crate::{
     editor::{Author, CreateImage, DeleteImage, EditError, Stored},
-    holdings::{Held, Quota, gib},
     images::{ImageError, Piece},
     metadata::{
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord},
     },
+    quota::{Quota, QuotaUsage, gib},
     spec::{self, Invalid},
 };
 
@@ -152,14 +152,14 @@ impl Api {
     /// Has the data of an image deleted that has no record.
     pub(super) fn forget_image(&self, id: Uuid) {
         let images = self.images.clone();
-        self.errands.begin("image remains", async move { remains::delete(&images, id).await });
+        self.errands.begin("image remains", async move { image_gc::delete(&images, id).await });
     }
 }
 
 /// How much may be sent of an image: as much as its project may still have. Otherwise, one that never ends would fill the disk here.
 #[derive(Debug)]
 pub(super) struct Allowance {
-    held: Held,
+    held: QuotaUsage,
     sent_bytes: u64,
 }
 
@@ -180,7 +180,8 @@ async fn first(steps: &mut Streaming<ImportImageRequest>) -> Result<ImageSpec, S
     match steps.message().await? {
         Some(ImportImageRequest { step: Some(Step::Spec(spec)) }) => Ok(spec),
         _ => {
-            Err(EditError::from(Invalid::new("spec", "nothing", "what the image is, before its data")).into())
+            Err(EditError::from(Invalid::new("spec", "nothing", "the image's description, before its data"))
+                .into())
         }
     }
 }
@@ -256,7 +257,7 @@ mod tests {
 
     #[test]
     fn image_is_no_larger_than_its_project_may_have() {
-        let mut held = Held::default();
+        let mut held = QuotaUsage::default();
         held.limit(Quota::ImageGib, 1);
         let mut allowance = Allowance { held, sent_bytes: (1 << 30) - 4 };
         let piece = || Piece::Data(Bytes::from_static(b"data"));

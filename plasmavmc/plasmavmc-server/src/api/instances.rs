@@ -18,7 +18,7 @@ use crate::{
     backups::Manifest,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
-        MoveInstance, PowerOrder, Prospect, RestoreSnapshot, SetPower, Stored, UpdateInstance,
+        LaunchPlan, MoveInstance, PowerOrder, RestoreSnapshot, SetPower, Stored, UpdateInstance,
     },
     metadata::{
         keys::Kind,
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// How long a guest may take to switch itself off, unless its owner says otherwise.
-const PATIENCE_S: u32 = 60;
+const TIMEOUT_S: u32 = 60;
 /// So often, another process may take the name first that was found for an instance.
 const NAMES_MAX: u32 = 10;
 
@@ -41,8 +41,8 @@ impl Api {
     ) -> Result<Stored<InstanceRecord>, Status> {
         for _ in 0..NAMES_MAX {
             let name = match self.editor.prospect(&project, &request).await? {
-                Prospect::Made(made) => return self.made(&project, made.instance).await,
-                Prospect::New(name) => name,
+                LaunchPlan::Made(made) => return self.load_instance(&project, made.instance).await,
+                LaunchPlan::New(name) => name,
             };
             let id = Uuid::now_v7();
             let nics = self.ports(&project, (id, &name), &request).await?;
@@ -66,7 +66,7 @@ impl Api {
                 Ok((Created { record, is_new: true, .. }, version)) => {
                     return Ok(Stored { project, id, version, record });
                 }
-                Ok((made, _)) => return self.made(&project, made.instance).await,
+                Ok((made, _)) => return self.load_instance(&project, made.instance).await,
                 Err(EditError::Exists { kind: Kind::Instance, .. }) if request.name.is_empty() => {}
                 Err(error) => return Err(error.into()),
             }
@@ -75,7 +75,7 @@ impl Api {
     }
 
     /// What an earlier request has made.
-    async fn made(&self, project: &str, id: Uuid) -> Result<Stored<InstanceRecord>, Status> {
+    async fn load_instance(&self, project: &str, id: Uuid) -> Result<Stored<InstanceRecord>, Status> {
         Ok(self.editor.get(Kind::Instance, project, id).await?)
     }
 
@@ -95,7 +95,7 @@ impl Api {
     async fn forget_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
         if let Err(status) = self.networks.delete_ports(project, nics).await {
             // A machine finds them later.
-            tracing::warn!(%instance, why = status.message(), "ports of an instance that is not there are left");
+            tracing::warn!(%instance, why = status.message(), "could not remove the ports of a missing instance");
         }
     }
 
@@ -223,7 +223,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let StopInstanceRequest { project, instance, patience_s } = request.into_inner();
-        let order = PowerOrder::Stop { patience_s: patience_s.unwrap_or(PATIENCE_S) };
+        let order = PowerOrder::Stop { patience_s: patience_s.unwrap_or(TIMEOUT_S) };
         self.set_power(&caller, (&project, &instance), order).await
     }
 
@@ -233,7 +233,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let RestartInstanceRequest { project, instance, patience_s } = request.into_inner();
-        let order = PowerOrder::Restart { patience_s: patience_s.unwrap_or(PATIENCE_S) };
+        let order = PowerOrder::Restart { patience_s: patience_s.unwrap_or(TIMEOUT_S) };
         self.set_power(&caller, (&project, &instance), order).await
     }
 
@@ -268,7 +268,7 @@ impl Instances for Api {
         let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
         let machine = Some(machine.as_str()).filter(|machine| !machine.is_empty());
         let change =
-            MoveInstance { id: place.id, machine, mode, patience_s: patience_s.unwrap_or(PATIENCE_S) };
+            MoveInstance { id: place.id, machine, mode, patience_s: patience_s.unwrap_or(TIMEOUT_S) };
         self.order(&caller, place, &change).await
     }
 

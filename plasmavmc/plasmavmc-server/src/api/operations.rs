@@ -21,7 +21,7 @@ use crate::{
     editor::{DeleteInstance, EditError, MoveInstance, PowerOrder, SetPower, Stored},
     metadata::{keys::Kind, records::InstanceRecord},
     spec::{Invalid, quoted},
-    status::{Operation, Order, Outcome, Remedy, Sight},
+    status::{Observation, Operation, Order, Outcome, Remedy},
 };
 
 /// Between two looks at an operation of which nothing is heard: its machine may be gone, or its time over.
@@ -43,7 +43,7 @@ impl Api {
 
     /// Finds an operation by its id, with its instance.
     async fn operation(&self, caller: &Caller, id: &str) -> Result<Watched, Status> {
-        let accepted = "an id as calls answer it that begin an operation";
+        let accepted = "an id returned by a call that starts an operation";
         let operation: Operation =
             id.parse().map_err(|()| EditError::from(Invalid::new("id", quoted(id), accepted)))?;
         let missing = || Status::not_found(format!("there is no operation {id}; its instance may be gone"));
@@ -57,7 +57,10 @@ impl Api {
     }
 
     /// The instance of an operation as it is now, and what its machine says. `None`: it is gone.
-    async fn look(&self, watched: &mut Watched) -> Result<Option<(Stored<InstanceRecord>, Sight)>, Status> {
+    async fn look(
+        &self,
+        watched: &mut Watched,
+    ) -> Result<Option<(Stored<InstanceRecord>, Observation)>, Status> {
         // In this order, or a machine would be ahead of what is wanted.
         let sight = self.guests.sight().await.map_err(EditError::from)?;
         let instance = watched.operation.instance;
@@ -232,7 +235,7 @@ fn shown(
     operation: Operation,
     order: Option<&Order>,
     stored: Stored<InstanceRecord>,
-    sight: &Sight,
+    sight: &Observation,
 ) -> v1::Operation {
     let standing = sight.standing(stored.id, &stored.record);
     let outcome = operation.outcome(order, (&stored.record, &standing), unix_ms());
@@ -244,7 +247,7 @@ fn shown(
         Outcome::Done => (OperationState::Done, 100, String::new(), String::new()),
         Outcome::Failed(why) => (OperationState::Failed, 0, String::new(), why),
         Outcome::Superseded => {
-            let why = format!("something newer is wanted of the instance: {}", stored.record.change);
+            let why = format!("superseded by a newer change to the instance: {}", stored.record.change);
             (OperationState::Superseded, 0, String::new(), why)
         }
     };

@@ -18,7 +18,7 @@ use tonic::{
 };
 
 use super::Api;
-use crate::{editor::EditError, keeper::Keeper};
+use crate::{editor::EditError, reconciler::Reconciler};
 
 /// A machine that is away keeps nobody waiting for longer.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ pub(crate) struct Peers {
 
 /// What a call brings along for another machine.
 #[derive(Debug)]
-pub(super) struct Papers {
+pub(super) struct PeerCredentials {
     token: Option<Token>,
     /// It comes from another machine already, which has taken this one for the one of this name.
     passed_on_to: Option<MetadataValue<Ascii>>,
@@ -56,17 +56,17 @@ impl Peers {
     }
 
     /// The process of a machine, which is called at a URL.
-    pub(super) fn at(&self, machine: &str, api: &str, papers: Papers) -> Result<Peer, Status> {
+    pub(super) fn at(&self, machine: &str, api: &str, papers: PeerCredentials) -> Result<Peer, Status> {
         // A machine that was called by another one calls nobody else: they would never end.
         if papers.passed_on_to.is_some() {
-            return Err(Status::unavailable(format!("this is not machine {machine}; try again")));
+            return Err(Status::unavailable(format!("this is not node {machine}; try again")));
         }
         let credentials = match papers.token {
             Some(token) => ClientTls { identity_pem: None, token: Some(token), ..self.own.clone() },
             None => self.own.clone(),
         };
         let away = |error: ClientError| {
-            Status::unavailable(format!("machine {machine} cannot be called: {}", chain(&error)))
+            Status::unavailable(format!("node {machine} cannot be called: {}", chain(&error)))
         };
         let endpoint = credentials.endpoint(api).map_err(away)?.connect_timeout(CONNECTED_WITHIN);
         let consoles = ConsolesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer())
@@ -83,21 +83,29 @@ pub(super) enum Seat<T> {
 }
 
 impl Api {
-    pub(super) async fn node(&self, machine: &str, papers: Papers) -> Result<Seat<Keeper>, Status> {
-        if let Some(keeper) = self.keeper.as_ref().filter(|keeper| keeper.machine() == machine) {
-            return Ok(Seat::Here(keeper.clone()));
+    pub(super) async fn node(
+        &self,
+        machine: &str,
+        papers: PeerCredentials,
+    ) -> Result<Seat<Reconciler>, Status> {
+        if let Some(reconciler) =
+            self.reconciler.as_ref().filter(|reconciler| reconciler.machine() == machine)
+        {
+            return Ok(Seat::Here(reconciler.clone()));
         }
         let sight = self.guests.sight().await.map_err(EditError::from)?;
         match sight.hosts.get(machine).filter(|_| sight.has(machine)) {
             Some(host) => {
                 self.peers.at(machine, &host.record.api, papers).map(|peer| Seat::There(Box::new(peer)))
             }
-            None => Err(Status::unavailable(format!("machine {machine} is away, and the instance with it"))),
+            None => {
+                Err(Status::unavailable(format!("node {machine} is down, so the instance is unreachable")))
+            }
         }
     }
 }
 
-impl Papers {
+impl PeerCredentials {
     /// Those of a request.
     pub(super) fn of<T>(request: &Request<T>) -> Self {
         let passed_on_to = request.metadata().get(MACHINE).cloned();
@@ -122,7 +130,7 @@ impl Peer {
             // Nobody there has said this.
             Some(_) => {
                 let why = self.credentials.explain(status);
-                Status::unavailable(format!("machine {} does not answer: {why}", self.machine))
+                Status::unavailable(format!("node {} does not answer: {why}", self.machine))
             }
             None => Status::new(status.code(), status.message()),
         }

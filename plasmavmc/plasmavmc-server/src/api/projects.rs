@@ -12,12 +12,12 @@ use uuid::Uuid;
 use super::{Api, Caller};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
-    holdings::{Held, Quota},
+    quota::{Quota, QuotaUsage},
     spec::{Invalid, quoted},
 };
 
 impl Api {
-    fn held(&self, id: String, held: &Held) -> Response<Project> {
+    fn held(&self, id: String, held: &QuotaUsage) -> Response<Project> {
         let stock = |quota: Quota| {
             let (used, limit) = held.of(quota);
             Stock { resource: quota.name().to_owned(), used, limit }

@@ -25,7 +25,7 @@ use tonic::{Code, Request, Status};
 use self::node::{MEMBERS, Node};
 use crate::metadata::{keys, records::GuestState};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MACHINE: &str = "host-1";
 const GIB: u64 = 1 << 30;
 

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{
     Api, Caller,
-    peers::{Papers, Peer, Seat},
+    peers::{Peer, PeerCredentials, Seat},
 };
 use crate::{
     editor::{EditError, Stored},
@@ -78,13 +78,13 @@ impl Transfers for Api {
         &self,
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let wanted = request.into_inner();
         let instance: Stored<InstanceRecord> =
             self.get(&caller, &wanted.project, (Kind::Instance, &wanted.instance)).await?;
         match self.node(&instance.record.machine, papers).await? {
-            Seat::Here(keeper) => Ok(run(|updates| async move {
-                keeper
+            Seat::Here(reconciler) => Ok(run(|updates| async move {
+                reconciler
                     .back_up((&instance.project, instance.id), &wanted.target, None, &progress(updates))
                     .await
             })),
@@ -98,13 +98,15 @@ impl Transfers for Api {
         &self,
         request: Request<ExportVolumeRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let wanted = request.into_inner();
         let volume: Stored<VolumeRecord> =
             self.get(&caller, &wanted.project, (Kind::Volume, &wanted.volume)).await?;
         match self.node(location(&volume.record)?, papers).await? {
-            Seat::Here(keeper) => {
-                Ok(run(|updates| async move { keeper.export(&volume, &updates).await.map(|()| volume.id) }))
+            Seat::Here(reconciler) => {
+                Ok(run(
+                    |updates| async move { reconciler.export(&volume, &updates).await.map(|()| volume.id) },
+                ))
             }
             Seat::There(mut peer) => {
                 forwarded(peer.transfers.export_volume(peer.request(wanted)).await, &peer)
@@ -116,12 +118,12 @@ impl Transfers for Api {
         &self,
         request: Request<CaptureImageRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let wanted = request.into_inner();
         let instance: Stored<InstanceRecord> =
             self.get(&caller, &wanted.project, (Kind::Instance, &wanted.instance)).await?;
         match self.node(&instance.record.machine, papers).await? {
-            Seat::Here(keeper) => {
+            Seat::Here(reconciler) => {
                 let spec =
                     ImageSpec { name: wanted.name, description: wanted.description, ..ImageSpec::default() };
                 self.ensure_is_wanted(&instance.project, &spec).await?;
@@ -131,8 +133,8 @@ impl Transfers for Api {
                     let capture = async move {
                         let report = progress(updates.clone());
                         let record = tokio::select! {
-                            record = keeper.capture(&instance, (id, &spec), &report) => record,
-                            () = updates.closed() => Err(Status::cancelled("nobody waits for the image")),
+                            record = reconciler.capture(&instance, (id, &spec), &report) => record,
+                            () = updates.closed() => Err(Status::cancelled("the image's receiver has stopped")),
                         };
                         api.add_image(
                             (instance.project, caller.author()),
@@ -152,13 +154,13 @@ impl Transfers for Api {
     }
 
     async fn move_volume(&self, request: Request<MoveVolumeRequest>) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (Papers::of(&request), Caller::admit(&request, Action::Write)?);
+        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
         let wanted = request.into_inner();
         let volume: Stored<VolumeRecord> =
             self.get(&caller, &wanted.project, (Kind::Volume, &wanted.volume)).await?;
         match self.node(location(&volume.record)?, papers).await? {
-            Seat::Here(keeper) => Ok(run(|updates| async move {
-                keeper.move_volume(&volume, &wanted.machine, &progress(updates)).await.map(|()| volume.id)
+            Seat::Here(reconciler) => Ok(run(|updates| async move {
+                reconciler.move_volume(&volume, &wanted.machine, &progress(updates)).await.map(|()| volume.id)
             })),
             Seat::There(mut peer) => forwarded(peer.transfers.move_volume(peer.request(wanted)).await, &peer),
         }

@@ -15,11 +15,11 @@ use crate::{
             Power, SnapshotRecord, SnapshotState, TemplateCopy, TemplateRecord, TemplateState, VolumeRecord,
         },
     },
-    status::Standing,
+    status::InstanceStatus,
 };
 
 /// An instance with what it does. The sizes of its disks are in records of their own.
-pub(super) fn instance(stored: Stored<InstanceRecord>, standing: Standing) -> v1::Instance {
+pub(super) fn instance(stored: Stored<InstanceRecord>, standing: InstanceStatus) -> v1::Instance {
     let Stored { project, id, version, record } = stored;
     v1::Instance {
         volumes: record.visible_disks().map(|own| disk(*own, record.devices.get(&own.volume))).collect(),

@@ -43,7 +43,7 @@ impl Ec2Config {
         }
         let is_char = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         if self.region.is_empty() || !self.region.bytes().all(is_char) {
-            let accepted = "small letters, digits and '-', such as us-east-1";
+            let accepted = "lowercase letters, digits and '-', such as us-east-1";
             return Err(ConfigError::invalid("ec2.region", format!("{:?}", self.region), accepted));
         }
         check_url("ec2.storage_api", &self.storage_api)

@@ -74,7 +74,7 @@ impl Files {
             }
             let losing: Vec<_> = covering(file).filter(|_| file.is_deleted).collect();
             for hold in losing {
-                tracing::warn!(backup = hold.name, volume = %file.id, "a deleted volume gives way; its backup is now incomplete");
+                tracing::warn!(backup = hold.name, volume = %file.id, "a deleted volume was purged to free space; its backup is now incomplete");
                 self.holds().mark_incomplete(&hold.name).await.map_err(EditError::from)?;
             }
             self.volumes.purge(file)?;

@@ -8,7 +8,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use uuid::Uuid;
 
-use super::{Copies, Ways};
+use super::{Copies, Tunnels};
 use crate::{
     editor::Stored,
     metadata::{keys::Kind, records::VolumeRecord},
@@ -24,7 +24,7 @@ impl Copies {
     /// Sends a volume's snapshots to its twin, and with `is_whole` its present content.
     pub(crate) async fn send(
         &self,
-        ways: &Ways,
+        ways: &Tunnels,
         (id, twin): (Uuid, &str),
         is_whole: bool,
         progress: Progress<'_>,

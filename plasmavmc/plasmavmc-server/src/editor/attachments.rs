@@ -2,13 +2,13 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, draft::Draft, hardware::check_devices};
+use super::{Change, EditError, disks::apart, hardware::check_devices, transaction::Transaction};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::Kind,
         records::{DiskRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
+    quota::gib,
     spec::{self, DISKS_MAX, Invalid, quoted},
 };
 
@@ -24,18 +24,18 @@ pub(crate) struct AttachVolume {
 impl Change for AttachVolume {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, volume, .. } = *self;
-        let (version, mut record) = draft.instance(id).await?;
+        let (version, mut record) = transaction.instance(id).await?;
         if record.disks.iter().any(|disk| disk.volume == volume) {
             return Ok(record);
         }
-        draft.ensure_disks_can_change(id, &record).await?;
+        transaction.ensure_disks_can_change(id, &record).await?;
         if record.visible_disks().count() >= DISKS_MAX {
             let found = format!("one with {DISKS_MAX} volumes");
             return Err(Invalid::new("instance", found, "one with fewer").into());
         }
-        let given = draft.give(volume, id).await?;
+        let given = transaction.give(volume, id).await?;
         match &given.machine {
             Some(machine) if *machine != record.machine => {
                 return Err(apart(volume, machine, &record.machine));
@@ -45,7 +45,7 @@ impl Change for AttachVolume {
                 let take = |reserved: &mut ReservedRecord| {
                     reserved.volumes.insert(volume, gib(given.size_bytes));
                 };
-                draft.reserve(&record.machine, take).await?;
+                transaction.reserve(&record.machine, take).await?;
             }
         }
         record.disks.push(DiskRecord { volume, ends_with_instance: false });
@@ -61,7 +61,7 @@ impl Change for AttachVolume {
         if !self.device.is_empty() {
             record.devices.insert(volume, spec::text("device", &self.device)?);
         }
-        draft.order(id, version, record, "attach")
+        transaction.order(id, version, record, "attach")
     }
 }
 
@@ -75,12 +75,12 @@ pub(crate) struct DetachVolume {
 impl Change for DetachVolume {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, volume } = *self;
-        let (version, mut record) = draft.instance(id).await?;
-        draft.ensure_disks_can_change(id, &record).await?;
+        let (version, mut record) = transaction.instance(id).await?;
+        transaction.ensure_disks_can_change(id, &record).await?;
         if record.detaching.contains(&volume) {
-            return draft.order(id, version, record, "detach");
+            return transaction.order(id, version, record, "detach");
         }
         let is_it = |disk: &DiskRecord| disk.volume == volume;
         let index = record.disks.iter().position(is_it).ok_or(EditError::NotAttached { volume })?;
@@ -91,12 +91,12 @@ impl Change for DetachVolume {
         {
             return Err(EditError::BootsFrom { volume });
         }
-        if draft.is_upgraded(&record.machine) {
+        if transaction.is_upgraded(&record.machine) {
             record.detaching.insert(volume);
         } else {
-            draft.free_volume(volume, &mut record).await?;
+            transaction.free_volume(volume, &mut record).await?;
         }
-        draft.order(id, version, record, "detach")
+        transaction.order(id, version, record, "detach")
     }
 }
 
@@ -110,17 +110,17 @@ pub(crate) struct ReleaseVolume {
 impl Change for ReleaseVolume {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, mut record) = draft.instance(self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record) = transaction.instance(self.id).await?;
         if !record.detaching.remove(&self.volume) {
             return Ok(());
         }
-        draft.free_volume(self.volume, &mut record).await?;
-        draft.replace((Kind::Instance, self.id), version, &record)
+        transaction.free_volume(self.volume, &mut record).await?;
+        transaction.replace((Kind::Instance, self.id), version, &record)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Makes a volume available to other instances.
     pub(super) async fn free_volume(
         &mut self,
@@ -163,9 +163,9 @@ pub(crate) struct PutVolume {
 impl Change for PutVolume {
     type Made = VolumeRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<VolumeRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
         let (id, machine) = (self.id, &self.machine);
-        let (version, record): (_, VolumeRecord) = draft.object(Kind::Volume, id).await?;
+        let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         match &record.machine {
             Some(known) if known == machine => return Ok(record),
             Some(other) => return Err(apart(id, other, machine)),
@@ -173,12 +173,12 @@ impl Change for PutVolume {
         }
         // Without an instance, it has no room there: it was detached meanwhile.
         let instance = record.instance.ok_or(EditError::NotAttached { volume: id })?;
-        let (_, instance): (_, InstanceRecord) = draft.object(Kind::Instance, instance).await?;
+        let (_, instance): (_, InstanceRecord) = transaction.object(Kind::Instance, instance).await?;
         if instance.machine != *machine {
             return Err(apart(id, machine, &instance.machine));
         }
         let record = VolumeRecord { machine: Some(machine.clone()), ..record };
-        draft.replace((Kind::Volume, id), version, &record)?;
+        transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, draft::Draft};
+use super::{Change, EditError, disks::apart, transaction::Transaction};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::Kind,
         records::{ReservedRecord, VolumeRecord},
     },
+    quota::gib,
 };
 
 /// Finds a machine for the copy of a volume, unless it has one that lives.
@@ -27,11 +27,11 @@ pub(crate) struct PlaceCopy<'a> {
 impl Change for PlaceCopy<'_> {
     type Made = VolumeRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<VolumeRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
         let Self { id, machine, near } = *self;
-        let (version, record): (_, VolumeRecord) = draft.object(Kind::Volume, id).await?;
+        let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         ensure_is_at(id, &record, machine)?;
-        let hosts = draft.hosts.all().await?;
+        let hosts = transaction.hosts.all().await?;
         let lives = |name: &str| hosts.get(name).is_some_and(|host| !host.is_dead);
         let is_well = |twin: &String| lives(twin) && near.is_none_or(|near| near == twin || !lives(near));
         if record.twin.as_ref().is_some_and(is_well) {
@@ -45,13 +45,13 @@ impl Change for PlaceCopy<'_> {
         let away = others.iter().filter(is_away).cloned().collect();
         let near = near.filter(|near| lives(near)).map(str::to_owned).into_iter().collect();
         let wishes: [BTreeSet<String>; 3] = [near, away, others];
-        let twin = draft.room_for_copy(id, gib(record.size_bytes), &wishes).await?;
+        let twin = transaction.room_for_copy(id, gib(record.size_bytes), &wishes).await?;
         if let Some(before) = record.twin.as_ref().filter(|before| **before != twin) {
-            draft.free([(before.clone(), vec![id])].into(), None).await?;
-            draft.order_deletion(id, before).await?;
+            transaction.free([(before.clone(), vec![id])].into(), None).await?;
+            transaction.order_deletion(id, before).await?;
         }
         let record = VolumeRecord { twin: Some(twin), copies: BTreeSet::new(), ..record };
-        draft.replace((Kind::Volume, id), version, &record)?;
+        transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }
 }
@@ -67,9 +67,9 @@ pub(crate) struct CountCopy<'a> {
 impl Change for CountCopy<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self { id, machine, copy } = *self;
-        let (version, record): (_, VolumeRecord) = draft.object(Kind::Volume, id).await?;
+        let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         ensure_is_at(id, &record, machine)?;
         if let Some(copy) = copy.filter(|copy| record.twin.as_deref() != Some(*copy)) {
             return Err(apart(id, record.twin.as_deref().unwrap_or(machine), copy));
@@ -78,7 +78,7 @@ impl Change for CountCopy<'_> {
         if copies == record.copies {
             return Ok(());
         }
-        draft.replace((Kind::Volume, id), version, &VolumeRecord { copies, ..record })
+        transaction.replace((Kind::Volume, id), version, &VolumeRecord { copies, ..record })
     }
 }
 
@@ -89,7 +89,7 @@ pub(super) fn ensure_is_at(id: Uuid, record: &VolumeRecord, machine: &str) -> Re
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Takes room at a machine of the first of these sets that has one.
     pub(super) async fn room_for_copy(
         &mut self,
@@ -100,7 +100,7 @@ impl Draft<'_, '_> {
         let mut refused = None;
         for among in wishes.iter().filter(|among| !among.is_empty()) {
             let resources = Resources { disk_gib, ..Resources::default() };
-            let wish = Wish { resources, among: Some(among), ..Wish::default() };
+            let wish = PlacementRequest { resources, among: Some(among), ..PlacementRequest::default() };
             let take = |reserved: &mut ReservedRecord| {
                 reserved.volumes.insert(id, disk_gib);
             };

@@ -6,15 +6,15 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::{CreateInstanceRequest, create_instance_request::Source};
 use uuid::Uuid;
 
-use super::{EditError, draft::Draft};
+use super::{EditError, transaction::Transaction};
 use crate::{
     backups::Manifest,
-    holdings::{Quota, gib},
     metadata::{
         backups::BackupDisk,
         keys::{self, Kind},
         records::{DeletionRecord, DiskRecord, Format, HostRecord, ImageRecord, VolumeRecord},
     },
+    quota::{Quota, gib},
     spec::{self, Invalid, quoted},
 };
 
@@ -67,7 +67,7 @@ pub(super) fn apart(volume: Uuid, machine: &str, other: &str) -> EditError {
     EditError::Apart { volume, machine: machine.to_owned(), other: other.to_owned() }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Puts the disks of a new instance together: the one that it boots from is made of its image, the others are there.
     pub(super) async fn disks(
         &mut self,

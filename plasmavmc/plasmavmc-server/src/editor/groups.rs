@@ -4,10 +4,10 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::CreateGroupRequest;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    holdings::Quota,
     metadata::{keys::Kind, records::GroupRecord},
+    quota::Quota,
     spec,
 };
 
@@ -20,12 +20,12 @@ pub(crate) struct CreateGroup<'a> {
 impl Change for CreateGroup<'_> {
     type Made = (Uuid, GroupRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = GroupRecord { stamp: draft.stamp(), ..spec::group(self.request)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let record = GroupRecord { stamp: transaction.stamp(), ..spec::group(self.request)? };
         let id = Uuid::now_v7();
-        draft.held.gain(Quota::Groups, 1)?;
-        draft.rename(Kind::Group, id, "", &record.name).await?;
-        draft.add(Kind::Group, id, &record)?;
+        transaction.held.gain(Quota::Groups, 1)?;
+        transaction.rename(Kind::Group, id, "", &record.name).await?;
+        transaction.add(Kind::Group, id, &record)?;
         Ok((id, record))
     }
 }
@@ -39,16 +39,16 @@ pub(crate) struct DeleteGroup {
 impl Change for DeleteGroup {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, GroupRecord) = draft.object(Kind::Group, self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, GroupRecord) = transaction.object(Kind::Group, self.id).await?;
         if let Some(instance) = record.members.keys().next() {
             return Err(EditError::in_use(Kind::Group, "instance", instance));
         }
-        draft.remove_group(self.id, (version, &record)).await
+        transaction.remove_group(self.id, (version, &record)).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     pub(super) async fn remove_group(
         &mut self,
         id: Uuid,

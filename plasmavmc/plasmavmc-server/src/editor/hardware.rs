@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use plasmavmc_proto::v1::UpdateInstanceRequest;
 use uuid::Uuid;
 
-use super::{EditError, attachments::ensure_stays, disks::Disks, draft::Draft};
+use super::{EditError, attachments::ensure_stays, disks::Disks, transaction::Transaction};
 use crate::{
     hardware::{Firmware, Hardware, SATA_DISKS_MAX, UEFI_VARIABLES_BYTES, shared_features},
     metadata::{
@@ -15,7 +15,7 @@ use crate::{
     spec::{self, Invalid, quoted},
 };
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Gives the default CPU what all nodes have now.
     pub(super) async fn with_cpu_features(&self, hardware: Hardware) -> Result<Hardware, EditError> {
         let hosts = self.hosts.all().await?;

@@ -25,7 +25,7 @@ const NAME: &str = "Name";
 
 /// What is to be done for a request, before there are ports.
 #[derive(Debug)]
-pub(crate) enum Prospect {
+pub(crate) enum LaunchPlan {
     /// Nothing: it came before, and this is what it has made.
     Made(Box<Created>),
     /// An instance of this name is created.
@@ -81,18 +81,18 @@ impl Editor {
         &self,
         project: &str,
         request: &CreateInstanceRequest,
-    ) -> Result<Prospect, EditError> {
+    ) -> Result<LaunchPlan, EditError> {
         if let Some(made) = made_before(self.store(), project, request).await? {
-            return Ok(Prospect::Made(Box::new(made)));
+            return Ok(LaunchPlan::Made(Box::new(made)));
         }
         let name = spec::new_instance(request, None)?.name;
         if !name.is_empty() {
-            return Ok(Prospect::New(HostName { name, promise: None }));
+            return Ok(LaunchPlan::New(HostName { name, promise: None }));
         }
         let made_of = self.made_of(project, request).await?;
         // In EC2's API, an instance has no other name than this tag.
         let stem = stem(request.tags.get(NAME).unwrap_or(&made_of));
-        self.number(project, &stem).await.map(Prospect::New)
+        self.number(project, &stem).await.map(LaunchPlan::New)
     }
 
     /// The name of what an instance is made of.

@@ -9,13 +9,13 @@ use metadata_store::{MetadataStore as _, Version};
 use plasmavmc_proto::v1::ImageSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, read::home};
+use super::{Change, EditError, read::home, transaction::Transaction};
 use crate::{
-    holdings::{Quota, gib},
     metadata::{
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord, UseRecord},
     },
+    quota::{Quota, gib},
     spec,
 };
 
@@ -29,16 +29,16 @@ pub(crate) struct CreateImage {
 impl Change for CreateImage {
     type Made = ImageRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<ImageRecord, EditError> {
-        let (id, record) = (self.id, ImageRecord { stamp: draft.stamp(), ..self.record.clone() });
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<ImageRecord, EditError> {
+        let (id, record) = (self.id, ImageRecord { stamp: transaction.stamp(), ..self.record.clone() });
         spec::image(&said(&record))?;
-        draft.held.gain(Quota::Images, 1)?;
-        draft.held.gain(Quota::ImageGib, gib(record.stored_bytes))?;
-        draft.rename(Kind::Image, id, "", &record.name).await?;
-        draft.add(Kind::Image, id, &record)?;
+        transaction.held.gain(Quota::Images, 1)?;
+        transaction.held.gain(Quota::ImageGib, gib(record.stored_bytes))?;
+        transaction.rename(Kind::Image, id, "", &record.name).await?;
+        transaction.add(Kind::Image, id, &record)?;
         if record.is_public {
-            let owner = OwnerRecord { project: draft.project.to_owned(), id };
-            draft.records.put_along(keys::public(&record.name, id), &owner)?;
+            let owner = OwnerRecord { project: transaction.project.to_owned(), id };
+            transaction.records.put_along(keys::public(&record.name, id), &owner)?;
         }
         Ok(record)
     }
@@ -66,31 +66,32 @@ pub(crate) struct DeleteImage {
 impl Change for DeleteImage {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
-        let (version, record): (_, ImageRecord) = draft.expected(Kind::Image, id, self.expected).await?;
+        let (version, record): (_, ImageRecord) =
+            transaction.expected(Kind::Image, id, self.expected).await?;
         if record.is_gone {
             return Err(EditError::Missing { kind: Kind::Image, named: id.to_string() });
         }
-        draft.held.lose(Quota::Images, 1);
-        draft.held.lose(Quota::ImageGib, gib(record.stored_bytes));
-        draft.rename(Kind::Image, id, &record.name, "").await?;
+        transaction.held.lose(Quota::Images, 1);
+        transaction.held.lose(Quota::ImageGib, gib(record.stored_bytes));
+        transaction.rename(Kind::Image, id, &record.name, "").await?;
         if record.is_public {
-            draft.records.delete_along(keys::public(&record.name, id));
+            transaction.records.delete_along(keys::public(&record.name, id));
         }
-        let uses = draft.records.store().scan(&keys::uses(id), 1, None).await?;
+        let uses = transaction.records.store().scan(&keys::uses(id), 1, None).await?;
         if let Some(user) = uses.records.into_iter().next() {
             // When that goes, the record is looked at again.
-            draft.records.keep(user.key, user.version);
-            return draft.replace((Kind::Image, id), version, &ImageRecord { is_gone: true, ..record });
+            transaction.records.keep(user.key, user.version);
+            return transaction.replace((Kind::Image, id), version, &ImageRecord { is_gone: true, ..record });
         }
-        draft.records.keep_empty(keys::uses(id));
-        draft.remove(Kind::Image, id, version);
+        transaction.records.keep_empty(keys::uses(id));
+        transaction.remove(Kind::Image, id, version);
         Ok(())
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Notes that something is made of an image, which was read by this change.
     pub(super) fn bind(&mut self, image: Uuid, user: Uuid) -> Result<(), EditError> {
         Ok(self.records.put_along(keys::used_by(image, user), &UseRecord {})?)

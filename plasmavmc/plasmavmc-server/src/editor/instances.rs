@@ -4,22 +4,21 @@ use std::collections::BTreeMap;
 
 use metadata_store::Version;
 use photon_records::unix_ms;
-use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest, create_instance_request::Source};
 use uuid::Uuid;
 
 use super::{
     Change, EditError,
     disks::Disks,
-    draft::{Draft, expect},
     hardware::{check_devices, check_node},
     requests::made_before,
     templates::Origin,
+    transaction::{Transaction, expect},
 };
 use crate::{
     backups::Manifest,
     hardware::Hardware,
-    holdings::Quota,
     metadata::{
         keys::{self, Kind},
         records::{
@@ -27,6 +26,7 @@ use crate::{
             KeyPairRecord, NicRecord, ReservedRecord, TemplateRecord,
         },
     },
+    quota::Quota,
     spec::{self, Invalid},
 };
 
@@ -55,23 +55,23 @@ pub(crate) struct Created {
 impl Change for CreateInstance<'_> {
     type Made = Created;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Created, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Created, EditError> {
         let Self { id, request, backup, .. } = *self;
-        if let Some(made) = made_before(draft.records.store(), draft.project, request).await? {
+        if let Some(made) = made_before(transaction.records.store(), transaction.project, request).await? {
             return Ok(made);
         }
-        let Origin { mut new, image, template } = draft.origin(request).await?;
+        let Origin { mut new, image, template } = transaction.origin(request).await?;
         let name = spec::host_name(self.host_name)?;
-        let mut keys = draft.keys(&request.key_pairs).await?;
+        let mut keys = transaction.keys(&request.key_pairs).await?;
         keys.extend(new.first_boot.keys.clone());
-        let mut disks = draft.disks(id, request, image.as_ref(), backup).await?;
+        let mut disks = transaction.disks(id, request, image.as_ref(), backup).await?;
         if template.is_none() {
             let before =
                 backup.map(|manifest| Hardware { firmware_volume: None, ..manifest.hardware.clone() });
-            let mut hardware = draft
+            let mut hardware = transaction
                 .with_cpu_features(spec::hardware(request.hardware.as_ref(), before.unwrap_or_default())?)
                 .await?;
-            draft.add_firmware_volume(id, &mut hardware, &mut disks).await?;
+            transaction.add_firmware_volume(id, &mut hardware, &mut disks).await?;
             new.hardware = Some(hardware);
         }
         let cdrom = match image.as_ref().filter(|(_, record)| record.format == Format::Iso) {
@@ -83,14 +83,14 @@ impl Change for CreateInstance<'_> {
             Some((image, _)) => image.to_string(),
             None => request.cdrom.clone(),
         };
-        draft.insert_cdrom(id, &mut new, &cdrom).await?;
-        draft.held.gain(Quota::Instances, 1)?;
-        draft.held.gain(Quota::Cpus, new.cpus.into())?;
-        draft.held.gain(Quota::MemoryMib, new.memory_mib.into())?;
-        draft.rename(Kind::Instance, id, "", &name).await?;
-        let (machine, group) = draft.place((id, &new), request, &disks, template.as_ref()).await?;
+        transaction.insert_cdrom(id, &mut new, &cdrom).await?;
+        transaction.held.gain(Quota::Instances, 1)?;
+        transaction.held.gain(Quota::Cpus, new.cpus.into())?;
+        transaction.held.gain(Quota::MemoryMib, new.memory_mib.into())?;
+        transaction.rename(Kind::Instance, id, "", &name).await?;
+        let (machine, group) = transaction.place((id, &new), request, &disks, template.as_ref()).await?;
         if let Some((image, _)) = image.as_ref().filter(|(_, record)| record.disk_bytes == 0) {
-            draft.bind(*image, id)?;
+            transaction.bind(*image, id)?;
         }
         let record = InstanceRecord {
             first_boot: FirstBootRecord { host_name: name.clone(), keys, ..new.first_boot },
@@ -103,18 +103,18 @@ impl Change for CreateInstance<'_> {
             generation: 1,
             change: "create".to_owned(),
             changed_unix_ms: unix_ms(),
-            token: draft.note_request(id, request)?,
-            stamp: draft.stamp(),
+            token: transaction.note_request(id, request)?,
+            stamp: transaction.stamp(),
             ..new
         };
         check_devices(&record)?;
-        if (backup.is_some() || record.cdrom.is_some()) && !draft.is_upgraded(&record.machine) {
+        if (backup.is_some() || record.cdrom.is_some()) && !transaction.is_upgraded(&record.machine) {
             return Err(EditError::Unsupported {
                 machine: record.machine,
                 why: "it runs an older release".to_owned(),
             });
         }
-        draft.add(Kind::Instance, id, &record)?;
+        transaction.add(Kind::Instance, id, &record)?;
         Ok(Created { instance: id, record, is_new: true })
     }
 }
@@ -130,12 +130,12 @@ pub(crate) struct UpdateInstance<'a> {
 impl Change for UpdateInstance<'_> {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, request } = *self;
-        let (version, before) = draft.instance(id).await?;
+        let (version, before) = transaction.instance(id).await?;
         expect(Version(request.expected_version), version)?;
         let image = match before.image.filter(|_| request.memory_mib.is_some()) {
-            Some(image) => match draft.image(image).await {
+            Some(image) => match transaction.image(image).await {
                 // Its instances go on without it.
                 Err(EditError::Missing { .. }) => None,
                 found => Some(found?),
@@ -143,30 +143,30 @@ impl Change for UpdateInstance<'_> {
             None => None,
         };
         let mut record = spec::instance(request, before.clone(), image.as_ref())?;
-        draft.update_hardware(id, &mut record, request).await?;
+        transaction.update_hardware(id, &mut record, request).await?;
         if (record.cpus < before.cpus || record.memory_mib < before.memory_mib)
-            && !draft.is_off(id, &before).await?
+            && !transaction.is_off(id, &before).await?
         {
             return Err(EditError::Runs);
         }
-        draft.exchange(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
-        draft.exchange(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
+        transaction.exchange(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
+        transaction.exchange(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
         let own = size(&record);
         if own != size(&before) {
             let take = |reserved: &mut ReservedRecord| {
                 reserved.instances.insert(id, own);
             };
-            draft.reserve(&record.machine, take).await?;
+            transaction.reserve(&record.machine, take).await?;
             if let Some(destination) = &record.destination {
-                draft.reserve(destination, take).await?;
+                transaction.reserve(destination, take).await?;
             }
         }
-        draft.rename(Kind::Instance, id, &before.name, &record.name).await?;
+        transaction.rename(Kind::Instance, id, &before.name, &record.name).await?;
         if record.cdrom != before.cdrom {
-            return draft.order(id, version, record, "change the CD");
+            return transaction.order(id, version, record, "change the CD");
         }
-        let record = InstanceRecord { stamp: draft.restamp(&before.stamp), ..record };
-        draft.replace((Kind::Instance, id), version, &record)?;
+        let record = InstanceRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        transaction.replace((Kind::Instance, id), version, &record)?;
         Ok(record)
     }
 }
@@ -181,7 +181,7 @@ fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The image that an instance boots; `None`: it boots from a volume, or goes on from a template.
     pub(super) async fn source(
         &mut self,
@@ -235,7 +235,7 @@ impl Draft<'_, '_> {
         let (own, disk_gib) = (size(record), disks.new_gib.values().sum());
         let machine = disks.machine(given(&request.machine))?;
         let suitable = self.suitable_nodes(machine, |host| check_node(record, host)).await?;
-        let wish = Wish {
+        let wish = PlacementRequest {
             resources: Resources { disk_gib, ..own },
             machine,
             among: suitable.as_ref(),

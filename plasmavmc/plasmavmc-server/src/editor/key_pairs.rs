@@ -4,10 +4,10 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::ImportKeyPairRequest;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    holdings::Quota,
     metadata::{keys::Kind, records::KeyPairRecord},
+    quota::Quota,
     spec,
 };
 
@@ -20,12 +20,12 @@ pub(crate) struct CreateKeyPair<'a> {
 impl Change for CreateKeyPair<'_> {
     type Made = (Uuid, KeyPairRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = KeyPairRecord { stamp: draft.stamp(), ..spec::key_pair(self.request)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let record = KeyPairRecord { stamp: transaction.stamp(), ..spec::key_pair(self.request)? };
         let id = Uuid::now_v7();
-        draft.held.gain(Quota::KeyPairs, 1)?;
-        draft.rename(Kind::KeyPair, id, "", &record.name).await?;
-        draft.add(Kind::KeyPair, id, &record)?;
+        transaction.held.gain(Quota::KeyPairs, 1)?;
+        transaction.rename(Kind::KeyPair, id, "", &record.name).await?;
+        transaction.add(Kind::KeyPair, id, &record)?;
         Ok((id, record))
     }
 }
@@ -39,13 +39,13 @@ pub(crate) struct DeleteKeyPair {
 impl Change for DeleteKeyPair {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, KeyPairRecord) = draft.object(Kind::KeyPair, self.id).await?;
-        draft.remove_key_pair(self.id, (version, &record)).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, KeyPairRecord) = transaction.object(Kind::KeyPair, self.id).await?;
+        transaction.remove_key_pair(self.id, (version, &record)).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     pub(super) async fn remove_key_pair(
         &mut self,
         id: Uuid,

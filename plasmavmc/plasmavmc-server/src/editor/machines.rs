@@ -2,7 +2,7 @@
 
 use metadata_store::Version;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::metadata::{
     keys,
     records::{CordonRecord, HostRecord, ReservedRecord},
@@ -18,14 +18,16 @@ pub(crate) struct CordonMachine {
 impl Change for CordonMachine {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (host, _) = draft.host(&self.machine).await?;
-        draft.records.keep(keys::host(&self.machine), host);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (host, _) = transaction.host(&self.machine).await?;
+        transaction.records.keep(keys::host(&self.machine), host);
         let key = keys::cordon(&self.machine);
-        let cordon = draft.records.read::<CordonRecord>(&key).await?;
+        let cordon = transaction.records.read::<CordonRecord>(&key).await?;
         match (cordon, self.is_cancelled) {
-            (Some((version, _)), true) => draft.records.delete(key, version),
-            (None, false) => draft.records.create(key, &CordonRecord { by: draft.stamp().updated_by })?,
+            (Some((version, _)), true) => transaction.records.delete(key, version),
+            (None, false) => {
+                transaction.records.create(key, &CordonRecord { by: transaction.stamp().updated_by })?
+            }
             (Some(_), false) | (None, true) => {}
         }
         Ok(())
@@ -45,39 +47,39 @@ impl Change for RemoveMachine {
     /// Whether nothing is left. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let machine = &self.machine;
-        let (host, _) = draft.host(machine).await?;
+        let (host, _) = transaction.host(machine).await?;
         let reserved = keys::reserved(machine);
-        let found = draft.records.read::<ReservedRecord>(&reserved).await?;
+        let found = transaction.records.read::<ReservedRecord>(&reserved).await?;
         let (version, record) = found.unwrap_or_default();
         if !record.instances.is_empty() {
             return Err(EditError::MachineInUse { machine: machine.clone(), count: record.instances.len() });
         }
         // Of instances that are elsewhere by now, and what it was to delete.
-        let mut left = draft.records.keys_under(&keys::guests(machine)).await?;
-        left.extend(draft.records.keys_under(&keys::deletions(machine)).await?);
+        let mut left = transaction.records.keys_under(&keys::guests(machine)).await?;
+        left.extend(transaction.records.keys_under(&keys::deletions(machine)).await?);
         let is_last = left.len() <= LEFT_MAX;
         left.truncate(LEFT_MAX);
-        left.into_iter().for_each(|key| draft.records.delete_along(key));
+        left.into_iter().for_each(|key| transaction.records.delete_along(key));
         if !is_last {
-            draft.records.keep(reserved, version);
+            transaction.records.keep(reserved, version);
             return Ok(false);
         }
         match record.volumes.is_empty() {
-            true => draft.records.delete(reserved, version),
+            true => transaction.records.delete(reserved, version),
             // If the machine comes back, so do volumes that no instance has, and they take their room.
-            false => draft.records.keep(reserved, version),
+            false => transaction.records.keep(reserved, version),
         }
-        draft.records.delete(keys::host(machine), host);
+        transaction.records.delete(keys::host(machine), host);
         for key in [keys::cordon(machine), keys::machine(machine), keys::orphans(machine)] {
-            draft.records.delete_along(key);
+            transaction.records.delete_along(key);
         }
         Ok(true)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The record of a machine.
     async fn host(&mut self, machine: &str) -> Result<(Version, HostRecord), EditError> {
         let found = self.records.read(&keys::host(machine)).await?;

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::Version;
-use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, draft::Draft, hardware::check_node, instances::size};
+use super::{
+    Change, EditError, disks::apart, hardware::check_node, instances::size, transaction::Transaction,
+};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::Kind,
         records::{
@@ -19,6 +20,7 @@ use crate::{
             VolumeRecord,
         },
     },
+    quota::gib,
     spec,
 };
 
@@ -39,27 +41,32 @@ pub(crate) struct MoveInstance<'a> {
 impl Change for MoveInstance<'_> {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, machine, patience_s, mode } = *self;
         let patience_s = spec::patience(patience_s)?;
-        let (version, record) = draft.instance(id).await?;
+        let (version, record) = transaction.instance(id).await?;
         let goes_to = record.destination.as_deref();
         let is_so = match machine {
             Some(machine) => goes_to.unwrap_or(&record.machine) == machine,
             None => goes_to.is_some(),
         };
-        let source = draft.hosts.get(&record.machine).map(|host| host.record).unwrap_or_default();
+        let source = transaction.hosts.get(&record.machine).map(|host| host.record).unwrap_or_default();
         if is_so {
             let Some(destination) = goes_to.filter(|_| mode != MoveMode::Unspecified) else {
                 return Ok(record);
             };
-            let live_move = draft.live_move(&record, &source, destination, mode)?;
+            let live_move = transaction.live_move(&record, &source, destination, mode)?;
             if live_move == record.live_move {
                 return Ok(record);
             }
-            return draft.order(id, version, InstanceRecord { live_move, patience_s, ..record }, "move");
+            return transaction.order(
+                id,
+                version,
+                InstanceRecord { live_move, patience_s, ..record },
+                "move",
+            );
         }
-        let snapshots = draft.snapshots_of(id).await?;
+        let snapshots = transaction.snapshots_of(id).await?;
         if let Some(snapshot) = snapshots.first().filter(|_| source.capabilities.is_none()) {
             return Err(EditError::in_use(Kind::Instance, "snapshot", snapshot.id));
         }
@@ -76,8 +83,8 @@ impl Change for MoveInstance<'_> {
                 "the guest has not released a volume that is being detached",
             ));
         }
-        draft.keep_project();
-        let volumes = draft.volumes(&record).await?;
+        transaction.keep_project();
+        let volumes = transaction.volumes(&record).await?;
         let (mut destination, mut live_move) = (None, None);
         if machine != Some(&record.machine) {
             let can_start = |host: &HostRecord| match host.capabilities {
@@ -88,16 +95,21 @@ impl Change for MoveInstance<'_> {
             };
             let can_continue =
                 |host: &HostRecord| can_start(host).and_then(|()| check_live(&record, &source, host));
-            let mut preferences = vec![draft.suitable_nodes(machine, can_start).await?];
-            if let Ok(Some(better)) = draft.suitable_nodes(machine, can_continue).await {
+            let mut preferences = vec![transaction.suitable_nodes(machine, can_start).await?];
+            if let Ok(Some(better)) = transaction.suitable_nodes(machine, can_continue).await {
                 preferences.insert(0, Some(better));
             }
-            let chosen =
-                destination.insert(draft.destination((id, &record), &volumes, machine, &preferences).await?);
-            live_move = draft.live_move(&record, &source, chosen, mode)?;
+            let chosen = destination
+                .insert(transaction.destination((id, &record), &volumes, machine, &preferences).await?);
+            live_move = transaction.live_move(&record, &source, chosen, mode)?;
         }
-        draft.change_destination((id, &record), volumes, destination.as_ref()).await?;
-        draft.order(id, version, InstanceRecord { destination, live_move, patience_s, ..record }, "move")
+        transaction.change_destination((id, &record), volumes, destination.as_ref()).await?;
+        transaction.order(
+            id,
+            version,
+            InstanceRecord { destination, live_move, patience_s, ..record },
+            "move",
+        )
     }
 }
 
@@ -129,9 +141,9 @@ pub(crate) struct ArriveInstance<'a> {
 impl Change for ArriveInstance<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self { id, machine, is_clean, generation, migration } = *self;
-        let (version, record) = draft.instance(id).await?;
+        let (version, record) = transaction.instance(id).await?;
         let Some(destination) = record
             .destination
             .clone()
@@ -141,7 +153,7 @@ impl Change for ArriveInstance<'_> {
             return Ok(());
         };
         let mut left = Vec::new();
-        for (volume, version, before) in draft.volumes(&record).await? {
+        for (volume, version, before) in transaction.volumes(&record).await? {
             if before.machine.is_none() {
                 left.push(volume);
                 continue;
@@ -154,14 +166,14 @@ impl Change for ArriveInstance<'_> {
             let copies = twin.iter().filter(|_| is_clean).cloned().collect();
             if twin.is_none() {
                 left.push(volume);
-                draft.order_deletion(volume, machine).await?;
+                transaction.order_deletion(volume, machine).await?;
             }
             let now = VolumeRecord { machine: Some(destination.clone()), twin, copies, ..before };
-            draft.replace((Kind::Volume, volume), version, &now)?;
+            transaction.replace((Kind::Volume, volume), version, &now)?;
         }
-        draft.free([(machine.to_owned(), left)].into(), Some(id)).await?;
-        draft.watch_if(record.is_leased, &destination).await?;
-        draft.tell_group((id, &record), &destination).await?;
+        transaction.free([(machine.to_owned(), left)].into(), Some(id)).await?;
+        transaction.watch_if(record.is_leased, &destination).await?;
+        transaction.tell_group((id, &record), &destination).await?;
         let epoch = record.epoch + 1;
         let record = InstanceRecord {
             machine: destination,
@@ -171,11 +183,11 @@ impl Change for ArriveInstance<'_> {
             epoch,
             ..record
         };
-        draft.replace((Kind::Instance, id), version, &record)
+        transaction.replace((Kind::Instance, id), version, &record)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// How a guest gets to its destination.
     fn live_move(
         &self,
@@ -294,7 +306,7 @@ impl Draft<'_, '_> {
             let disk_gib = new.map(|(_, _, volume)| gib(volume.size_bytes)).sum();
             let group = group.as_ref().map(|group| group.as_rule(&members));
             let resources = Resources { disk_gib, ..own };
-            let wish = Wish { resources, machine, among: Some(among), zone: None, group };
+            let wish = PlacementRequest { resources, machine, among: Some(among), zone: None, group };
             let take = |reserved: &mut ReservedRecord| {
                 reserved.instances.insert(id, own);
                 reserved.volumes.extend(&all);

@@ -6,13 +6,13 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::CreateVolumeRequest;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, instances::size};
+use super::{Change, EditError, instances::size, transaction::Transaction};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::{self, Kind},
         records::{InstanceRecord, OrphansRecord, ReservedRecord, VolumeRecord},
     },
+    quota::gib,
     spec,
 };
 
@@ -28,18 +28,18 @@ pub(crate) struct AdoptVolume<'a> {
 impl Change for AdoptVolume<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self { id, machine, name } = *self;
-        let key = keys::object(Kind::Volume, draft.project, id);
-        if let Some((_, known)) = draft.records.read::<VolumeRecord>(&key).await? {
-            return draft.relocate(id, known.instance, machine).await;
+        let key = keys::object(Kind::Volume, transaction.project, id);
+        if let Some((_, known)) = transaction.records.read::<VolumeRecord>(&key).await? {
+            return transaction.relocate(id, known.instance, machine).await;
         }
-        let size_bytes = draft.take_orphans(machine, &[id]).await?;
+        let size_bytes = transaction.take_orphans(machine, &[id]).await?;
         let request =
             CreateVolumeRequest { name: name.to_owned(), size_bytes, ..CreateVolumeRequest::default() };
         let record = VolumeRecord { machine: Some(machine.to_owned()), ..spec::new_volume(&request, None)? };
-        draft.add_volume_as(id, record).await?;
-        draft.reserve(machine, |reserved| reserved.volumes.extend([(id, gib(size_bytes))])).await
+        transaction.add_volume_as(id, record).await?;
+        transaction.reserve(machine, |reserved| reserved.volumes.extend([(id, gib(size_bytes))])).await
     }
 }
 
@@ -53,13 +53,13 @@ pub(crate) struct DiscardVolume<'a> {
 impl Change for DiscardVolume<'_> {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        draft.take_orphans(self.machine, &[self.id]).await?;
-        draft.order_deletion(self.id, self.machine).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        transaction.take_orphans(self.machine, &[self.id]).await?;
+        transaction.order_deletion(self.id, self.machine).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Takes volumes off a node's list of orphans, and returns their size.
     async fn take_orphans(&mut self, machine: &str, ids: &[Uuid]) -> Result<u64, EditError> {
         let key = keys::orphans(machine);

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::records::{InstanceRecord, Power},
     spec,
@@ -34,8 +34,8 @@ pub(crate) struct SetPower {
 impl Change for SetPower {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let (version, mut record) = draft.instance(self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
+        let (version, mut record) = transaction.instance(self.id).await?;
         let change = match self.order {
             PowerOrder::Start => {
                 record.power = Power::Running;
@@ -62,6 +62,6 @@ impl Change for SetPower {
                 "resume"
             }
         };
-        draft.order(self.id, version, record, change)
+        transaction.order(self.id, version, record, change)
     }
 }

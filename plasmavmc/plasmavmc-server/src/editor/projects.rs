@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use super::{Change, EditError, draft::Draft, read::all};
+use super::{Change, EditError, read::all, transaction::Transaction};
 use crate::{
-    holdings::{HINDRANCES, Held},
     metadata::{
         keys::{self, Kind},
         records::{GroupRecord, KeyPairRecord, TemplateRecord},
     },
+    quota::{DELETION_BLOCKERS, QuotaUsage},
     spec,
 };
 
@@ -22,13 +22,13 @@ pub(crate) struct LimitProject<'a> {
 }
 
 impl Change for LimitProject<'_> {
-    type Made = Held;
+    type Made = QuotaUsage;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Held, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         for (quota, limit) in spec::limits(self.limits)? {
-            draft.held.limit(quota, limit);
+            transaction.held.limit(quota, limit);
         }
-        Ok(draft.held.clone())
+        Ok(transaction.held.clone())
     }
 }
 
@@ -43,30 +43,30 @@ impl Change for CloseProject {
     /// Whether nothing is left. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         if self.is_trial {
-            draft.held.clone().close(&HINDRANCES)?;
+            transaction.held.clone().close(&DELETION_BLOCKERS)?;
             return Ok(true);
         }
-        draft.held.close(&HINDRANCES)?;
-        let (store, project) = (draft.records.store(), Some(draft.project));
+        transaction.held.close(&DELETION_BLOCKERS)?;
+        let (store, project) = (transaction.records.store(), Some(transaction.project));
         for found in all::<KeyPairRecord>(store, &keys::all(Kind::KeyPair, project)).await? {
-            if !draft.records.has_room_for(OPERATIONS_OF_ONE) {
+            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
                 return Ok(false);
             }
-            draft.remove_key_pair(found.id, (found.version, &found.record)).await?;
+            transaction.remove_key_pair(found.id, (found.version, &found.record)).await?;
         }
         for found in all::<GroupRecord>(store, &keys::all(Kind::Group, project)).await? {
-            if !draft.records.has_room_for(OPERATIONS_OF_ONE) {
+            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
                 return Ok(false);
             }
-            draft.remove_group(found.id, (found.version, &found.record)).await?;
+            transaction.remove_group(found.id, (found.version, &found.record)).await?;
         }
         for found in all::<TemplateRecord>(store, &keys::all(Kind::Template, project)).await? {
-            if !draft.records.has_room_for(OPERATIONS_OF_ONE) {
+            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
                 return Ok(false);
             }
-            draft.remove_template(found.id, (found.version, &found.record)).await?;
+            transaction.remove_template(found.id, (found.version, &found.record)).await?;
         }
         Ok(true)
     }

@@ -1,29 +1,30 @@
 //! What is read without being changed, and what names stand for.
 
-use metadata_store::{Entity, MetadataStore as _, Page, Record, Scan, StoreError, Version};
+use metadata_store::{Entity, MetadataStore as _, Record, Scan, StoreError, Version};
 use photon_records::{NameRecord, read};
+pub(super) use photon_records::{resources as all, scan_keys as keyed};
 use uuid::Uuid;
 
-use super::{EditError, Editor, Stored, draft::Draft};
+use super::{EditError, Editor, Stored, transaction::Transaction};
 use crate::{
-    holdings::Held,
     metadata::{
         FlareDbMetadataStore,
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord},
     },
+    quota::QuotaUsage,
     spec::{Invalid, TEXT_BYTES_MAX},
 };
 
 impl Editor {
     /// Where everything is.
     pub(crate) fn store(&self) -> &FlareDbMetadataStore {
-        self.desk.store()
+        self.runner.store()
     }
 
     /// What a project has, and may have.
-    pub(crate) async fn held(&self, project: &str) -> Result<Held, StoreError> {
-        let found = read::<Held>(self.store(), &keys::project(project)).await?;
+    pub(crate) async fn held(&self, project: &str) -> Result<QuotaUsage, StoreError> {
+        let found = read::<QuotaUsage>(self.store(), &keys::project(project)).await?;
         Ok(found.map(|(_, held)| held).unwrap_or_default())
     }
 
@@ -61,7 +62,7 @@ impl Editor {
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The id of something that is given by id or name.
     pub(super) async fn id(&self, kind: Kind, named: &str) -> Result<Uuid, EditError> {
         id(self.records.store(), kind, self.project, named).await
@@ -74,16 +75,6 @@ impl Draft<'_, '_> {
         let record = found.decode()?;
         self.records.keep(found.key, found.version);
         Ok(record)
-    }
-}
-
-impl<E: Entity> Stored<E> {
-    /// What a record is.
-    pub(crate) fn read(found: &Record) -> Result<Self, StoreError> {
-        let id =
-            keys::id_of(&found.key).ok_or_else(|| StoreError::corrupt(&found.key, "it ends with no id"))?;
-        let project = keys::project_of(&found.key).to_owned();
-        Ok(Self { project, id, version: found.version, record: found.decode()? })
     }
 }
 
@@ -132,36 +123,4 @@ async fn image(store: &FlareDbMetadataStore, project: &str, id: Uuid) -> Result<
     let Some(found) = found else { return Ok(None) };
     let ImageRecord { is_public, is_gone, .. } = found.decode()?;
     Ok(Some(found).filter(|_| (is_own || is_public) && !is_gone))
-}
-
-/// All records under a prefix.
-pub(super) async fn all<E: Entity>(
-    store: &FlareDbMetadataStore,
-    prefix: &str,
-) -> Result<Vec<Stored<E>>, StoreError> {
-    let (mut all, mut token) = (Vec::new(), None);
-    loop {
-        let Page { records, next, .. } = store.scan(prefix, 0, token.as_ref()).await?;
-        for found in &records {
-            all.push(Stored::read(found)?);
-        }
-        token = next;
-        if token.is_none() {
-            return Ok(all);
-        }
-    }
-}
-
-/// The keys of all records of a scan.
-pub(super) async fn keyed(store: &FlareDbMetadataStore, scan: Scan) -> Result<Vec<String>, StoreError> {
-    let scan = Scan { value_bytes_max: Some(0), ..scan };
-    let (mut found, mut token) = (Vec::new(), None);
-    loop {
-        let Page { records, next, .. } = store.page(&scan, token.as_ref()).await?;
-        found.extend(records.into_iter().map(|record| record.key));
-        token = next;
-        if token.is_none() {
-            return Ok(found);
-        }
-    }
 }

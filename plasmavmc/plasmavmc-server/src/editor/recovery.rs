@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::Version;
-use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, draft::Draft, instances::size};
+use super::{Change, EditError, Stored, instances::size, transaction::Transaction};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::{self, Kind},
         records::{
@@ -16,6 +15,7 @@ use crate::{
             VolumeRecord,
         },
     },
+    quota::gib,
 };
 
 /// Puts an instance of a lost machine at another one that has all of its data.
@@ -42,34 +42,34 @@ pub(crate) enum Recovery {
 impl Change for RecoverInstance<'_> {
     type Made = Recovery;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Recovery, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Recovery, EditError> {
         let Self { id, lost, owner } = *self;
         let lease = keys::lease(lost);
-        match draft.records.read::<LeaseRecord>(&lease).await? {
-            Some((version, record)) if record.owner == owner => draft.records.keep(lease, version),
+        match transaction.records.read::<LeaseRecord>(&lease).await? {
+            Some((version, record)) if record.owner == owner => transaction.records.keep(lease, version),
             _ => return Ok(Recovery::NotOurs),
         }
-        let key = keys::object(Kind::Instance, draft.project, id);
-        let found = draft.records.read::<InstanceRecord>(&key).await?;
+        let key = keys::object(Kind::Instance, transaction.project, id);
+        let found = transaction.records.read::<InstanceRecord>(&key).await?;
         let may_run = |record: &InstanceRecord| record.recovers && record.is_leased && !record.is_going;
         let found = found.filter(|(_, record)| record.machine == lost && may_run(record));
         let Some((version, record)) = found else { return Ok(Recovery::Stays) };
-        let data = draft.data(&record, lost).await?;
+        let data = transaction.data(&record, lost).await?;
         if data.machines.is_empty() {
             return Ok(Recovery::Stays);
         }
-        let machine = draft.rehouse((id, &record), &data, lost).await?;
-        draft.watch_if(true, &machine).await?;
+        let machine = transaction.rehouse((id, &record), &data, lost).await?;
+        transaction.watch_if(true, &machine).await?;
         for (volume, version, before) in data.volumes {
             // What the lost machine has may be made a copy again when it is back.
             let (machine, twin) = (Some(machine.clone()), Some(lost.to_owned()));
             let record = VolumeRecord { machine, twin, copies: BTreeSet::new(), ..before };
-            draft.replace((Kind::Volume, volume), version, &record)?;
+            transaction.replace((Kind::Volume, volume), version, &record)?;
         }
-        draft.lose_snapshots(id, lost).await?;
+        transaction.lose_snapshots(id, lost).await?;
         let (epoch, destination) = (record.epoch + 1, None);
         let record = InstanceRecord { machine: machine.clone(), destination, epoch, ..record };
-        draft.order(id, version, record, "recover")?;
+        transaction.order(id, version, record, "recover")?;
         Ok(Recovery::At(machine))
     }
 }
@@ -86,9 +86,9 @@ pub(crate) struct SettleLease<'a> {
 impl Change for SettleLease<'_> {
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let Self { id, machine } = *self;
-        let (version, before) = draft.instance(id).await?;
+        let (version, before) = transaction.instance(id).await?;
         if before.machine != machine {
             return Err(EditError::Missing { kind: Kind::Instance, named: id.to_string() });
         }
@@ -98,12 +98,12 @@ impl Change for SettleLease<'_> {
         }
         if is_leased {
             let lease = keys::lease(machine);
-            let found = draft.records.read::<LeaseRecord>(&lease).await?;
+            let found = transaction.records.read::<LeaseRecord>(&lease).await?;
             let (version, record) = found.unwrap_or_else(|| (Version::ABSENT, LeaseRecord::new(machine)));
             // Whoever is about to give it up sees that it has changed.
-            draft.records.replace(lease, version, &record)?;
+            transaction.records.replace(lease, version, &record)?;
         }
-        draft.replace((Kind::Instance, id), version, &InstanceRecord { is_leased, ..before })?;
+        transaction.replace((Kind::Instance, id), version, &InstanceRecord { is_leased, ..before })?;
         Ok(is_leased)
     }
 }
@@ -120,18 +120,18 @@ pub(crate) struct EndLease<'a> {
 impl Change for EndLease<'_> {
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let (lease, reserved) = (keys::lease(self.machine), keys::reserved(self.machine));
-        let Some((version, record)) = draft.records.read::<LeaseRecord>(&lease).await? else {
+        let Some((version, record)) = transaction.records.read::<LeaseRecord>(&lease).await? else {
             return Ok(true);
         };
-        let found = draft.records.read::<ReservedRecord>(&reserved).await?;
+        let found = transaction.records.read::<ReservedRecord>(&reserved).await?;
         let found = found.map_or(Version::ABSENT, |(version, _)| version);
         if record.owner != self.owner || found != self.reserved {
             return Ok(false);
         }
-        draft.records.keep(reserved, found);
-        draft.records.delete(lease, version);
+        transaction.records.keep(reserved, found);
+        transaction.records.delete(lease, version);
         Ok(true)
     }
 }
@@ -146,7 +146,7 @@ struct Data {
     machines: BTreeSet<String>,
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Makes sure that others notice when a machine is lost, if something there is leased.
     pub(super) async fn watch_if(&mut self, is_leased: bool, machine: &str) -> Result<(), EditError> {
         if !is_leased {
@@ -166,7 +166,7 @@ impl Draft<'_, '_> {
         let left = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
         for Stored { id, version, record, .. } in snapshots {
             if left(record.state) {
-                let error = format!("it was at machine {lost}, which was lost");
+                let error = format!("it was at node {lost}, which was lost");
                 let record = SnapshotRecord { state: SnapshotState::Failed, error, ..record };
                 self.replace((Kind::Snapshot, id), version, &record)?;
             }
@@ -208,7 +208,7 @@ impl Draft<'_, '_> {
         let others: BTreeMap<Uuid, String> =
             others.map(|(other, machine)| (*other, machine.clone())).collect();
         let own = size(record);
-        let wish = Wish {
+        let wish = PlacementRequest {
             resources: Resources { disk_gib: data.new_gib.values().sum(), ..own },
             machine: None,
             among: Some(&data.machines),

@@ -7,14 +7,14 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    draft::{Draft, expect},
+    transaction::{Transaction, expect},
 };
 use crate::{
-    holdings::Quota,
     metadata::{
         keys::{self, Kind},
         records::{GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
+    quota::Quota,
 };
 
 /// Has the machine of an instance delete it. Again, it changes nothing.
@@ -27,15 +27,15 @@ pub(crate) struct DeleteInstance {
 impl Change for DeleteInstance {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let (version, record): (_, InstanceRecord) = draft.object(Kind::Instance, self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
+        let (version, record): (_, InstanceRecord) = transaction.object(Kind::Instance, self.id).await?;
         if record.is_going {
             return Ok(record);
         }
         expect(self.expected, version)?;
         // Its report is outdated now. And a full database takes only commits that delete something.
-        draft.records.delete_along(keys::guest(&record.machine, self.id));
-        draft.order(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
+        transaction.records.delete_along(keys::guest(&record.machine, self.id));
+        transaction.order(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
     }
 }
 
@@ -48,40 +48,40 @@ pub(crate) struct ForgetInstance {
 impl Change for ForgetInstance {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
-        let key = keys::object(Kind::Instance, draft.project, id);
-        let Some((version, record)) = draft.records.read::<InstanceRecord>(&key).await? else {
+        let key = keys::object(Kind::Instance, transaction.project, id);
+        let Some((version, record)) = transaction.records.read::<InstanceRecord>(&key).await? else {
             return Ok(());
         };
         if !record.is_going {
             return Err(EditError::Wanted);
         }
-        let free = draft.release_disks(id, &record).await?;
-        draft.remove_snapshots(id).await?;
-        draft.leave_group(id, &record).await?;
+        let free = transaction.release_disks(id, &record).await?;
+        transaction.remove_snapshots(id).await?;
+        transaction.leave_group(id, &record).await?;
         let give_back = |reserved: &mut ReservedRecord| {
             reserved.instances.remove(&id);
             reserved.volumes.retain(|volume, _| !free.contains(volume));
         };
-        draft.reserve(&record.machine, give_back).await?;
-        draft.held.lose(Quota::Instances, 1);
-        draft.held.lose(Quota::Cpus, record.cpus.into());
-        draft.held.lose(Quota::MemoryMib, record.memory_mib.into());
-        draft.rename(Kind::Instance, id, &record.name, "").await?;
+        transaction.reserve(&record.machine, give_back).await?;
+        transaction.held.lose(Quota::Instances, 1);
+        transaction.held.lose(Quota::Cpus, record.cpus.into());
+        transaction.held.lose(Quota::MemoryMib, record.memory_mib.into());
+        transaction.rename(Kind::Instance, id, &record.name, "").await?;
         for image in record.image.into_iter().chain(record.cdrom) {
-            draft.release(image, id);
+            transaction.release(image, id);
         }
-        draft.records.delete_along(keys::guest(&record.machine, id));
+        transaction.records.delete_along(keys::guest(&record.machine, id));
         if !record.token.is_empty() {
-            draft.records.delete_along(record.token);
+            transaction.records.delete_along(record.token);
         }
-        draft.remove(Kind::Instance, id, version);
+        transaction.remove(Kind::Instance, id, version);
         Ok(())
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Deletes the volumes that end with an instance, and takes the others back. Returns those that take no room at its machine any more.
     async fn release_disks(&mut self, id: Uuid, record: &InstanceRecord) -> Result<Vec<Uuid>, EditError> {
         let (mut free, mut copies) = (Vec::new(), BTreeMap::<String, Vec<Uuid>>::new());

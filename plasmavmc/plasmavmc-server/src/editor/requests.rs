@@ -9,7 +9,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::{Author, CreateInstance, Created, EditError, Editor, draft::Draft};
+use super::{Author, CreateInstance, Created, EditError, Editor, transaction::Transaction};
 use crate::{
     metadata::{
         FlareDbMetadataStore,
@@ -59,7 +59,7 @@ impl Editor {
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Notes which instance a request has made; returns under which key, which is empty without a token.
     pub(super) fn note_request(
         &mut self,

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::metadata::{keys::Kind, records::InstanceRecord};
 
 /// What has failed.
@@ -27,8 +27,8 @@ pub(crate) struct RollBack<'a> {
 impl Change for RollBack<'_> {
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
-        let (version, mut record) = draft.instance(self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
+        let (version, mut record) = transaction.instance(self.id).await?;
         if record.epoch != self.epoch {
             return Ok(false);
         }
@@ -36,18 +36,18 @@ impl Change for RollBack<'_> {
         match self.failed {
             _ if record.generation != self.generation => {}
             Failed::Move if record.destination.is_some() => {
-                let volumes = draft.volumes(&record).await?;
-                draft.change_destination((self.id, &record), volumes, None).await?;
+                let volumes = transaction.volumes(&record).await?;
+                transaction.change_destination((self.id, &record), volumes, None).await?;
                 record = InstanceRecord { destination: None, live_move: None, rollback, ..record };
             }
             Failed::Attach(volume) if record.disks.iter().any(|disk| disk.volume == volume) => {
                 record.disks.retain(|disk| disk.volume != volume);
-                draft.free_volume(volume, &mut record).await?;
+                transaction.free_volume(volume, &mut record).await?;
                 record.rollback = rollback;
             }
             Failed::Move | Failed::Attach(_) => {}
         }
-        draft.replace((Kind::Instance, self.id), version, &record)?;
+        transaction.replace((Kind::Instance, self.id), version, &record)?;
         Ok(true)
     }
 }

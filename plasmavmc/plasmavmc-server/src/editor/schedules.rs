@@ -3,7 +3,7 @@
 use plasmavmc_proto::v1;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{backups::BackupSchedule, keys::Kind, records::InstanceRecord},
     spec::in_range,
@@ -19,8 +19,8 @@ pub(crate) struct ScheduleBackups {
 impl Change for ScheduleBackups {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record) = draft.instance(self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record) = transaction.instance(self.id).await?;
         let backup_schedule = match &self.wanted {
             Some(wanted) => Some(BackupSchedule {
                 target: wanted.target.clone(),
@@ -30,8 +30,8 @@ impl Change for ScheduleBackups {
             }),
             None => None,
         };
-        let stamp = draft.restamp(&record.stamp);
-        draft.replace(
+        let stamp = transaction.restamp(&record.stamp);
+        transaction.replace(
             (Kind::Instance, self.id),
             version,
             &InstanceRecord { backup_schedule, stamp, ..record },
@@ -50,11 +50,11 @@ pub(crate) struct NoteBackup {
 impl Change for NoteBackup {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, mut record) = draft.instance(self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record) = transaction.instance(self.id).await?;
         if let Some(schedule) = &mut record.backup_schedule {
             (schedule.last_attempt_unix_ms, schedule.error) = (self.began_unix_ms, self.error.clone());
         }
-        draft.replace((Kind::Instance, self.id), version, &record)
+        transaction.replace((Kind::Instance, self.id), version, &record)
     }
 }

@@ -7,15 +7,15 @@ use uuid::Uuid;
 use super::{
     Change, EditError, Stored,
     attachments::ensure_stays,
-    draft::{Draft, expect},
     read::all,
+    transaction::{Transaction, expect},
 };
 use crate::{
-    holdings::{Quota, gib},
     metadata::{
         keys::{self, Kind},
         records::{InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
     },
+    quota::{Quota, gib},
     spec::{self, Invalid},
 };
 
@@ -32,8 +32,8 @@ pub(crate) struct CreateSnapshot<'a> {
 impl Change for CreateSnapshot<'_> {
     type Made = (Uuid, SnapshotRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        draft.add_snapshot(Uuid::now_v7(), self.instance, spec::snapshot(self.request)?).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        transaction.add_snapshot(Uuid::now_v7(), self.instance, spec::snapshot(self.request)?).await
     }
 }
 
@@ -47,12 +47,12 @@ pub(crate) struct CreateTemporarySnapshot {
 impl Change for CreateTemporarySnapshot {
     type Made = (Uuid, SnapshotRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let request = CreateSnapshotRequest {
             description: "for a backup or an export".to_owned(),
             ..Default::default()
         };
-        draft
+        transaction
             .add_snapshot(
                 self.id,
                 self.instance,
@@ -62,7 +62,7 @@ impl Change for CreateTemporarySnapshot {
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     async fn add_snapshot(
         &mut self,
         id: Uuid,
@@ -112,8 +112,8 @@ pub(crate) struct EndSnapshot {
 impl Change for EndSnapshot {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let Some((version, record)) = draft.snapshot(self.id).await? else { return Ok(()) };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let Some((version, record)) = transaction.snapshot(self.id).await? else { return Ok(()) };
         if record.state != SnapshotState::Wanted {
             return Ok(());
         }
@@ -121,7 +121,7 @@ impl Change for EndSnapshot {
             Ok(()) => (SnapshotState::Ready, String::new()),
             Err(error) => (SnapshotState::Failed, error.clone()),
         };
-        draft.replace((Kind::Snapshot, self.id), version, &SnapshotRecord { state, error, ..record })
+        transaction.replace((Kind::Snapshot, self.id), version, &SnapshotRecord { state, error, ..record })
     }
 }
 
@@ -135,18 +135,21 @@ pub(crate) struct DeleteSnapshot {
 impl Change for DeleteSnapshot {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, SnapshotRecord) = draft.object(Kind::Snapshot, self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, SnapshotRecord) = transaction.object(Kind::Snapshot, self.id).await?;
         if record.state == SnapshotState::Going {
             return Ok(());
         }
         expect(self.expected, version)?;
         // It may have been copied to the destination already.
-        let owner = draft.records.read(&keys::object(Kind::Instance, draft.project, record.instance)).await?;
+        let owner = transaction
+            .records
+            .read(&keys::object(Kind::Instance, transaction.project, record.instance))
+            .await?;
         owner.map_or(Ok(()), |(_, instance)| ensure_stays(&instance))?;
-        let stamp = draft.restamp(&record.stamp);
+        let stamp = transaction.restamp(&record.stamp);
         let record = SnapshotRecord { state: SnapshotState::Going, stamp, ..record };
-        draft.replace((Kind::Snapshot, self.id), version, &record)
+        transaction.replace((Kind::Snapshot, self.id), version, &record)
     }
 }
 
@@ -159,9 +162,9 @@ pub(crate) struct ForgetSnapshot {
 impl Change for ForgetSnapshot {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        match draft.snapshot(self.id).await? {
-            Some((version, record)) => draft.remove_snapshot(self.id, (version, &record)).await,
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        match transaction.snapshot(self.id).await? {
+            Some((version, record)) => transaction.remove_snapshot(self.id, (version, &record)).await,
             None => Ok(()),
         }
     }
@@ -177,11 +180,11 @@ pub(crate) struct RestoreSnapshot {
 impl Change for RestoreSnapshot {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, snapshot } = *self;
-        let (version, record) = draft.instance(id).await?;
+        let (version, record) = transaction.instance(id).await?;
         ensure_stays(&record)?;
-        let (found, known): (_, SnapshotRecord) = draft.object(Kind::Snapshot, snapshot).await?;
+        let (found, known): (_, SnapshotRecord) = transaction.object(Kind::Snapshot, snapshot).await?;
         if known.instance != id {
             return Err(EditError::Missing { kind: Kind::Snapshot, named: snapshot.to_string() });
         }
@@ -192,14 +195,14 @@ impl Change for RestoreSnapshot {
         if let Some(disk) = record.disks.iter().find(|disk| !known.volumes.contains(&disk.volume)) {
             return Err(EditError::NotInSnapshot { volume: disk.volume });
         }
-        draft.records.keep(keys::object(Kind::Snapshot, draft.project, snapshot), found);
+        transaction.records.keep(keys::object(Kind::Snapshot, transaction.project, snapshot), found);
         let count = record.restore.map_or(0, |restore| restore.count) + 1;
         let restore = Some(RestoreRecord { count, snapshot });
-        draft.order(id, version, InstanceRecord { restore, ..record }, "restore")
+        transaction.order(id, version, InstanceRecord { restore, ..record }, "restore")
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// A snapshot, if it is there.
     async fn snapshot(&mut self, id: Uuid) -> Result<Option<(Version, SnapshotRecord)>, EditError> {
         Ok(self.records.read(&keys::object(Kind::Snapshot, self.project, id)).await?)

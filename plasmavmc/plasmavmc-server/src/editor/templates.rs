@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use metadata_store::Version;
-use plasmavmc_placement::{Resources, Wish};
+use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::{CreateInstanceRequest, CreateTemplateRequest, create_instance_request::Source};
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft, read::home};
+use super::{Change, EditError, read::home, transaction::Transaction};
 use crate::{
     hardware::Hardware,
-    holdings::Quota,
     metadata::{
         keys::{self, Kind},
         records::{ImageRecord, InstanceRecord, ReservedRecord, TemplateCopy, TemplateRecord, TemplateState},
     },
+    quota::Quota,
     spec,
 };
 
@@ -36,19 +36,19 @@ pub(crate) struct CreateTemplate<'a> {
 impl Change for CreateTemplate<'_> {
     type Made = (Uuid, TemplateRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let image = draft.id(Kind::Image, &self.request.image).await?;
-        let made_of = draft.image(image).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let image = transaction.id(Kind::Image, &self.request.image).await?;
+        let made_of = transaction.image(image).await?;
         let new = spec::template(self.request, &made_of)?;
         let wanted = TemplateCopy { state: TemplateState::Wanted, error: String::new() };
-        let copies = [(draft.place_of(&new).await?, wanted)].into();
-        let hardware = Some(draft.with_cpu_features(Hardware::default()).await?);
-        let record = TemplateRecord { image, copies, hardware, stamp: draft.stamp(), ..new };
+        let copies = [(transaction.place_of(&new).await?, wanted)].into();
+        let hardware = Some(transaction.with_cpu_features(Hardware::default()).await?);
+        let record = TemplateRecord { image, copies, hardware, stamp: transaction.stamp(), ..new };
         let id = Uuid::now_v7();
-        draft.held.gain(Quota::Templates, 1)?;
-        draft.rename(Kind::Template, id, "", &record.name).await?;
-        draft.bind(image, id)?;
-        draft.add(Kind::Template, id, &record)?;
+        transaction.held.gain(Quota::Templates, 1)?;
+        transaction.rename(Kind::Template, id, "", &record.name).await?;
+        transaction.bind(image, id)?;
+        transaction.add(Kind::Template, id, &record)?;
         Ok((id, record))
     }
 }
@@ -63,10 +63,10 @@ pub(crate) struct DeleteTemplate {
 impl Change for DeleteTemplate {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, TemplateRecord) =
-            draft.expected(Kind::Template, self.id, self.expected).await?;
-        draft.remove_template(self.id, (version, &record)).await
+            transaction.expected(Kind::Template, self.id, self.expected).await?;
+        transaction.remove_template(self.id, (version, &record)).await
     }
 }
 
@@ -82,21 +82,21 @@ impl Change for NoteTemplate<'_> {
     /// Whether anything has changed.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
-        let key = keys::object(Kind::Template, draft.project, self.id);
-        let Some((version, mut record)) = draft.records.read::<TemplateRecord>(&key).await? else {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
+        let key = keys::object(Kind::Template, transaction.project, self.id);
+        let Some((version, mut record)) = transaction.records.read::<TemplateRecord>(&key).await? else {
             return Ok(false);
         };
         if record.copies.get(self.machine) == Some(&self.copy) {
             return Ok(false);
         }
         record.copies.insert(self.machine.to_owned(), self.copy.clone());
-        draft.replace((Kind::Template, self.id), version, &record)?;
+        transaction.replace((Kind::Template, self.id), version, &record)?;
         Ok(true)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Finds what an instance is to begin with.
     pub(super) async fn origin(&mut self, request: &CreateInstanceRequest) -> Result<Origin, EditError> {
         let Some(Source::Template(named)) = &request.source else {
@@ -127,7 +127,7 @@ impl Draft<'_, '_> {
     async fn place_of(&self, template: &TemplateRecord) -> Result<String, EditError> {
         let resources =
             Resources { cpus: template.cpus, memory_mib: template.memory_mib.into(), ..Resources::default() };
-        let wish = Wish { resources, ..Wish::default() };
+        let wish = PlacementRequest { resources, ..PlacementRequest::default() };
         if let Ok(found) = self.hosts.find(&wish, rand::random()).await? {
             return Ok(found.machine);
         }
@@ -139,7 +139,7 @@ impl Draft<'_, '_> {
     /// Chooses a machine for an instance: one that has its template, if there is room at any.
     pub(super) async fn settle_near(
         &mut self,
-        wish: &Wish<'_>,
+        wish: &PlacementRequest<'_>,
         template: Option<&TemplateRecord>,
         take: impl Fn(&mut ReservedRecord) + Send + Sync,
     ) -> Result<String, EditError> {
@@ -149,7 +149,7 @@ impl Draft<'_, '_> {
         let copies = template.filter(|_| wish.machine.is_none()).map(|template| &template.copies);
         let ready: BTreeSet<String> = copies.into_iter().flatten().filter_map(is_ready).collect();
         if !ready.is_empty() {
-            match self.settle(&Wish { among: Some(&ready), ..wish.clone() }, &take).await {
+            match self.settle(&PlacementRequest { among: Some(&ready), ..wish.clone() }, &take).await {
                 Err(EditError::NoRoom(_)) => {}
                 settled => return settled,
             }

@@ -28,7 +28,7 @@ use crate::{
     spec::examples::image,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const GIB: u64 = 1 << 30;
 
 /// Where all processes of a test keep what they have.
@@ -41,7 +41,7 @@ impl Cloud {
     /// With these machines, each of which has room for four instances of the smallest size.
     async fn new(machines: &[&str]) -> Self {
         let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let cloud = Self { store: FlareDbMetadataStore::over(Arc::new(store)), _folder: folder };
         for machine in machines {
             cloud.machine(machine, Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 }).await;
@@ -132,8 +132,8 @@ async fn launch(
     request: &CreateInstanceRequest,
 ) -> Result<Created, EditError> {
     let host_name = match editor.prospect(project, request).await? {
-        Prospect::Made(made) => return Ok(*made),
-        Prospect::New(host_name) => host_name,
+        LaunchPlan::Made(made) => return Ok(*made),
+        LaunchPlan::New(host_name) => host_name,
     };
     let change =
         CreateInstance { backup: None, id: Uuid::now_v7(), request, host_name: &host_name, nics: Vec::new() };

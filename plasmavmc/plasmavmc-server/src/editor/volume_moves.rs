@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, copies::ensure_is_at, draft::Draft};
+use super::{Change, EditError, copies::ensure_is_at, transaction::Transaction};
 use crate::{
-    holdings::gib,
     metadata::{
         keys::Kind,
         records::{DeletionRecord, VolumeRecord},
     },
+    quota::gib,
 };
 
 /// Reserves capacity at a destination, and returns which one that is.
@@ -26,25 +26,25 @@ pub(crate) struct BeginVolumeMove<'a> {
 impl Change for BeginVolumeMove<'_> {
     type Made = String;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<String, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<String, EditError> {
         let Self { id, from, to } = *self;
-        let (version, record): (_, VolumeRecord) = draft.object(Kind::Volume, id).await?;
+        let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         if let Some(instance) = record.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", instance));
         }
         ensure_is_at(id, &record, from)?;
-        let hosts = draft.hosts.all().await?;
+        let hosts = transaction.hosts.all().await?;
         if !to.is_empty() && !hosts.contains_key(to) {
             return Err(EditError::NoMachine { machine: to.to_owned() });
         }
         let among =
             hosts.keys().filter(|name| *name != from && (to.is_empty() || *name == to)).cloned().collect();
-        let twin = draft.room_for_copy(id, gib(record.size_bytes), &[among]).await?;
+        let twin = transaction.room_for_copy(id, gib(record.size_bytes), &[among]).await?;
         if let Some(before) = record.twin.as_ref().filter(|before| **before != twin) {
-            draft.free([(before.clone(), vec![id])].into(), None).await?;
-            draft.order_deletion(id, before).await?;
+            transaction.free([(before.clone(), vec![id])].into(), None).await?;
+            transaction.order_deletion(id, before).await?;
         }
-        draft.replace(
+        transaction.replace(
             (Kind::Volume, id),
             version,
             &VolumeRecord { twin: Some(twin.clone()), copies: BTreeSet::new(), ..record },
@@ -64,18 +64,18 @@ pub(crate) struct EndVolumeMove {
 impl Change for EndVolumeMove {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self { id, begun, has_arrived } = *self;
-        let (version, record): (_, VolumeRecord) = draft.object(Kind::Volume, id).await?;
+        let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         let ends = record.machine.clone().zip(record.twin.clone()).filter(|_| version == begun);
         let (from, to) =
             ends.ok_or(EditError::Precondition("the volume was changed while it was copied; move it again"))?;
         let (stays, goes) = if has_arrived { (to, from) } else { (from, to) };
-        draft
+        transaction
             .put_deletion(id, &goes, &DeletionRecord { copied_since: (!has_arrived).then_some(begun.0) })
             .await?;
-        draft.free([(goes, vec![id])].into(), None).await?;
-        draft.replace(
+        transaction.free([(goes, vec![id])].into(), None).await?;
+        transaction.replace(
             (Kind::Volume, id),
             version,
             &VolumeRecord { machine: Some(stays), twin: None, ..record },

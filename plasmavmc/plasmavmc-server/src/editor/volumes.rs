@@ -6,13 +6,13 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::{CreateVolumeRequest, UpdateVolumeRequest};
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    holdings::{Quota, gib},
     metadata::{
         keys::Kind,
         records::{ReservedRecord, VolumeRecord},
     },
+    quota::{Quota, gib},
     spec,
 };
 
@@ -25,16 +25,16 @@ pub(crate) struct CreateVolume<'a> {
 impl Change for CreateVolume<'_> {
     type Made = (Uuid, VolumeRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let image = match self.request.image.as_str() {
             "" => None,
             named => {
-                let id = draft.id(Kind::Image, named).await?;
-                Some((id, draft.image(id).await?))
+                let id = transaction.id(Kind::Image, named).await?;
+                Some((id, transaction.image(id).await?))
             }
         };
         let record = spec::new_volume(self.request, image.as_ref().map(|(_, record)| record))?;
-        draft.add_volume(VolumeRecord { image: image.map(|(id, _)| id), ..record }).await
+        transaction.add_volume(VolumeRecord { image: image.map(|(id, _)| id), ..record }).await
     }
 }
 
@@ -48,18 +48,18 @@ pub(crate) struct UpdateVolume<'a> {
 impl Change for UpdateVolume<'_> {
     type Made = VolumeRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<VolumeRecord, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
         let Self { id, request } = *self;
         let expected = Version(request.expected_version);
-        let (version, before): (_, VolumeRecord) = draft.expected(Kind::Volume, id, expected).await?;
+        let (version, before): (_, VolumeRecord) = transaction.expected(Kind::Volume, id, expected).await?;
         let record = spec::volume(request, before.clone())?;
         if record.size_bytes != before.size_bytes {
-            draft.exchange(Quota::VolumeGib, gib(before.size_bytes), gib(record.size_bytes))?;
-            draft.grow(id, &record).await?;
+            transaction.exchange(Quota::VolumeGib, gib(before.size_bytes), gib(record.size_bytes))?;
+            transaction.grow(id, &record).await?;
         }
-        draft.rename(Kind::Volume, id, &before.name, &record.name).await?;
-        let record = VolumeRecord { stamp: draft.restamp(&before.stamp), ..record };
-        draft.replace((Kind::Volume, id), version, &record)?;
+        transaction.rename(Kind::Volume, id, &before.name, &record.name).await?;
+        let record = VolumeRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }
 }
@@ -74,9 +74,10 @@ pub(crate) struct DeleteVolume {
 impl Change for DeleteVolume {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
-        let (version, record): (_, VolumeRecord) = draft.expected(Kind::Volume, id, self.expected).await?;
+        let (version, record): (_, VolumeRecord) =
+            transaction.expected(Kind::Volume, id, self.expected).await?;
         if let Some(instance) = record.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", instance));
         }
@@ -84,16 +85,16 @@ impl Change for DeleteVolume {
             let give_back = |reserved: &mut ReservedRecord| {
                 reserved.volumes.remove(&id);
             };
-            draft.reserve(machine, give_back).await?;
+            transaction.reserve(machine, give_back).await?;
         }
         if let Some(twin) = &record.twin {
-            draft.free([(twin.clone(), vec![id])].into(), None).await?;
+            transaction.free([(twin.clone(), vec![id])].into(), None).await?;
         }
-        draft.remove_volume(id, (version, &record)).await
+        transaction.remove_volume(id, (version, &record)).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Finds more room for a volume wherever it is and will be, and has the machine of its instance tell the guest.
     async fn grow(&mut self, id: Uuid, record: &VolumeRecord) -> Result<(), EditError> {
         let mut machines: BTreeSet<String> = record.machine.iter().chain(&record.twin).cloned().collect();

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::*;
 use crate::metadata::{NAMESPACE, records::CordonRecord};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn put<E: Entity>(store: &FlareDbMetadataStore, key: String, record: &E) -> Version {
     let write = Write::Put { key, value: encode(record).unwrap() };
@@ -23,13 +23,13 @@ fn host(node: &str) -> HostRecord {
 #[tokio::test(flavor = "multi_thread")]
 async fn machine_is_known_with_all_that_is_written_of_it() {
     let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = FlareDbMetadataStore::over(Arc::new(store));
     put(&store, keys::host("a"), &host("gone")).await;
     let hosts = Hosts::follow(&store, Arc::new(|node| node == "gone"));
     let all = hosts.all().await.unwrap();
     assert!(all["a"].is_dead && !all["a"].is_cordoned);
-    let refused = hosts.find(&Wish::default(), 0).await.unwrap().unwrap_err();
+    let refused = hosts.find(&PlacementRequest::default(), 0).await.unwrap().unwrap_err();
     assert_eq!(refused.to_string(), "a does not answer");
 
     put(&store, keys::host("b"), &host("b")).await;
@@ -52,12 +52,12 @@ async fn machine_is_known_with_all_that_is_written_of_it() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, until()).await.unwrap();
+    timeout(TIMEOUT, until()).await.unwrap();
 }
 
 #[test]
 fn what_was_just_read_is_not_replaced_by_older_news() {
-    let mut known = Known::new(Arc::new(|_| false));
+    let mut known = Inventory::new(Arc::new(|_| false));
     let at = |version, key: String, value: &[u8]| Record {
         key,
         value: value.to_vec().into(),
@@ -72,7 +72,7 @@ fn what_was_just_read_is_not_replaced_by_older_news() {
     known.learn("a", Version(5), reserved(4));
     known.take(&keys::reserved("a"), Version(3), Some(&encode(&reserved(1)).unwrap()));
     known.list(keys::RESERVED, Version(4), &[]);
-    let found = known.find(&Wish::default(), 0).unwrap();
+    let found = known.find(&PlacementRequest::default(), 0).unwrap();
     assert_eq!((found.version, found.reserved.cpus), (Version(1), 4));
     known.take(&keys::reserved("a"), Version(6), None);
     assert_eq!(known.all()["a"].reserved, Resources::default());

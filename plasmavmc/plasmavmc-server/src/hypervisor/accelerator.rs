@@ -15,7 +15,7 @@ use super::kvm::{DEVICE, Processor};
 const LOOPS: u32 = 1_000_000;
 /// They are run in parts, so that nobody waits for one that is slow.
 const PARTS: u32 = 100;
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 /// How much memory QEMU takes for what it has translated. Its default would be more than small guests have. With much less, it translates
 /// everything again and again.
 const TRANSLATED_MIB: (u32, u32) = (64, 256);
@@ -75,7 +75,7 @@ fn translated_mib(memory_mib: u32) -> u32 {
 fn try_out() -> io::Result<(u32, Duration)> {
     let mut processor = Processor::new(LOOPS / PARTS)?;
     let (begin, mut parts) = (Instant::now(), 0);
-    while parts < PARTS && begin.elapsed() < PATIENCE {
+    while parts < PARTS && begin.elapsed() < TIMEOUT {
         processor.run()?;
         parts += 1;
     }
@@ -128,7 +128,7 @@ mod tests {
             Ok(own) => assert_eq!(own.name, "kvm"),
             Err(why) => assert!(why.contains(DEVICE), "{why}"),
         }
-        crate::budget::time("probing KVM", begin.elapsed(), PATIENCE * 10);
+        photon_testkit::budget::time("probing KVM", begin.elapsed(), TIMEOUT * 10);
     }
 
     #[test]

@@ -18,9 +18,9 @@ use tracing::warn;
 
 use super::{
     Activity,
+    error::HypervisorError,
     folder::{AGENT, FROZEN},
     guest::Guest,
-    trouble::Trouble,
     wire::{self, Wire},
 };
 
@@ -56,7 +56,7 @@ pub(crate) struct Outcome {
 
 impl Guest {
     /// Runs a program in the guest, and waits until it has ended.
-    pub(crate) async fn run(&self, program: &Program) -> Result<Outcome, Trouble> {
+    pub(crate) async fn run(&self, program: &Program) -> Result<Outcome, HypervisorError> {
         let (begin, mut pause) = (Instant::now(), PAUSE.0);
         let (mut words, input) = (program.words.iter().cloned(), &program.input);
         let started = self.ask_agent(guest_exec {
@@ -73,7 +73,7 @@ impl Guest {
                 return Ok(outcome(status));
             }
             if begin.elapsed() >= program.timeout {
-                return Err(Trouble::Late(program.timeout));
+                return Err(HypervisorError::Late(program.timeout));
             }
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE.1);
@@ -81,7 +81,7 @@ impl Guest {
     }
 
     /// Has the guest flush its file systems and hold writes back, if it has an agent.
-    pub(crate) async fn freeze(&self) -> Result<(), Trouble> {
+    pub(crate) async fn freeze(&self) -> Result<(), HypervisorError> {
         if self.activity().await? == Activity::Running && self.ask_agent(guest_ping {}).await.is_ok() {
             self.folder().set_mark(FROZEN, true)?;
             if let Err(error) = self.ask_agent(guest_fsfreeze_freeze {}).await {
@@ -94,7 +94,10 @@ impl Guest {
     /// Ends that, also if an earlier process has begun it. If the agent is silent, the next call tries again.
     pub(crate) async fn thaw(&self) {
         if self.folder().has_mark(FROZEN).unwrap_or(true)
-            && matches!(self.ask_agent(guest_fsfreeze_thaw {}).await, Ok(_) | Err(Trouble::Unable(..)))
+            && matches!(
+                self.ask_agent(guest_fsfreeze_thaw {}).await,
+                Ok(_) | Err(HypervisorError::Unable(..))
+            )
         {
             drop(self.folder().set_mark(FROZEN, false));
         }
@@ -104,34 +107,34 @@ impl Guest {
     pub(crate) async fn set_clock(&self) {
         let time = i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).ok();
         match timeout(CLOCK_TIMEOUT, self.ask_agent(guest_set_time { time })).await {
-            Ok(Ok(_) | Err(Trouble::NoAgent)) => {}
+            Ok(Ok(_) | Err(HypervisorError::NoAgent)) => {}
             Ok(Err(error)) => warn!(guest = ?self.folder(), %error, "cannot set the guest's clock"),
             Err(_elapsed) => warn!(guest = ?self.folder(), "the guest agent did not confirm the new time"),
         }
     }
 
-    async fn ask_agent<C: Command>(&self, command: C) -> Result<C::Ok, Trouble> {
+    async fn ask_agent<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
         let _turn = self.turn().await;
         // QEMU knows whether somebody in the guest has opened the other end.
         let ends = self.monitor().ask(query_chardev {}).await?;
         if !ends.iter().any(|end| end.label == AGENT && end.frontend_open) {
-            return Err(Trouble::NoAgent);
+            return Err(HypervisorError::NoAgent);
         }
         let answered = async {
             let mut wire = Wire::new(self.folder().connect(AGENT).await?, LINE_BYTES_MAX);
             exchange(&mut wire, command, rand::random::<u32>().into()).await
         };
-        timeout(ANSWERS_WITHIN, answered).await.unwrap_or(Err(Trouble::NoAgent))
+        timeout(ANSWERS_WITHIN, answered).await.unwrap_or(Err(HypervisorError::NoAgent))
     }
 }
 
 /// Asks the agent, once it has repeated a number.
-async fn exchange<C: Command>(wire: &mut Wire, command: C, number: i64) -> Result<C::Ok, Trouble> {
+async fn exchange<C: Command>(wire: &mut Wire, command: C, number: i64) -> Result<C::Ok, HypervisorError> {
     wire.send(&wire::line(guest_sync { id: number })?, None).await?;
     // Before that come answers to others, and complaints about what they have said by half.
     while !matches!(wire::answer::<guest_sync>(&wire.next().await?), Ok(Ok(said)) if said == number) {}
     wire.send(&wire::line(command)?, None).await?;
-    wire::answer::<C>(&wire.next().await?)?.map_err(|error| Trouble::Unable(C::NAME, error))
+    wire::answer::<C>(&wire.next().await?)?.map_err(|error| HypervisorError::Unable(C::NAME, error))
 }
 
 fn outcome(status: GuestExecStatus) -> Outcome {

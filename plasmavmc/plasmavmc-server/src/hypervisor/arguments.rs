@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     accelerator::Accelerator,
-    order::{Boot, Order},
+    guest_spec::{Boot, GuestSpec},
     parts, peripherals,
     record::{PORTS_OF_A_DEVICE, Record, Seats},
 };
@@ -137,7 +137,7 @@ impl Words {
     }
 
     /// A clone writes to its own copies of pages, and waits until it is told what its devices were.
-    fn memory(&mut self, order: &Order, files: &Files) {
+    fn memory(&mut self, order: &GuestSpec, files: &Files) {
         let Some(Shared { memory, clone, is_given }) = &files.shared else { return };
         let (size, share) = (order.memory_mib, if *is_given { "on" } else { "off" });
         let file = format!("mem-path=/proc/self/fd/{memory},share={share}");
@@ -148,7 +148,7 @@ impl Words {
         }
     }
 
-    fn boot(&mut self, order: &Order, files: &Files) {
+    fn boot(&mut self, order: &GuestSpec, files: &Files) {
         let Boot::Kernel { arguments, .. } = &order.boot else { return };
         // What loads these knows nothing of files that are open.
         let path = |number: RawFd| format!("/proc/self/fd/{number}");
@@ -175,7 +175,7 @@ impl Words {
         }
     }
 
-    fn disks(&mut self, order: &Order, seats: &Seats, files: &Files) {
+    fn disks(&mut self, order: &GuestSpec, seats: &Seats, files: &Files) {
         let mut index = 0;
         for (disk, (own, base)) in order.disks.iter().zip(&files.disks) {
             let (own, base) = (self.file(*own), base.map(|base| self.file(base)));
@@ -200,7 +200,7 @@ impl Words {
         }
     }
 
-    fn nics(&mut self, order: &Order, seats: &Seats, files: &Files) {
+    fn nics(&mut self, order: &GuestSpec, seats: &Seats, files: &Files) {
         for (index, (nic, file)) in order.nics.iter().zip(&files.nics).enumerate() {
             self.add(
                 "-netdev",
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
     use crate::hypervisor::{
         examples,
-        order::{Disk, Format},
+        guest_spec::{Disk, Format},
     };
 
     /// All values of an option.

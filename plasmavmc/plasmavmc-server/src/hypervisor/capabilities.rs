@@ -5,7 +5,7 @@ use std::{fs, io, path::Path, process::Stdio, time::Duration};
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt as _, process::Command, time::timeout};
 
-use super::{Hypervisor, Order, Trouble, accelerator::Accelerator, files, template, tpm};
+use super::{GuestSpec, Hypervisor, HypervisorError, accelerator::Accelerator, files, template, tpm};
 use crate::{
     NodeConfig,
     hardware::{Capabilities, Firmware, OPTIONAL_CPU_FEATURES},
@@ -69,9 +69,9 @@ impl Hypervisor {
     }
 
     /// The UEFI variables of a new instance.
-    pub(crate) fn first_variables(&self, firmware: Firmware) -> Result<Vec<u8>, Trouble> {
+    pub(crate) fn first_variables(&self, firmware: Firmware) -> Result<Vec<u8>, HypervisorError> {
         let path = self.0.ovmf_dir.join(firmware.files().unwrap_or_default().1);
-        fs::read(&path).map_err(|error| Trouble::File(path, error))
+        fs::read(&path).map_err(|error| HypervisorError::File(path, error))
     }
 
     /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some writes, and 10 does not.
@@ -80,7 +80,7 @@ impl Hypervisor {
     }
 
     /// Whether the kernel can move a guest's packets.
-    pub(super) fn offers_vhost(&self, order: &Order) -> bool {
+    pub(super) fn offers_vhost(&self, order: &GuestSpec) -> bool {
         let has_virtio = order.hardware.as_ref().is_some_and(|hardware| !hardware.has_e1000);
         has_virtio && self.0.accelerator.name == "kvm" && files::vhost().is_ok()
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    Guest, Trouble,
+    Guest, HypervisorError,
     commands::{AddNode, Nodes},
     files,
     peripherals::{CDROM, read_only_node},
@@ -15,7 +15,7 @@ use super::{
 
 impl Guest {
     /// Ejects the medium, also if the guest has locked the tray, and inserts another one.
-    pub(crate) async fn change_cdrom(&self, medium: Option<(Uuid, PathBuf)>) -> Result<(), Trouble> {
+    pub(crate) async fn change_cdrom(&self, medium: Option<(Uuid, PathBuf)>) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         let monitor = self.monitor();
         monitor.call("eject", json!({ "id": CDROM, "force": true })).await?;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 pub(super) use self::reseed::PROGRAM;
 use self::reseed::message;
 use super::{
-    Guest, Hypervisor, Order, Trouble,
+    Guest, GuestSpec, Hypervisor, HypervisorError,
     folder::{CLONE, Folder},
     record::Seats,
     template::Template,
@@ -38,9 +38,9 @@ impl Hypervisor {
     /// Starts a new guest that goes on from a template. `None`: it cannot, as it is not as the template is.
     pub(crate) async fn start_from(
         &self,
-        order: &Order,
+        order: &GuestSpec,
         template: &Template,
-    ) -> Result<Option<Guest>, Trouble> {
+    ) -> Result<Option<Guest>, HypervisorError> {
         let bare = template.bare(order);
         let seats = Seats::arrange(&Seats::default(), &bare);
         let is_small = order.disks.len() + order.nics.len() <= usize::from(seats.seed());
@@ -63,7 +63,7 @@ impl Hypervisor {
 }
 
 impl Guest {
-    async fn go_on(&self, order: &Order, template: &Template) -> Result<(), Trouble> {
+    async fn go_on(&self, order: &GuestSpec, template: &Template) -> Result<(), HypervisorError> {
         // The guest has to find somebody there when it goes on.
         let mut way = Wire::new(self.folder().connect(CLONE).await?, LINE_BYTES_MAX);
         self.monitor().load(template.state()?).await?;
@@ -87,8 +87,8 @@ impl Guest {
 }
 
 /// What a guest answers while it begins.
-async fn in_time<T>(answer: impl Future<Output = io::Result<T>>) -> Result<T, Trouble> {
-    timeout(TOLD_WITHIN, answer).await.ok().and_then(Result::ok).ok_or(Trouble::Unborn)
+async fn in_time<T>(answer: impl Future<Output = io::Result<T>>) -> Result<T, HypervisorError> {
+    timeout(TOLD_WITHIN, answer).await.ok().and_then(Result::ok).ok_or(HypervisorError::Unborn)
 }
 
 async fn say_so(way: &mut Wire) -> io::Result<()> {
@@ -97,7 +97,7 @@ async fn say_so(way: &mut Wire) -> io::Result<()> {
 }
 
 /// Tells a guest who it is. Returns whether it wants to read more from a disk.
-async fn tell(way: &mut Wire, order: &Order) -> io::Result<bool> {
+async fn tell(way: &mut Wire, order: &GuestSpec) -> io::Result<bool> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let time = message(i64::try_from(now.as_secs()).unwrap_or_default(), now.subsec_nanos().into());
     let name = format!("{} {}\n", order.name, order.id.simple());

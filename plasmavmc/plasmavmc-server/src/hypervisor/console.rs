@@ -26,8 +26,8 @@ use tokio::{
 };
 
 use super::{
-    charge::LOG,
     folder::{CONSOLE, Folder},
+    protocol::LOG,
 };
 
 /// Told at once.

@@ -13,13 +13,13 @@ use uuid::Uuid;
 
 use super::{
     commands::{AddDevice, AddLink, AddNode, Nodes},
+    error::HypervisorError,
     files,
     guest::Guest,
+    guest_spec::{Disk, GuestSpec, Nic},
     monitor::Monitor,
-    order::{Disk, Nic, Order},
     parts::{self, Part},
     record::Record,
-    trouble::Trouble,
 };
 
 /// How long one attempt waits for the guest to release a device. Other orders have their turn between attempts.
@@ -29,7 +29,7 @@ const DEVICES: &str = "/machine/peripheral";
 
 impl Guest {
     /// Adds a disk, unless it is there.
-    pub(crate) async fn add_disk(&self, disk: &Disk) -> Result<(), Trouble> {
+    pub(crate) async fn add_disk(&self, disk: &Disk) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if let Some((record, seat)) = self.announce(disk.id, |order| order.disks.push(disk.clone()))? {
             self.monitor().add_disk(disk, seat, record.order.hardware.is_some()).await?;
@@ -39,7 +39,7 @@ impl Guest {
     }
 
     /// Adds the disk that tells the guest who it is. That one stays.
-    pub(super) async fn add_seed(&self, data: &[u8]) -> Result<(), Trouble> {
+    pub(super) async fn add_seed(&self, data: &[u8]) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         let (monitor, seat) = (self.monitor(), self.history().last().seats.seed());
         let set = monitor.lend(files::seed(self.folder(), data)?.into()).await?;
@@ -51,7 +51,7 @@ impl Guest {
     }
 
     /// Removes a disk, if it is there. On return, nobody has its file.
-    pub(crate) async fn remove_disk(&self, id: Uuid) -> Result<(), Trouble> {
+    pub(crate) async fn remove_disk(&self, id: Uuid) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if self.order().has(id) {
             self.monitor().take_back(&parts::disk_name(id), id).await?;
@@ -63,7 +63,7 @@ impl Guest {
     }
 
     /// Gives a disk more room, if it has less. The guest sees that at once.
-    pub(crate) async fn grow_disk(&self, id: Uuid, bytes: u64) -> Result<(), Trouble> {
+    pub(crate) async fn grow_disk(&self, id: Uuid, bytes: u64) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if self.lacks_room(id, bytes).await? {
             let (node_name, size) = (Some(parts::node_name(id)), i64::try_from(bytes).unwrap_or(i64::MAX));
@@ -73,13 +73,13 @@ impl Guest {
     }
 
     /// Whether a disk is smaller than that.
-    pub(crate) async fn lacks_room(&self, id: Uuid, bytes: u64) -> Result<bool, Trouble> {
+    pub(crate) async fn lacks_room(&self, id: Uuid, bytes: u64) -> Result<bool, HypervisorError> {
         let (name, nodes) = (parts::node_name(id), self.monitor().ask(Nodes::all()).await?);
         Ok(nodes.iter().any(|node| node.name == name && node.bytes() < bytes))
     }
 
     /// Adds a network interface, unless it is there.
-    pub(crate) async fn add_nic(&self, nic: &Nic) -> Result<(), Trouble> {
+    pub(crate) async fn add_nic(&self, nic: &Nic) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if let Some((record, seat)) = self.announce(nic.port, |order| order.nics.push(nic.clone()))? {
             self.monitor().add_nic(nic, seat, record.order.has_vhost).await?;
@@ -89,7 +89,7 @@ impl Guest {
     }
 
     /// Removes a network interface, if it is there. On return, nobody has its device.
-    pub(crate) async fn remove_nic(&self, port: Uuid) -> Result<(), Trouble> {
+    pub(crate) async fn remove_nic(&self, port: Uuid) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if self.order().has(port) {
             self.monitor().take_back(&parts::nic_name(port), port).await?;
@@ -100,18 +100,22 @@ impl Guest {
     }
 
     /// Writes down what is about to be added, and says at which port; `None`: it is there.
-    fn announce(&self, id: Uuid, put: impl FnOnce(&mut Order)) -> Result<Option<(Record, u16)>, Trouble> {
+    fn announce(
+        &self,
+        id: Uuid,
+        put: impl FnOnce(&mut GuestSpec),
+    ) -> Result<Option<(Record, u16)>, HypervisorError> {
         let mut record = self.history().last().clone();
         if record.order.has(id) {
             return Ok(None);
         }
-        let seat = record.seats.take(id).ok_or(Trouble::Full)?;
+        let seat = record.seats.take(id).ok_or(HypervisorError::Full)?;
         put(&mut record.order);
         self.folder().write_record(&record)?;
         Ok(Some((record, seat)))
     }
 
-    fn forget_device(&self, id: Uuid) -> Result<(), Trouble> {
+    fn forget_device(&self, id: Uuid) -> Result<(), HypervisorError> {
         let mut record = self.history().last().clone();
         record.retain(|other| other != id);
         self.folder().write_record(&record)?;
@@ -122,12 +126,12 @@ impl Guest {
 
 impl Monitor {
     /// Names of all devices that can go.
-    pub(super) async fn devices(&self) -> Result<BTreeSet<String>, Trouble> {
+    pub(super) async fn devices(&self) -> Result<BTreeSet<String>, HypervisorError> {
         let devices = self.ask(qom_list { path: DEVICES.to_owned() }).await?;
         Ok(devices.into_iter().map(|device| device.name).collect())
     }
 
-    async fn add_disk(&self, disk: &Disk, seat: u16, is_tuned: bool) -> Result<(), Trouble> {
+    async fn add_disk(&self, disk: &Disk, seat: u16, is_tuned: bool) -> Result<(), HypervisorError> {
         // An earlier attempt may have come so far.
         self.forget_node(disk.id).await?;
         let own = self.lend(files::disk(&disk.path, disk.is_read_only)?).await?;
@@ -154,7 +158,7 @@ impl Monitor {
         Ok(())
     }
 
-    async fn add_nodes(&self, nodes: Vec<Value>) -> Result<(), Trouble> {
+    async fn add_nodes(&self, nodes: Vec<Value>) -> Result<(), HypervisorError> {
         for node in nodes {
             self.ask(AddNode(node)).await?;
         }
@@ -162,11 +166,11 @@ impl Monitor {
     }
 
     /// Gives QEMU an open file, and returns by which number it opens that.
-    pub(super) async fn lend(&self, file: OwnedFd) -> Result<i64, Trouble> {
+    pub(super) async fn lend(&self, file: OwnedFd) -> Result<i64, HypervisorError> {
         Ok(self.hand(add_fd { fdset_id: None, opaque: None }, file).await?.fdset_id)
     }
 
-    async fn add_nic(&self, nic: &Nic, seat: u16, has_vhost: bool) -> Result<(), Trouble> {
+    async fn add_nic(&self, nic: &Nic, seat: u16, has_vhost: bool) -> Result<(), HypervisorError> {
         self.forget_link(nic.port).await?;
         let name = parts::link_name(nic.port);
         self.hand(getfd { fdname: name.clone() }, files::tap(&nic.device, false)?).await?;
@@ -180,20 +184,20 @@ impl Monitor {
     }
 
     /// Has the guest let go of a device. `id` is what people call it.
-    async fn take_back(&self, name: &str, id: Uuid) -> Result<(), Trouble> {
+    async fn take_back(&self, name: &str, id: Uuid) -> Result<(), HypervisorError> {
         let mut gone = self.gone();
         match self.ask(device_del { id: name.to_owned() }).await {
-            Err(trouble) if is_missing(&trouble) => return Ok(()),
+            Err(problem) if is_missing(&problem) => return Ok(()),
             // The guest is still busy with the last request.
-            Ok(_) | Err(Trouble::Refused(..)) => {}
-            Err(trouble) => return Err(trouble),
+            Ok(_) | Err(HypervisorError::Refused(..)) => {}
+            Err(problem) => return Err(problem),
         }
         let released = async { while gone.recv().await.as_deref() != Ok(name) {} };
-        timeout(RELEASE_TIMEOUT, released).await.map_err(|_elapsed| Trouble::Held(id))
+        timeout(RELEASE_TIMEOUT, released).await.map_err(|_elapsed| HypervisorError::Held(id))
     }
 
     /// Closes the data of a disk, if it is open, and that of its copy.
-    async fn forget_node(&self, disk: Uuid) -> Result<(), Trouble> {
+    async fn forget_node(&self, disk: Uuid) -> Result<(), HypervisorError> {
         self.stop_filling(disk).await?;
         let known = self.ask(Nodes::all()).await?;
         let parts = Part::ALL.map(|part| part.name(disk));
@@ -206,15 +210,15 @@ impl Monitor {
     }
 
     /// Closes what is behind a network interface, if that is open.
-    async fn forget_link(&self, port: Uuid) -> Result<(), Trouble> {
+    async fn forget_link(&self, port: Uuid) -> Result<(), HypervisorError> {
         match self.ask(netdev_del { id: parts::link_name(port) }).await {
-            Err(trouble) if !is_missing(&trouble) => Err(trouble),
+            Err(problem) if !is_missing(&problem) => Err(problem),
             _ => Ok(()),
         }
     }
 }
 
 /// Whether QEMU has said that it has no such device.
-fn is_missing(trouble: &Trouble) -> bool {
-    matches!(trouble, Trouble::Refused(_, error) if error.class == ErrorClass::DeviceNotFound)
+fn is_missing(problem: &HypervisorError) -> bool {
+    matches!(problem, HypervisorError::Refused(_, error) if error.class == ErrorClass::DeviceNotFound)
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use uuid::Uuid;
 
-use super::order::{Boot, Disk, Format, Nic, Order};
+use super::guest_spec::{Boot, Disk, Format, GuestSpec, Nic};
 
 /// One that boots from a disk, and has none.
-pub(super) fn order() -> Order {
-    Order {
+pub(super) fn order() -> GuestSpec {
+    GuestSpec {
         id: Uuid::now_v7(),
         epoch: 3,
         generation: 7,

@@ -18,12 +18,12 @@ use uuid::Uuid;
 
 use super::{
     Hypervisor, Parts,
-    charge::Charge,
+    error::HypervisorError,
     folder::{Folder, key_folder},
+    guest_spec::Disk,
     limits::Share,
-    order::Disk,
     parts::EXPORT,
-    trouble::Trouble,
+    protocol::GuardConfig,
 };
 use crate::images::tools::{GROUP, lend};
 
@@ -35,7 +35,7 @@ const FIRST_USER: u32 = 1_899_001_000;
 
 impl Hypervisor {
     /// Lets whoever has this key write to a disk, and nobody else any more. Returns at which port.
-    pub(crate) async fn export(&self, disk: &Disk, key: &str) -> Result<u16, Trouble> {
+    pub(crate) async fn export(&self, disk: &Disk, key: &str) -> Result<u16, HypervisorError> {
         self.end_export(disk.id).await?;
         let (parts, folder) = (Arc::clone(&self.0), Folder::make(self.export_place(disk.id))?);
         let (id, path, key) = (disk.id, disk.path.clone(), key.to_owned());
@@ -60,18 +60,18 @@ impl Hypervisor {
 }
 
 impl Parts {
-    fn export(&self, folder: &Folder, id: Uuid, path: PathBuf, key: &str) -> Result<u16, Trouble> {
+    fn export(&self, folder: &Folder, id: Uuid, path: PathBuf, key: &str) -> Result<u16, HypervisorError> {
         let open = || -> io::Result<File> {
             let file = File::options().read(true).write(true).open(&path)?;
             lend(&file)?;
             Ok(file)
         };
-        let file = open().map_err(|error| Trouble::File(path.clone(), error))?;
+        let file = open().map_err(|error| HypervisorError::File(path.clone(), error))?;
         let listener = listen()?;
         let port = listener.local_addr()?.port();
         let files = [OwnedFd::from(file), key_folder(folder.path(), key)?, OwnedFd::from(listener)];
         let numbers = files.each_ref().map(|file| file.as_raw_fd());
-        let charge = Charge {
+        let config = GuardConfig {
             program: DAEMON.into(),
             arguments: arguments(numbers),
             files: numbers.to_vec(),
@@ -81,7 +81,7 @@ impl Parts {
         };
         // It goes on without this process, as guests do.
         let settle = |guard| self.limits.set(id, guard, SHARE);
-        self.guard.start(folder, id, (&charge, files.into()), settle)?;
+        self.guard.start(folder, id, (&config, files.into()), settle)?;
         Ok(port)
     }
 }

@@ -15,11 +15,11 @@ use rustix::fs::OpenOptionsExt as _;
 
 use super::{
     arguments::{Files, Shared},
-    charge::LOG,
+    error::HypervisorError,
     folder::{AGENT, CLONE, CONSOLE, Folder, MONITOR},
+    guest_spec::{Boot, GuestSpec},
     memory::Memory,
-    order::{Boot, Order},
-    trouble::Trouble,
+    protocol::LOG,
 };
 
 const TAPS: &str = "/dev/net/tun";
@@ -37,19 +37,19 @@ struct Request {
 }
 
 /// Opens the file of a disk.
-pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, Trouble> {
+pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, HypervisorError> {
     let opened = File::options().read(true).write(!is_read_only).open(path);
-    opened.map(OwnedFd::from).map_err(|error| Trouble::File(path.to_owned(), error))
+    opened.map(OwnedFd::from).map_err(|error| HypervisorError::File(path.to_owned(), error))
 }
 
 /// Opens a device of PrismNET's: what is written there, the guest has sent. Packets may be larger than the network takes, and their checksums may be
 /// missing; whoever sends them on does the rest. A migrating guest gets a new one, which PrismNET adopts when the port moves.
-pub(super) fn tap(device: &str, is_new: bool) -> Result<OwnedFd, Trouble> {
-    open_tap(device, is_new).map_err(|error| Trouble::File(device.into(), error))
+pub(super) fn tap(device: &str, is_new: bool) -> Result<OwnedFd, HypervisorError> {
+    open_tap(device, is_new).map_err(|error| HypervisorError::File(device.into(), error))
 }
 
 /// Opens the device by which the kernel serves the queues of one network interface.
-pub(super) fn vhost() -> Result<OwnedFd, Trouble> {
+pub(super) fn vhost() -> Result<OwnedFd, HypervisorError> {
     disk(Path::new("/dev/vhost-net"), false)
 }
 
@@ -75,7 +75,7 @@ fn open_tap(device: &str, is_new: bool) -> io::Result<OwnedFd> {
 
 impl Open {
     /// Opens all that a guest is started with.
-    pub(super) fn all(folder: &Folder, order: &Order) -> Result<(Self, Files), Trouble> {
+    pub(super) fn all(folder: &Folder, order: &GuestSpec) -> Result<(Self, Files), HypervisorError> {
         let mut open = Self::default();
         let mut files = Files {
             monitor: open.add(folder.listen(MONITOR)?),
@@ -130,7 +130,7 @@ fn log(folder: &Folder) -> io::Result<File> {
 }
 
 /// Opens a kernel, or what belongs to one. QEMU opens it once more, as the guest's user, who may read it but does not get to its folder.
-fn program(path: &Path) -> Result<OwnedFd, Trouble> {
+fn program(path: &Path) -> Result<OwnedFd, HypervisorError> {
     let open = || -> io::Result<OwnedFd> {
         let file = File::open(path)?;
         let mode = file.metadata()?.permissions().mode();
@@ -139,7 +139,7 @@ fn program(path: &Path) -> Result<OwnedFd, Trouble> {
         }
         Ok(file.into())
     };
-    open().map_err(|error| Trouble::File(path.to_owned(), error))
+    open().map_err(|error| HypervisorError::File(path.to_owned(), error))
 }
 
 /// A disk with this data, of which no file is left when the guest has ended.

@@ -29,8 +29,8 @@ use tokio::{
 };
 
 use super::{
-    charge::{ENDED, Ending, GUARD, GUEST, RELEASED},
     parts::WRITER,
+    protocol::{ENDED, GUARD, GUEST, GuestExit, RELEASED},
     record::Record,
 };
 
@@ -76,7 +76,7 @@ pub(super) fn key_folder(parent: &Path, key: &str) -> io::Result<OwnedFd> {
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match fs::read(path) {
         Ok(data) => Ok(serde_json::from_slice(&data)
-            .inspect_err(|error| tracing::warn!(file = %path.display(), %error, "a file makes no sense, and is left out"))
+            .inspect_err(|error| tracing::warn!(file = %path.display(), %error, "ignoring an invalid file"))
             .ok()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -162,7 +162,7 @@ impl Folder {
     }
 
     /// How the last guest has ended, if its guard could say so.
-    pub(super) fn ending(&self) -> io::Result<Option<Ending>> {
+    pub(super) fn ending(&self) -> io::Result<Option<GuestExit>> {
         read(&self.file(ENDED))
     }
 

@@ -16,17 +16,17 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    charge::{Ending, INCOMING},
     console::Console,
+    error::HypervisorError,
     folder::Folder,
+    guest_spec::GuestSpec,
     limits::Limits,
     monitor::Monitor,
-    order::Order,
     parts,
     peripherals::BIOS_LOG,
+    protocol::{GuestExit, INCOMING},
     record::{History, Record},
     tpm,
-    trouble::Trouble,
 };
 
 /// How long QEMU may take to write what is left, when a guest is switched off. After that, it is ended.
@@ -48,7 +48,7 @@ struct Parts {
     change: Mutex<()>,
     agent: Mutex<()>,
     console: Console,
-    ending: watch::Receiver<Option<Ending>>,
+    ending: watch::Receiver<Option<GuestExit>>,
     /// They end with the last clone.
     _tasks: JoinSet<()>,
 }
@@ -68,12 +68,12 @@ impl Guest {
         folder: Arc<Folder>,
         mut record: Record,
         limits: &Limits,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, HypervisorError> {
         let mut tasks = JoinSet::new();
         let monitor = Monitor::open(&folder, &mut tasks).await?;
         let found = monitor.ask(query_uuid {}).await?.UUID;
         if found.parse::<Uuid>().ok() != Some(record.order.id) {
-            return Err(Trouble::Stranger(record.order.id));
+            return Err(HypervisorError::Stranger(record.order.id));
         }
         // QEMU has opened these under other numbers. Left open, they would keep locks, and room on the disk that nobody needs.
         let sets = monitor.ask(query_fdsets {}).await?;
@@ -93,7 +93,7 @@ impl Guest {
     }
 
     /// A guest that has ended while nobody looked.
-    pub(super) fn late(folder: Arc<Folder>, record: Record, ending: Ending) -> Self {
+    pub(super) fn late(folder: Arc<Folder>, record: Record, ending: GuestExit) -> Self {
         Self::new(folder, Monitor::closed(), record, watch::channel(Some(ending)).1, JoinSet::new())
     }
 
@@ -101,7 +101,7 @@ impl Guest {
         folder: Arc<Folder>,
         monitor: Monitor,
         record: Record,
-        ending: watch::Receiver<Option<Ending>>,
+        ending: watch::Receiver<Option<GuestExit>>,
         tasks: JoinSet<()>,
     ) -> Self {
         let (change, agent) = (Mutex::new(()), Mutex::new(()));
@@ -110,7 +110,7 @@ impl Guest {
     }
 
     /// By what it was started, with what was attached since.
-    pub(crate) fn order(&self) -> &Order {
+    pub(crate) fn order(&self) -> &GuestSpec {
         &self.0.history.last().order
     }
 
@@ -141,7 +141,7 @@ impl Guest {
         self.0.console.clone()
     }
 
-    pub(crate) async fn activity(&self) -> Result<Activity, Trouble> {
+    pub(crate) async fn activity(&self) -> Result<Activity, HypervisorError> {
         let status = self.0.monitor.ask(query_status {}).await?;
         Ok(match status.status {
             RunState::running => Activity::Running,
@@ -151,8 +151,8 @@ impl Guest {
     }
 
     /// A new connection to its VNC server. The caller has authenticated the client.
-    pub(crate) async fn screen(&self) -> Result<UnixStream, Trouble> {
-        self.order().hardware.as_ref().ok_or(Trouble::Headless)?;
+    pub(crate) async fn screen(&self) -> Result<UnixStream, HypervisorError> {
+        self.order().hardware.as_ref().ok_or(HypervisorError::Headless)?;
         let name = format!("vnc-{}", Uuid::new_v4());
         let socket = self.0.monitor.socket(&name).await?;
         self.0
@@ -175,18 +175,20 @@ impl Guest {
     }
 
     /// Waits until its process is gone, and says why it is.
-    pub(crate) async fn ended(&self) -> Ending {
+    pub(crate) async fn ended(&self) -> GuestExit {
         let mut ending = self.0.ending.clone();
         // Whoever would say so has ended only if this process ends.
         let known = ending.wait_for(Option::is_some).await.ok().and_then(|ending| ending.clone());
-        known.unwrap_or(Ending::Killed)
+        known.unwrap_or(GuestExit::Killed)
     }
 
     /// Whether its copies have all that its disks have, now that it has ended by itself or was switched off.
     pub(crate) async fn has_kept_copies(&self) -> bool {
         // What QEMU has said last is heard when nothing comes any more.
         let has_heard = timeout(HEARD_WITHIN, self.0.monitor.is_over()).await.is_ok();
-        has_heard && self.ended().await == Ending::SwitchedOff && self.0.monitor.failed().borrow().is_empty()
+        has_heard
+            && self.ended().await == GuestExit::SwitchedOff
+            && self.0.monitor.failed().borrow().is_empty()
     }
 
     /// Whether a copy has failed, and the guest stands or soon will.
@@ -195,32 +197,32 @@ impl Guest {
     }
 
     /// Stops its processors.
-    pub(crate) async fn pause(&self) -> Result<(), Trouble> {
+    pub(crate) async fn pause(&self) -> Result<(), HypervisorError> {
         self.0.monitor.ask(stop {}).await.map(drop)
     }
 
     /// Lets them go on.
-    pub(crate) async fn resume(&self) -> Result<(), Trouble> {
+    pub(crate) async fn resume(&self) -> Result<(), HypervisorError> {
         if self.is_departing() || self.folder().has_mark(INCOMING)? {
-            return Err(Trouble::Elsewhere);
+            return Err(HypervisorError::Elsewhere);
         }
         self.0.monitor.ask(cont {}).await.map(drop)
     }
 
     /// Asks it to switch itself off. If it has not booted yet, it does not hear that.
-    pub(crate) async fn press_power_button(&self) -> Result<(), Trouble> {
+    pub(crate) async fn press_power_button(&self) -> Result<(), HypervisorError> {
         self.0.monitor.ask(system_powerdown {}).await.map(drop)
     }
 
     /// Switches it off. On return, nothing of it runs.
-    pub(crate) async fn switch_off(&self) -> Result<(), Trouble> {
+    pub(crate) async fn switch_off(&self) -> Result<(), HypervisorError> {
         let leave = async {
             // The answer may be lost with the process.
             drop(self.0.monitor.ask(quit {}).await);
             self.ended().await
         };
         if timeout(QUIT_WITHIN, leave).await.is_err() {
-            tracing::warn!(instance = %self.order().id, "QEMU does not end by itself, and is ended");
+            tracing::warn!(instance = %self.order().id, "QEMU did not exit, and is being killed");
             self.0.folder.clear().await?;
             self.ended().await;
         }
@@ -230,17 +232,17 @@ impl Guest {
 }
 
 /// Waits until nothing of a guest runs any more, and says how it has ended.
-async fn watch_over(folder: Arc<Folder>, limits: Limits, id: Uuid, end: watch::Sender<Option<Ending>>) {
+async fn watch_over(folder: Arc<Folder>, limits: Limits, id: Uuid, end: watch::Sender<Option<GuestExit>>) {
     while let Err(error) = folder.empty().await {
-        tracing::warn!(instance = %id, %error, "nobody can say whether a guest runs; the kernel is asked again");
+        tracing::warn!(instance = %id, %error, "cannot determine whether a guest is running; retrying");
         sleep(ASK_AGAIN).await;
     }
     // The next start tries again.
     drop(tpm::stop(&folder).await);
     limits.lift(id);
     let known = folder.ending().inspect_err(|error| {
-        tracing::warn!(instance = %id, error = %chain(error), "nobody can say how a guest has ended");
+        tracing::warn!(instance = %id, error = %chain(error), "cannot determine how a guest exited");
     });
     // Without its guard, it was ended by the kernel.
-    end.send_replace(Some(known.ok().flatten().unwrap_or(Ending::Killed)));
+    end.send_replace(Some(known.ok().flatten().unwrap_or(GuestExit::Killed)));
 }

@@ -13,7 +13,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::{charge::Charge, folder::Folder};
+use super::{folder::Folder, protocol::GuardConfig};
 
 /// The program that guards a guest, with its first arguments.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ impl Guard {
         &self,
         folder: &Folder,
         guest: Uuid,
-        (charge, files): (&Charge, Vec<OwnedFd>),
+        (config, files): (&GuardConfig, Vec<OwnedFd>),
         settle: impl FnOnce(u32),
     ) -> io::Result<()> {
         let (orders, mut giving) = io::pipe()?;
@@ -63,7 +63,7 @@ impl Guard {
         if let Some(number) = guard.id() {
             settle(number);
         }
-        giving.write_all(&serde_json::to_vec(charge)?)
+        giving.write_all(&serde_json::to_vec(config)?)
     }
 
     fn command(&self, folder: &Path, guest: Uuid) -> Command {

@@ -13,10 +13,10 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Hypervisor,
-    charge::INCOMING,
     folder::{Folder, private, write},
     guest::Guest,
     lease::{Lease, boot},
+    protocol::INCOMING,
 };
 
 /// Where files are that are nowhere but in memory. Everybody may make some there.
@@ -25,7 +25,7 @@ const MEMORY: &str = "/dev/shm/plasmavmc";
 /// Where it is written until when the guests of a data folder may run. If that were on a disk, all of them would end when it is slow or full.
 pub(super) fn place(data_dir: &Path) -> PathBuf {
     in_memory(data_dir).unwrap_or_else(|error| {
-        tracing::warn!(folder = MEMORY, %error, "guests that recover end when the disk is slow or full, as their lease is written there");
+        tracing::warn!(folder = MEMORY, %error, "a slow or full disk will stop recoverable guests, because their lease is stored on it");
         data_dir.join("lease")
     })
 }
@@ -35,7 +35,7 @@ fn in_memory(data_dir: &Path) -> io::Result<PathBuf> {
     private(folder)?;
     let (about, own) = (fs::symlink_metadata(folder)?, fs::metadata(data_dir)?);
     if !about.is_dir() || about.uid() != 0 || about.mode() & 0o077 != 0 {
-        return Err(io::Error::other("somebody else has made this folder"));
+        return Err(io::Error::other("another user owns this folder"));
     }
     // Another process finds the same, whatever it calls the data folder.
     Ok(folder.join(format!("{}-{}", own.dev(), own.ino())))
@@ -64,7 +64,7 @@ impl Hypervisor {
             // Nobody could say whether one without a record is leased.
             let was_leased = folder.record()?.is_none_or(|record| record.order.is_leased);
             if was_leased && !folder.has_mark(INCOMING)? && !folder.is_released()? && folder.is_inhabited()? {
-                tracing::warn!(instance = %id, "a guest is ended, as it may have been started elsewhere");
+                tracing::warn!(instance = %id, "stopping a guest, because it may have been started elsewhere");
                 folder.clear().await?;
             }
         }
@@ -82,7 +82,7 @@ impl Guest {
     pub(crate) async fn ensure_is_guarded(&self) -> io::Result<()> {
         let (order, folder) = (self.order(), self.folder());
         if order.is_leased && folder.is_guard_stopped()? && !folder.is_released()? {
-            tracing::warn!(instance = %order.id, "a guest is ended, as its guard was stopped");
+            tracing::warn!(instance = %order.id, "stopping a guest, because its guard was stopped");
             folder.clear().await?;
         }
         Ok(())

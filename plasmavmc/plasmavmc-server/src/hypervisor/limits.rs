@@ -13,7 +13,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Order, accelerator::Accelerator};
+use super::{GuestSpec, accelerator::Accelerator};
 
 /// Threads, most of which QEMU makes for disks that are slow. Each processor has one more.
 const THREADS: u32 = 256;
@@ -34,7 +34,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    pub(super) fn of(order: &Order) -> Self {
+    pub(super) fn of(order: &GuestSpec) -> Self {
         Self { memory_mib: order.memory_mib + Accelerator::overhead_mib(order.memory_mib), cpus: order.cpus }
     }
 }

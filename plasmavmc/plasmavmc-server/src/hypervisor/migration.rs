@@ -17,10 +17,10 @@ use tokio::{net::UnixStream, time::sleep};
 use uuid::Uuid;
 
 use super::{
-    Ending, Guest, Hypervisor, Order, Trouble,
-    charge::{INCOMING, LOG},
+    Guest, GuestExit, GuestSpec, Hypervisor, HypervisorError,
     commands::Nodes,
     folder::{CLONE, DEPARTING, Folder},
+    protocol::{INCOMING, LOG},
     record::Record,
 };
 use crate::images::files::part;
@@ -51,7 +51,7 @@ pub(crate) struct MigrationProgress {
 
 impl Layout {
     /// With the files and devices of the source, which the target replaces.
-    pub(crate) fn order(&mut self) -> &mut Order {
+    pub(crate) fn order(&mut self) -> &mut GuestSpec {
         &mut self.record.order
     }
 }
@@ -90,7 +90,7 @@ impl Hypervisor {
     pub(crate) async fn start_incoming(
         &self,
         Layout { mut record, .. }: Layout,
-    ) -> Result<(Guest, UnixStream), Trouble> {
+    ) -> Result<(Guest, UnixStream), HypervisorError> {
         record.order.begins_paused = true;
         record.order.has_vhost &= self.offers_vhost(&record.order);
         let (order, folder) = (record.order.clone(), Folder::make(self.place(record.order.id))?);
@@ -105,7 +105,7 @@ impl Hypervisor {
 
 impl Guest {
     /// The computer as it is now.
-    pub(crate) async fn layout(&self) -> Result<Layout, Trouble> {
+    pub(crate) async fn layout(&self) -> Result<Layout, HypervisorError> {
         let is_migrated_clone =
             self.monitor().ask(query_chardev {}).await?.iter().any(|end| end.label == CLONE);
         let has_seed = self.monitor().ask(Nodes::all()).await?.iter().any(|node| node.name == "seed");
@@ -115,7 +115,7 @@ impl Guest {
     }
 
     /// Starts to send its memory. QEMU slows a guest down that changes it faster than it is sent.
-    pub(crate) async fn start_migration(&self) -> Result<UnixStream, Trouble> {
+    pub(crate) async fn start_migration(&self) -> Result<UnixStream, HypervisorError> {
         self.set_capabilities(&[("auto-converge", true), ("x-ignore-shared", false)]).await?;
         self.monitor().call("migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
         let socket = self.monitor().socket(SOCKET).await?;
@@ -124,30 +124,30 @@ impl Guest {
     }
 
     /// `None`: all is sent, the disks are flushed, and the guest is paused.
-    pub(crate) async fn migration_progress(&self) -> Result<Option<MigrationProgress>, Trouble> {
+    pub(crate) async fn migration_progress(&self) -> Result<Option<MigrationProgress>, HypervisorError> {
         let told = self.monitor().call("query-migrate", json!({})).await?;
         match told["status"].as_str() {
             Some("completed") => Ok(None),
-            None | Some("failed" | "cancelled") => {
-                Err(Trouble::Migration(told["error-desc"].as_str().unwrap_or("QEMU has given up").to_owned()))
-            }
+            None | Some("failed" | "cancelled") => Err(HypervisorError::Migration(
+                told["error-desc"].as_str().unwrap_or("QEMU has given up").to_owned(),
+            )),
             Some(_active) => Ok(Some(MigrationProgress::deserialize(&told["ram"]).unwrap_or_default())),
         }
     }
 
     /// Ends a migration that will never be committed, if there is one. The guest may be paused afterwards.
-    pub(crate) async fn cancel_migration(&self) -> Result<(), Trouble> {
+    pub(crate) async fn cancel_migration(&self) -> Result<(), HypervisorError> {
         self.folder().set_mark(DEPARTING, false)?;
         if matches!(self.migration_progress().await, Ok(Some(_))) {
             self.monitor().call("migrate_cancel", json!({})).await?;
         }
-        let state = async || Ok::<_, Trouble>(self.monitor().ask(query_status {}).await?.status);
+        let state = async || Ok::<_, HypervisorError>(self.monitor().ask(query_status {}).await?.status);
         let begun = Instant::now();
         while matches!(self.migration_progress().await, Ok(Some(_)))
             || state().await? == RunState::finish_migrate
         {
             if begun.elapsed() > CANCEL_TIMEOUT {
-                return Err(Trouble::Silent(CANCEL_TIMEOUT));
+                return Err(HypervisorError::Silent(CANCEL_TIMEOUT));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -174,14 +174,14 @@ impl Guest {
     }
 
     /// Waits until an incoming guest has all of its memory.
-    pub(crate) async fn until_loaded(&self) -> Result<(), Trouble> {
+    pub(crate) async fn until_loaded(&self) -> Result<(), HypervisorError> {
         loop {
             match self.monitor().ask(query_status {}).await {
                 Ok(status) if status.status == RunState::inmigrate => sleep(POLL_INTERVAL).await,
-                Err(Trouble::Ended) => {
+                Err(HypervisorError::Ended) => {
                     return Err(match self.ended().await {
-                        Ending::Failed(why) => Trouble::Migration(why),
-                        _ => Trouble::Ended,
+                        GuestExit::Failed(why) => HypervisorError::Migration(why),
+                        _ => HypervisorError::Ended,
                     });
                 }
                 loaded => return loaded.map(drop),
@@ -190,12 +190,12 @@ impl Guest {
     }
 
     /// Lets an incoming guest run. Its migration is committed.
-    pub(crate) async fn activate(&self) -> Result<(), Trouble> {
+    pub(crate) async fn activate(&self) -> Result<(), HypervisorError> {
         self.folder().set_mark(INCOMING, false)?;
         self.resume().await
     }
 
-    async fn set_capabilities(&self, wanted: &[(&str, bool)]) -> Result<(), Trouble> {
+    async fn set_capabilities(&self, wanted: &[(&str, bool)]) -> Result<(), HypervisorError> {
         let wanted: Vec<_> =
             wanted.iter().map(|(name, state)| json!({ "capability": name, "state": state })).collect();
         self.monitor().call("migrate-set-capabilities", json!({ "capabilities": wanted })).await.map(drop)

@@ -21,8 +21,8 @@ use tokio::{
 };
 
 use super::{
+    error::HypervisorError,
     folder::{Folder, MONITOR},
-    trouble::Trouble,
     wire::{self, Wire},
 };
 
@@ -75,7 +75,7 @@ struct Event {
 
 impl Monitor {
     /// The way to a process that listens. It is open as long as `tasks` are.
-    pub(super) async fn open(folder: &Arc<Folder>, tasks: &mut JoinSet<()>) -> Result<Self, Trouble> {
+    pub(super) async fn open(folder: &Arc<Folder>, tasks: &mut JoinSet<()>) -> Result<Self, HypervisorError> {
         let wire = meet(folder).await?;
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
         let said = Said::default();
@@ -88,36 +88,40 @@ impl Monitor {
         Self { commands: mpsc::channel(1).0, said: Said::default() }
     }
 
-    pub(super) async fn ask<C: Command>(&self, command: C) -> Result<C::Ok, Trouble> {
+    pub(super) async fn ask<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
         self.exchange(command, None).await
     }
 
     /// The same, with an open file.
-    pub(super) async fn hand<C: Command>(&self, command: C, file: OwnedFd) -> Result<C::Ok, Trouble> {
+    pub(super) async fn hand<C: Command>(&self, command: C, file: OwnedFd) -> Result<C::Ok, HypervisorError> {
         self.exchange(command, Some(file)).await
     }
 
     /// The same for a command whose typed form would be long, or differs between versions of QEMU.
-    pub(super) async fn call(&self, name: &'static str, arguments: Value) -> Result<Value, Trouble> {
+    pub(super) async fn call(&self, name: &'static str, arguments: Value) -> Result<Value, HypervisorError> {
         let line = format!("{}\n", json!({ "execute": name, "arguments": arguments }));
         let answer: qapi_spec::Response<Value> =
             serde_json::from_slice(&self.send(line.into_bytes(), None).await?)?;
-        answer.result().map_err(|error| Trouble::Refused(name, error))
+        answer.result().map_err(|error| HypervisorError::Refused(name, error))
     }
 
     /// Gives QEMU one end of a new connection under a name, and returns the other.
-    pub(super) async fn socket(&self, name: &str) -> Result<UnixStream, Trouble> {
+    pub(super) async fn socket(&self, name: &str) -> Result<UnixStream, HypervisorError> {
         let (own, other) = UnixStream::pair()?;
         self.hand(getfd { fdname: name.to_owned() }, other.into_std()?.into()).await?;
         Ok(own)
     }
 
-    async fn exchange<C: Command>(&self, command: C, file: Option<OwnedFd>) -> Result<C::Ok, Trouble> {
+    async fn exchange<C: Command>(
+        &self,
+        command: C,
+        file: Option<OwnedFd>,
+    ) -> Result<C::Ok, HypervisorError> {
         let line = self.send(wire::line(command)?, file).await?;
-        wire::answer::<C>(&line)?.map_err(|error| Trouble::Refused(C::NAME, error))
+        wire::answer::<C>(&line)?.map_err(|error| HypervisorError::Refused(C::NAME, error))
     }
 
-    async fn send(&self, line: Vec<u8>, file: Option<OwnedFd>) -> Result<Vec<u8>, Trouble> {
+    async fn send(&self, line: Vec<u8>, file: Option<OwnedFd>) -> Result<Vec<u8>, HypervisorError> {
         let (answer, answered) = oneshot::channel();
         let request = Request { line, file, answer };
         let answered = async {
@@ -125,7 +129,7 @@ impl Monitor {
             answered.await.ok()
         };
         let answered = timeout(ANSWER_WITHIN, answered).await;
-        answered.map_err(|_elapsed| Trouble::Silent(ANSWER_WITHIN))?.ok_or(Trouble::Ended)
+        answered.map_err(|_elapsed| HypervisorError::Silent(ANSWER_WITHIN))?.ok_or(HypervisorError::Ended)
     }
 
     /// Waits until nobody says anything any more.
@@ -177,8 +181,8 @@ impl Said {
 /// Connects to a guest's process, and waits until it is ready for commands.
 ///
 /// # Errors
-/// [`Trouble::Ended`] only if nobody is there any more: whoever hears that ends what is left of the guest.
-async fn meet(folder: &Folder) -> Result<Wire, Trouble> {
+/// [`HypervisorError::Ended`] only if nobody is there any more: whoever hears that ends what is left of the guest.
+async fn meet(folder: &Folder) -> Result<Wire, HypervisorError> {
     let met = async {
         let mut wire = Wire::new(reach(folder).await?, LINE_BYTES_MAX);
         let _greeting = wire.next().await?;
@@ -188,9 +192,9 @@ async fn meet(folder: &Folder) -> Result<Wire, Trouble> {
     };
     match timeout(MEET_WITHIN, met).await {
         Ok(Ok(wire)) => Ok(wire),
-        Ok(Err(error)) if is_end(&error) => Err(Trouble::Ended),
+        Ok(Err(error)) if is_end(&error) => Err(HypervisorError::Ended),
         Ok(Err(error)) => Err(error.into()),
-        Err(_elapsed) => Err(Trouble::Silent(MEET_WITHIN)),
+        Err(_elapsed) => Err(HypervisorError::Silent(MEET_WITHIN)),
     }
 }
 
@@ -222,7 +226,7 @@ async fn serve(folder: Arc<Folder>, mut wire: Wire, mut commands: mpsc::Receiver
         wire = loop {
             match meet(&folder).await {
                 Ok(new) => break new,
-                Err(Trouble::Ended) => return,
+                Err(HypervisorError::Ended) => return,
                 Err(_busy) => sleep(AGAIN_AFTER).await,
             }
         };

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::order::{Disk, Format, Nic};
+use super::guest_spec::{Disk, Format, Nic};
 
 /// What copies are called where they are, and whoever writes to them.
 pub(super) const EXPORT: &str = "disk";

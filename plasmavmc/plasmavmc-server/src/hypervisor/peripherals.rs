@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    Format, Nic, Order,
+    Format, GuestSpec, Nic,
     accelerator::Accelerator,
     arguments::{Files, Words},
     parts,
@@ -20,7 +20,7 @@ pub(super) const CDROM: &str = "cdrom";
 pub(super) const BIOS_LOG: &str = "bios";
 const FIRST_E1000_SLOT: usize = 0x10;
 
-pub(super) fn machine_options(order: &Order) -> String {
+pub(super) fn machine_options(order: &GuestSpec) -> String {
     let Some(hardware) = &order.hardware else { return "sata=off,smm=off".to_owned() };
     let smm = if hardware.firmware == Firmware::SecureBoot { "on" } else { "off" };
     let flash =
@@ -28,7 +28,7 @@ pub(super) fn machine_options(order: &Order) -> String {
     format!("sata=on,smm={smm}{}", flash.unwrap_or_default())
 }
 
-pub(super) fn cpu(order: &Order, accelerator: &Accelerator) -> String {
+pub(super) fn cpu(order: &GuestSpec, accelerator: &Accelerator) -> String {
     let Some(hardware) = &order.hardware else { return BASE_CPU.to_owned() };
     let model = match hardware.cpu_model.as_deref().unwrap_or(BASE_CPU) {
         HOST_CPU if accelerator.name == "tcg" => "max",

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::order::Order;
+use super::guest_spec::GuestSpec;
 
 /// Ports that are free when a guest starts. Each costs it some milliseconds when it boots.
 const FREE: u16 = 4;
@@ -18,7 +18,7 @@ pub(super) const PORTS_OF_A_DEVICE: u16 = 8;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     /// With what was attached since.
-    pub(super) order: Order,
+    pub(super) order: GuestSpec,
     /// The computer that QEMU emulates, with its version, such as `pc-q35-7.2`.
     pub(super) board: String,
     pub(super) seats: Seats,
@@ -51,7 +51,7 @@ impl Record {
 
 impl Seats {
     /// Where everything is that a guest is started with.
-    pub(super) fn arrange(before: &Self, order: &Order) -> Self {
+    pub(super) fn arrange(before: &Self, order: &GuestSpec) -> Self {
         let mut seats = Self { ports: u16::MAX, taken: before.taken.clone() };
         seats.taken.retain(|id, _| order.has(*id));
         for id in order.disks.iter().map(|disk| disk.id).chain(order.nics.iter().map(|nic| nic.port)) {
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn last_record_is_lent_out_while_a_new_one_comes() {
         let record = |name: &str| {
-            let order = Order { name: name.to_owned(), ..examples::order() };
+            let order = GuestSpec { name: name.to_owned(), ..examples::order() };
             Record { is_migrated_clone: false, order, board: String::new(), seats: Seats::default() }
         };
         let history = History::new(record("a"));

@@ -6,11 +6,11 @@ use qapi_qmp::{
 };
 use uuid::Uuid;
 
-use super::{commands::Nodes, guest::Guest, order::Disk, parts, trouble::Trouble};
+use super::{commands::Nodes, error::HypervisorError, guest::Guest, guest_spec::Disk, parts};
 
 impl Guest {
     /// Keeps what all disks are that the guest writes, at one moment, or nothing.
-    pub(crate) async fn snapshot(&self, name: Uuid) -> Result<(), Trouble> {
+    pub(crate) async fn snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         let keep = |device| {
             let data = BlockdevSnapshotInternal { device, name: name.to_string() };
@@ -24,7 +24,7 @@ impl Guest {
     }
 
     /// Forgets a snapshot, in all disks that have it.
-    pub(crate) async fn delete_snapshot(&self, name: Uuid) -> Result<(), Trouble> {
+    pub(crate) async fn delete_snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         let split = self.split_pairs().await?;
         let deleted = self.delete_from_disks(&name.to_string()).await;
@@ -32,7 +32,7 @@ impl Guest {
         deleted
     }
 
-    async fn delete_from_disks(&self, name: &str) -> Result<(), Trouble> {
+    async fn delete_from_disks(&self, name: &str) -> Result<(), HypervisorError> {
         let nodes = self.monitor().ask(Nodes::all()).await?;
         for device in self.written() {
             if nodes.iter().any(|node| node.name == device && node.has_snapshot(name)) {

@@ -25,7 +25,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    Disk, Guest, Hypervisor, Order, Program, Trouble,
+    Disk, Guest, GuestSpec, Hypervisor, HypervisorError, Program,
     arguments::{Files, arguments},
     clone::{PROGRAM, WAIT},
     commands::Migration,
@@ -79,9 +79,9 @@ impl Template {
     }
 
     /// An order without what is plugged in later: the template's guest had none of it.
-    pub(super) fn bare(&self, order: &Order) -> Order {
+    pub(super) fn bare(&self, order: &GuestSpec) -> GuestSpec {
         let disks = order.disks.iter().take(usize::from(self.has_disk())).cloned().collect();
-        Order { disks, nics: Vec::new(), seed: None, cdrom: None, ..order.clone() }
+        GuestSpec { disks, nics: Vec::new(), seed: None, cdrom: None, ..order.clone() }
     }
 }
 
@@ -94,10 +94,10 @@ impl Hypervisor {
     /// Boots a guest, and makes it a template in this folder, where its disk is already. On return, it does not run any more.
     pub(crate) async fn make_template(
         &self,
-        order: &Order,
+        order: &GuestSpec,
         ready_text: &str,
         folder: &Path,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), HypervisorError> {
         let memory = memory::blank(u64::from(order.memory_mib) << 20)?;
         let given = Memory { file: memory.try_clone()?, is_given: true };
         let made = async {
@@ -106,7 +106,7 @@ impl Hypervisor {
             tokio::select! {
                 biased;
                 ready = guest.prepare(ready_text) => ready?,
-                _ending = guest.ended() => return Err(Trouble::Ended),
+                _ending = guest.ended() => return Err(HypervisorError::Ended),
             }
             let kept = self.keep(&guest, memory, folder).await;
             // The guest has taken somebody to be there until it stood.
@@ -119,7 +119,12 @@ impl Hypervisor {
     }
 
     /// Stops a guest for good, and writes down what it is.
-    pub(super) async fn keep(&self, guest: &Guest, memory: File, folder: &Path) -> Result<(), Trouble> {
+    pub(super) async fn keep(
+        &self,
+        guest: &Guest,
+        memory: File,
+        folder: &Path,
+    ) -> Result<(), HypervisorError> {
         guest.pause().await?;
         guest.monitor().save(File::create(folder.join(STATE))?).await?;
         guest.switch_off().await?;
@@ -132,7 +137,7 @@ impl Hypervisor {
     }
 
     /// The template in a folder. `None`: there is none that such a guest could go on from.
-    pub(crate) async fn template(&self, order: &Order, folder: &Path) -> io::Result<Option<Template>> {
+    pub(crate) async fn template(&self, order: &GuestSpec, folder: &Path) -> io::Result<Option<Template>> {
         let (marks, folder) = (self.marks(order)?, folder.to_owned());
         let load = move || -> io::Result<Option<Template>> {
             if read::<Vec<String>>(&folder.join(MARKS))?.as_ref() != Some(&marks) {
@@ -152,16 +157,16 @@ impl Hypervisor {
     }
 
     /// Whether a guest would be started as that of the template was.
-    pub(super) fn fits(&self, bare: &Order, template: &Template) -> io::Result<bool> {
+    pub(super) fn fits(&self, bare: &GuestSpec, template: &Template) -> io::Result<bool> {
         Ok(self.marks(bare)? == template.marks)
     }
 
     /// All that guests have in common that go on from the same template: how QEMU is started, which program that is, and who waits there.
-    fn marks(&self, order: &Order) -> io::Result<Vec<String>> {
+    fn marks(&self, order: &GuestSpec) -> io::Result<Vec<String>> {
         let nobody = Uuid::nil();
         let unnamed = |disk: &Disk| Disk { id: nobody, path: PathBuf::new(), base: None, ..disk.clone() };
         let disks = order.disks.iter().map(unnamed).collect();
-        let order = Order { id: nobody, epoch: 0, name: String::new(), disks, ..order.clone() };
+        let order = GuestSpec { id: nobody, epoch: 0, name: String::new(), disks, ..order.clone() };
         let (board, seats) = (self.0.boards.choose(None), Seats::arrange(&Seats::default(), &order));
         let files = Files { disks: order.disks.iter().map(|_| (0, None)).collect(), ..Files::default() };
         let mut marks =
@@ -183,17 +188,17 @@ pub(super) fn find(program: &Path) -> PathBuf {
 
 impl Guest {
     /// Waits until the guest is ready, and has the program wait there that every clone finds.
-    async fn prepare(&self, ready_text: &str) -> Result<(), Trouble> {
+    async fn prepare(&self, ready_text: &str) -> Result<(), HypervisorError> {
         let mut patience = READY_WITHIN;
         if !ready_text.is_empty() {
             let said = timeout(patience, until_said(&self.console(), ready_text)).await;
-            said.map_err(|_elapsed| Trouble::Mute(ready_text.to_owned(), patience))??;
+            said.map_err(|_elapsed| HypervisorError::Mute(ready_text.to_owned(), patience))??;
             patience = AGENT_WITHIN;
         }
-        timeout(patience, self.until_it_waits()).await.unwrap_or(Err(Trouble::NoAgent))
+        timeout(patience, self.until_it_waits()).await.unwrap_or(Err(HypervisorError::NoAgent))
     }
 
-    async fn until_it_waits(&self) -> Result<(), Trouble> {
+    async fn until_it_waits(&self) -> Result<(), HypervisorError> {
         let wait = Program {
             words: ["/bin/sh", "-c", WAIT].map(str::to_owned).to_vec(),
             input: PROGRAM.to_vec(),
@@ -201,14 +206,14 @@ impl Guest {
         };
         let ran = loop {
             match self.run(&wait).await {
-                Err(Trouble::NoAgent) => sleep(ASK_EVERY).await,
+                Err(HypervisorError::NoAgent) => sleep(ASK_EVERY).await,
                 ran => break ran?,
             }
         };
         if ran.exit_code == 0 {
             return Ok(());
         }
-        Err(Trouble::Unfit(String::from_utf8_lossy(&ran.error_output).trim().to_owned()))
+        Err(HypervisorError::Unfit(String::from_utf8_lossy(&ran.error_output).trim().to_owned()))
     }
 }
 
@@ -228,20 +233,20 @@ async fn until_said(console: &Console, text: &str) -> io::Result<()> {
 
 impl Monitor {
     /// Writes down what the devices of a guest are, which stands. Its memory is elsewhere.
-    async fn save(&self, state: File) -> Result<(), Trouble> {
+    async fn save(&self, state: File) -> Result<(), HypervisorError> {
         let uri = self.lend_state(state).await?;
         self.ask(migrate { channels: None, detach: None, resume: None, uri }).await?;
         loop {
             match self.ask(Migration::look()).await?.end() {
                 Some(Ok(())) => return Ok(()),
-                Some(Err(why)) => return Err(Trouble::Unfit(why)),
+                Some(Err(why)) => return Err(HypervisorError::Unfit(why)),
                 None => sleep(LOOK_EVERY).await,
             }
         }
     }
 
     /// Makes the devices of a guest that has not begun what they were. It stands then.
-    pub(super) async fn load(&self, state: File) -> Result<(), Trouble> {
+    pub(super) async fn load(&self, state: File) -> Result<(), HypervisorError> {
         let uri = self.lend_state(state).await?;
         self.ask(migrate_incoming { channels: None, exit_on_error: None, uri }).await?;
         while self.ask(query_status {}).await?.status == RunState::inmigrate {
@@ -251,7 +256,7 @@ impl Monitor {
     }
 
     /// Gives QEMU a file for what devices are; returns what it calls that.
-    async fn lend_state(&self, state: File) -> Result<Option<String>, Trouble> {
+    async fn lend_state(&self, state: File) -> Result<Option<String>, HypervisorError> {
         let capability = MigrationCapability::x_ignore_shared;
         let capabilities = vec![MigrationCapabilityStatus { capability, state: true }];
         self.ask(migrate_set_capabilities { capabilities }).await?;

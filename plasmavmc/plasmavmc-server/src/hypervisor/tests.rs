@@ -2,7 +2,7 @@
 
 mod found;
 mod migration;
-mod pairs;
+mod mirrors;
 mod templates;
 
 use std::{env, process, thread};
@@ -26,7 +26,7 @@ struct Site {
 #[test]
 fn guard() {
     if env::var_os(IS_GUARD).is_some() {
-        let _code = ward::stand();
+        let _code = supervise::stand();
     }
 }
 
@@ -34,7 +34,7 @@ impl Site {
     async fn new() -> Self {
         assert!(geteuid().is_root(), "starting guests needs root");
         let qemu = PathBuf::from("qemu-system-x86_64");
-        let boards = Boards::find(&qemu).await.unwrap();
+        let boards = MachineTypes::find(&qemu).await.unwrap();
         let place = TempDir::new().unwrap();
         let folder = place.path().join("guests");
         folder::private(&folder).unwrap();
@@ -94,26 +94,26 @@ impl Drop for Site {
 async fn guest_goes_on_without_the_process_that_has_started_it() {
     let site = Site::new().await;
     let (first, second) = (site.disk(), site.disk());
-    let order = Order { disks: vec![first.clone()], seed: Some(vec![0; 1 << 16]), ..examples::order() };
+    let order = GuestSpec { disks: vec![first.clone()], seed: Some(vec![0; 1 << 16]), ..examples::order() };
     let guest = site.hypervisor.start(&order).await.unwrap();
     assert_eq!(guest.activity().await.unwrap(), Activity::Running);
     guest.pause().await.unwrap();
-    assert!(matches!(site.hypervisor.start(&order).await, Err(Trouble::Runs)));
+    assert!(matches!(site.hypervisor.start(&order).await, Err(HypervisorError::Runs)));
     guest.add_disk(&second).await.unwrap();
     drop(guest);
 
     let guest = site.hypervisor.adopt(order.id).await.unwrap().unwrap();
     assert_eq!(guest.activity().await.unwrap(), Activity::Paused);
     let disks = vec![first, second.clone()];
-    assert_eq!(*guest.order(), Order { disks, seed: None, ..order.clone() });
+    assert_eq!(*guest.order(), GuestSpec { disks, seed: None, ..order.clone() });
     guest.add_disk(&second).await.unwrap();
     guest.resume().await.unwrap();
     assert!(matches!(
         guest.run(&Program { words: vec![], input: vec![], timeout: Duration::ZERO }).await,
-        Err(Trouble::NoAgent)
+        Err(HypervisorError::NoAgent)
     ));
     guest.switch_off().await.unwrap();
-    assert_eq!(guest.ended().await, Ending::SwitchedOff);
+    assert_eq!(guest.ended().await, GuestExit::SwitchedOff);
     assert!(!site.folder(order.id).is_inhabited().unwrap());
     assert!(site.hypervisor.adopt(order.id).await.unwrap().is_none());
 
@@ -125,7 +125,7 @@ async fn guest_goes_on_without_the_process_that_has_started_it() {
 async fn disks_keep_what_they_were_and_grow_while_the_guest_runs() {
     let site = Site::new().await;
     let disks = vec![site.disk(), site.disk()];
-    let order = Order { disks: disks.clone(), ..examples::order() };
+    let order = GuestSpec { disks: disks.clone(), ..examples::order() };
     let guest = site.hypervisor.start(&order).await.unwrap();
     let [first, second] = [Uuid::now_v7(), Uuid::now_v7()];
     guest.snapshot(first).await.unwrap();
@@ -164,8 +164,8 @@ async fn guest_ends_with_its_guard_and_runs_as_a_user_of_its_own() {
     assert_eq!(processes.len(), 1);
     assert!(processes[0].contains(&format!("Uid:\t{user}\t{user}\t{user}\t{user}")), "{}", processes[0]);
     site.folder(order.id).clear().await.unwrap();
-    assert_eq!(guest.ended().await, Ending::Killed);
-    assert!(matches!(guest.activity().await, Err(Trouble::Ended)));
+    assert_eq!(guest.ended().await, GuestExit::Killed);
+    assert!(matches!(guest.activity().await, Err(HypervisorError::Ended)));
 }
 
 #[tokio::test]
@@ -174,9 +174,9 @@ async fn guest_that_cannot_be_started_says_why() {
     let kernel = site.place.path().join("kernel");
     fs::write(&kernel, "no kernel").unwrap();
     let boot = Boot::Kernel { kernel, initrd: None, arguments: String::new() };
-    let order = Order { boot, ..examples::order() };
-    let trouble = site.hypervisor.start(&order).await.unwrap_err();
-    assert!(trouble.to_string().contains("kernel") && trouble.is_lasting(), "{trouble}");
-    let missing = Order { disks: vec![examples::disk(Uuid::now_v7())], ..order };
-    assert!(matches!(site.hypervisor.start(&missing).await, Err(Trouble::File(..))));
+    let order = GuestSpec { boot, ..examples::order() };
+    let error = site.hypervisor.start(&order).await.unwrap_err();
+    assert!(error.to_string().contains("kernel") && error.is_lasting(), "{error}");
+    let missing = GuestSpec { disks: vec![examples::disk(Uuid::now_v7())], ..order };
+    assert!(matches!(site.hypervisor.start(&missing).await, Err(HypervisorError::File(..))));
 }

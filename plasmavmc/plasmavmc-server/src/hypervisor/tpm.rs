@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use super::{Order, Parts, Trouble, charge::Charge, folder::Folder, limits::Share};
+use super::{GuestSpec, HypervisorError, Parts, folder::Folder, limits::Share, protocol::GuardConfig};
 use crate::images::tools::{GROUP, lend};
 
 pub(super) const PROGRAM: &str = "swtpm";
@@ -17,7 +17,11 @@ const FOLDER: &str = "tpm";
 
 impl Parts {
     /// Starts it if the guest has one, and returns QEMU's end of the connection.
-    pub(super) fn start_tpm(&self, folder: &Folder, order: &Order) -> Result<Option<UnixStream>, Trouble> {
+    pub(super) fn start_tpm(
+        &self,
+        folder: &Folder,
+        order: &GuestSpec,
+    ) -> Result<Option<UnixStream>, HypervisorError> {
         let has_tpm = order.hardware.as_ref().is_some_and(|hardware| hardware.has_tpm);
         let Some(disk) = order.disks.iter().find(|disk| has_tpm && order.is_firmware(disk.id)) else {
             return Ok(None);
@@ -36,7 +40,7 @@ impl Parts {
         let arguments = format!(
             "socket --tpm2 --terminate --tpmstate backend-uri=file:///proc/self/fd/{state} --ctrl type=unixio,clientfd={control}"
         );
-        let charge = Charge {
+        let config = GuardConfig {
             program: PROGRAM.into(),
             arguments: arguments.split(' ').map(str::to_owned).collect(),
             files: vec![state, control],
@@ -45,7 +49,7 @@ impl Parts {
             lease: None,
         };
         let settle = |guard| self.limits.set(order.id, guard, Share::of(order));
-        self.guard.start(&Folder::make(folder.file(FOLDER))?, order.id, (&charge, files.into()), settle)?;
+        self.guard.start(&Folder::make(folder.file(FOLDER))?, order.id, (&config, files.into()), settle)?;
         Ok(Some(qemu))
     }
 }

@@ -6,14 +6,14 @@ use super::headers::Kind;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     /// It is not what somebody has said.
-    #[error("the image begins as {found} does, and {named} was named; name the right format, or none")]
+    #[error("the image looks like {found}, but {named} was given; name the right format, or none")]
     Other { found: Kind, named: Kind },
     /// An image may be in it.
     #[error("this is an archive ({0}); take the image out of it first, and import that")]
     Archive(&'static str),
     /// It begins with what another file has, which a tool would read for it.
     #[error(
-        "the image goes on from another file{}; put both into one, where they are: qemu-img convert -O qcow2 FILE NEW.qcow2",
+        "the image has a backing file{}; merge both where they are: qemu-img convert -O qcow2 FILE NEW.qcow2",
         called(.0)
     )]
     Backed(String),
@@ -42,7 +42,7 @@ pub(crate) enum Refusal {
     #[error("{0} starts without an initrd, which only a Linux kernel has")]
     Initrd(Kind),
     /// There are two of them.
-    #[error("a kernel has one initrd; put both into one file, one behind the other")]
+    #[error("a kernel has one initrd; concatenate both into one file")]
     Initrds,
     /// It is not what its sender takes it for.
     #[error("the image has the SHA-256 {found}, and {named} was named; fetch it again")]
@@ -53,7 +53,7 @@ pub(crate) enum Refusal {
     #[error("the image is cut short: it has {found} bytes, and its tables name {needed}; fetch it again")]
     Truncated { found: u64, needed: u64 },
     #[error(
-        "this is text and no disk, perhaps the error page of a download; if it is a raw disk, name that format"
+        "this is text and not a disk, perhaps the error page of a download; if it is a raw disk, name that format"
     )]
     Text,
     /// The files that may be disks.

@@ -63,10 +63,10 @@ pub(crate) enum ToolError {
     #[error("{program} says: {words}")]
     Failed { program: &'static str, code: Option<i32>, words: String },
     /// There is no room for what it writes.
-    #[error("{0} has no room for what it writes")]
+    #[error("{0} ran out of disk space")]
     NoRoom(&'static str),
     /// It was ended.
-    #[error("{program} was not ready after {} s", patience.as_secs())]
+    #[error("{program} did not finish within {} s", patience.as_secs())]
     Slow { program: &'static str, patience: Duration },
 }
 

@@ -9,9 +9,9 @@ use serde::Deserialize;
 
 use super::{
     ImageError, Refusal,
+    conversion::patience,
     files::{apart, part, room},
     headers::{HEAD_BYTES, Kind, little},
-    kept::patience,
     tools::{QEMU_IMG, Tool, ToolError, stdin_as},
     writer::Written,
 };

@@ -46,11 +46,11 @@ fn instance_never_runs_twice_and_always_again() {
 
 #[test]
 fn lease_is_taken_only_from_a_machine_that_could_have_written_it() {
-    let (second, mut sightings) = (Duration::from_secs(1), Sightings::default());
+    let (second, mut sightings) = (Duration::from_secs(1), Observations::default());
     sightings.see("a", Version(7), Duration::ZERO);
     assert!(sightings.doubtful(4 * second).is_empty());
     assert_eq!(sightings.doubtful(5 * second), ["a"]);
-    let ask = |sightings: &mut Sightings, found, seconds: std::ops::Range<u32>| {
+    let ask = |sightings: &mut Observations, found, seconds: std::ops::Range<u32>| {
         seconds.filter(|at| sightings.confirm("a", found, *at * second)).collect::<Vec<_>>()
     };
     assert_eq!(ask(&mut sightings, Some(Version(7)), 5..12), [10, 11]);

@@ -6,20 +6,13 @@ use std::{
 };
 
 use metadata_store::{Entity, Version};
+pub(crate) use photon_records::{OwnerRecord, Stamp};
 use plasmavmc_placement::{Domain, Group, Resources, Rule};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::backups::{BackupDisk, BackupSchedule};
 use crate::hardware::{Capabilities, Hardware};
-
-/// When something was created, and when and by whom it was changed last.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stamp {
-    pub(crate) created_unix_ms: u64,
-    pub(crate) updated_unix_ms: u64,
-    pub(crate) updated_by: String,
-}
 
 /// A virtual machine as it is wanted. Its project is in its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -386,18 +379,6 @@ impl GroupRecord {
 
 impl Entity for GroupRecord {
     const KIND: &'static str = "Group";
-    const SCHEMA: u32 = 1;
-}
-
-/// Which project has something of which only the id is known.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OwnerRecord {
-    pub(crate) project: String,
-    pub(crate) id: Uuid,
-}
-
-impl Entity for OwnerRecord {
-    const KIND: &'static str = "Owner";
     const SCHEMA: u32 = 1;
 }
 

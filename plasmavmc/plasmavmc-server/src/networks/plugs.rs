@@ -51,16 +51,14 @@ impl Networks {
         let (until, mut pause) = (Instant::now() + DEVICE_WITHIN, LOOK_EVERY.0);
         while Instant::now() < until {
             let is_up = device::is_up(name);
-            if is_up
-                .map_err(|error| Status::internal(format!("device {name} cannot be looked at: {error}")))?
-            {
+            if is_up.map_err(|error| Status::internal(format!("cannot inspect device {name}: {error}")))? {
                 return Ok(());
             }
             sleep(pause).await;
             pause = (pause * 2).min(LOOK_EVERY.1);
         }
         Err(Status::unavailable(format!(
-            "port {port} does not work at machine {machine}: {}",
+            "port {port} does not work at node {machine}: {}",
             self.why(project, port, machine).await
         )))
     }
@@ -75,9 +73,7 @@ impl Networks {
         let here = told.findings.into_iter().find(|found| found.machines.iter().any(|name| name == machine));
         match here.filter(|found| !found.is_well) {
             Some(found) => found.message,
-            None => {
-                "PrismNET has not made its device here; is its process the one of this machine?".to_owned()
-            }
+            None => "PrismNET has not made its device here; is its process the one of this node?".to_owned(),
         }
     }
 }

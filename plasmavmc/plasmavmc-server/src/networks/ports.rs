@@ -44,7 +44,7 @@ impl Networks {
         }
         let Some(refused) = refused else { return Ok(made) };
         if let Err(status) = self.delete_ports(project, &made).await {
-            tracing::warn!(%instance, why = status.message(), "ports are left that nobody needs, and go later");
+            tracing::warn!(%instance, why = status.message(), "unused ports remain, and will be removed later");
         }
         Err(refused)
     }
@@ -122,7 +122,7 @@ impl Networks {
             return Err(Status::failed_precondition(why));
         }
         if let Some(binding) = &port.binding {
-            let why = format!("port {named} is plugged in at machine {}; unplug it first", binding.machine);
+            let why = format!("port {named} is plugged in at node {}; unplug it first", binding.machine);
             return Err(Status::failed_precondition(why));
         }
         let network = self.network(owner.project, &port.network_id).await?;
@@ -175,7 +175,7 @@ impl Networks {
         match (found.pop(), found.is_empty()) {
             (Some(only), true) => Ok(only),
             (Some(_), false) => Err(Status::invalid_argument(
-                "interfaces: the project has several networks; say in which one the instance is to be",
+                "interfaces: the project has several networks; choose one for the instance",
             )),
             (None, _) => Err(Status::not_found(
                 "the project has no network; create one, or say that the instance has no interface",

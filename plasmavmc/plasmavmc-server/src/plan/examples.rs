@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata_store::{Entity, encode};
-use photon_records::{Plan as _, Wanted as _};
+use photon_records::{DesiredState as _, Plan as _};
 use serde_json::json;
 
 use super::*;
@@ -14,13 +14,13 @@ use crate::metadata::{
 
 /// All records as a machine follows them, and its plan. It is `host-1`.
 pub(crate) struct Cloud {
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: DesiredState,
     plan: Plan,
 }
 
 impl Cloud {
     pub(crate) fn new() -> Self {
-        Self { wanted: Wanted::default(), plan: Plan::new("host-1".to_owned()) }
+        Self { wanted: DesiredState::default(), plan: Plan::new("host-1".to_owned()) }
     }
 
     pub(crate) fn put<E: Entity>(&mut self, kind: Kind, id: Uuid, record: &E) {

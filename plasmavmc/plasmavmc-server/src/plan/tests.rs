@@ -1,6 +1,6 @@
 //! What a machine has to do, and what stays the same.
 
-use photon_records::Wanted as _;
+use photon_records::DesiredState as _;
 
 use super::{examples::Cloud, *};
 use crate::metadata::{

@@ -65,7 +65,7 @@ pub(crate) async fn tell_host(key: &str, host: &HostRecord, store: &FlareDbMetad
     store.opened().await;
     loop {
         if let Err(error) = write(key, host, store).await {
-            tracing::warn!(error = %chain(&error), "no new instances may come here, as nobody is told what there is");
+            tracing::warn!(error = %chain(&error), "could not report this node's capacity, so it may get no new instances");
         }
         sleep(LOOK_EVERY).await;
     }

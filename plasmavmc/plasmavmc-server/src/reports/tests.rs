@@ -7,7 +7,7 @@ use tokio::{task::yield_now, time::timeout};
 use super::*;
 use crate::metadata::{NAMESPACE, records::GuestState};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn guest(generation: u64, state: GuestState) -> GuestRecord {
     GuestRecord { refusal: None, generation, state, reason: String::new(), percent: 0, since_unix_ms: 0 }
@@ -43,7 +43,7 @@ async fn until(store: &FlareDbMetadataStore, id: Uuid, is_so: impl Fn(Option<Gue
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_told_is_in_the_store_until_it_is_forgotten() {
     let folder = TempDir::new().unwrap();
-    let backend = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, PATIENCE).await;
+    let backend = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await;
     let store = FlareDbMetadataStore::over(Arc::new(backend.unwrap()));
     let (reports, id, leaving) = (Reports::default(), Uuid::now_v7(), CancellationToken::new());
     let looks = async {
@@ -57,5 +57,5 @@ async fn what_is_told_is_in_the_store_until_it_is_forgotten() {
         leaving.cancel();
     };
     let all = async { tokio::join!(reports.write("host-1", &store, &leaving), looks) };
-    timeout(PATIENCE, all).await.unwrap();
+    timeout(TIMEOUT, all).await.unwrap();
 }

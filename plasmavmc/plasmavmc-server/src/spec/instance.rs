@@ -20,8 +20,8 @@ pub(crate) const DISKS_MAX: usize = 16;
 const KEY_PAIRS_MAX: usize = 100;
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const TOKEN_BYTES_MAX: usize = 64;
-const PATIENCE_S_USUAL: u32 = 60;
-const PATIENCE_S_MAX: u32 = 3_600;
+const TIMEOUT_S_USUAL: u32 = 60;
+const TIMEOUT_S_MAX: u32 = 3_600;
 
 /// A new instance, as far as the request says it by itself. `image` is what it is made of, if it is made of one. The name may be empty.
 pub(crate) fn new_instance(
@@ -75,7 +75,7 @@ fn blank() -> InstanceRecord {
         first_boot: FirstBootRecord::default(),
         power: Power::Off,
         restarts: 0,
-        patience_s: PATIENCE_S_USUAL,
+        patience_s: TIMEOUT_S_USUAL,
         restore: None,
         machine: String::new(),
         destination: None,
@@ -150,7 +150,7 @@ pub(crate) fn client_token(wanted: &str) -> Result<Option<&str>, Invalid> {
 
 /// How long a guest may take to switch itself off.
 pub(crate) fn patience(wanted_s: u32) -> Result<u32, Invalid> {
-    in_range("patience_s", wanted_s, 0..=PATIENCE_S_MAX)
+    in_range("patience_s", wanted_s, 0..=TIMEOUT_S_MAX)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use photon_records::Countable as _;
 
 use super::{Invalid, quoted};
-use crate::holdings::Quota;
+use crate::quota::Quota;
 
 /// How much there may be of what.
 pub(crate) fn limits(wanted: &HashMap<String, u64>) -> Result<Vec<(Quota, u64)>, Invalid> {

@@ -15,8 +15,8 @@ fn refusal_names_the_field_the_value_and_what_is_accepted() {
 fn name_is_never_taken_for_an_id() {
     let id = Uuid::now_v7();
     for wrong in [id.to_string(), id.simple().to_string(), id.to_string().to_uppercase()] {
-        assert!(refusal(name(&wrong)).contains("not written like an id"), "{wrong}");
-        assert!(refusal(host_name(&wrong)).contains("not written like an id"), "{wrong}");
+        assert!(refusal(name(&wrong)).contains("not look like an id"), "{wrong}");
+        assert!(refusal(host_name(&wrong)).contains("not look like an id"), "{wrong}");
     }
     assert_eq!(name("web disk").unwrap(), "web disk");
 }

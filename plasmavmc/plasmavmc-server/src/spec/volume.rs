@@ -15,7 +15,7 @@ pub(crate) fn new_volume(
     image: Option<&ImageRecord>,
 ) -> Result<VolumeRecord, Invalid> {
     if let Some(image) = image.filter(|image| image.disk_bytes == 0) {
-        return Err(Invalid::new("image", quoted(&image.name), "one that disks are made of"));
+        return Err(Invalid::new("image", quoted(&image.name), "a disk image"));
     }
     Ok(VolumeRecord {
         name: name(&request.name)?,

@@ -9,7 +9,7 @@ use photon_runtime::errors::chain;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::Standing;
+use super::InstanceStatus;
 use crate::{
     hosts::{Host, Hosts},
     metadata::{
@@ -31,7 +31,7 @@ pub(crate) struct Guests {
 }
 
 /// What was known at one moment.
-pub(crate) struct Sight {
+pub(crate) struct Observation {
     guests: Arc<Snapshot>,
     machines: Arc<Snapshot>,
     pub(crate) hosts: Arc<BTreeMap<String, Host>>,
@@ -46,11 +46,11 @@ impl Guests {
     }
 
     /// What is known now. Right after the start, it waits until something is.
-    pub(crate) async fn sight(&self) -> Result<Sight, StoreError> {
+    pub(crate) async fn sight(&self) -> Result<Observation, StoreError> {
         until_known(&self.guests).await?;
         until_known(&self.machines).await?;
         let hosts = self.hosts.all().await?;
-        Ok(Sight { guests: self.guests.snapshot(), machines: self.machines.snapshot(), hosts })
+        Ok(Observation { guests: self.guests.snapshot(), machines: self.machines.snapshot(), hosts })
     }
 
     /// Tells whenever a machine has said something new of an instance.
@@ -65,21 +65,21 @@ impl Guests {
     }
 }
 
-impl Sight {
+impl Observation {
     /// The same, as if no node had reported on its instances.
     pub(crate) fn without_reports(self) -> Self {
         Self { guests: Arc::default(), ..self }
     }
 
     /// What an instance does.
-    pub(crate) fn standing(&self, id: Uuid, record: &InstanceRecord) -> Standing {
+    pub(crate) fn standing(&self, id: Uuid, record: &InstanceRecord) -> InstanceStatus {
         let guest = self.guests.entity::<GuestRecord>(&keys::guest(&record.machine, id));
         let guest = guest.unwrap_or_else(|error| {
             // Its machine is newer than this process.
             tracing::debug!(error = %chain(&error), "what a machine says of an instance is passed over");
             None
         });
-        Standing::new(record, guest, self.has(&record.machine))
+        InstanceStatus::new(record, guest, self.has(&record.machine))
     }
 
     /// Whether a machine is there: it lives, and its process runs.

@@ -8,7 +8,7 @@ use std::{fmt, str::FromStr};
 use plasmavmc_proto::v1::State;
 use uuid::Uuid;
 
-use super::Standing;
+use super::InstanceStatus;
 use crate::metadata::records::{InstanceRecord, Power};
 
 /// How long a machine may take for a change, beside the guest's own time to switch itself off. An image may be large, and storage far away.
@@ -95,10 +95,8 @@ impl Order {
                 Err("the guest was asked to switch itself off already, and is started again then")
             }
             ("move", _) => Ok(Remedy::Stay),
-            ("delete", _) => Err("what is being deleted does not come back"),
-            ("restore", _) => {
-                Err("disks that are taken back by half are of no use; restore another snapshot instead")
-            }
+            ("delete", _) => Err("a deletion cannot be undone"),
+            ("restore", _) => Err("partly restored disks are unusable; restore another snapshot instead"),
             _ => Err("it takes a moment only; change the instance back instead"),
         }
     }
@@ -114,7 +112,7 @@ impl Operation {
     pub(crate) fn outcome(
         self,
         order: Option<&Order>,
-        (record, standing): (&InstanceRecord, &Standing),
+        (record, standing): (&InstanceRecord, &InstanceStatus),
         now_unix_ms: u64,
     ) -> Outcome {
         let is_overtaken = record.generation > self.generation && overtakes(record, order);

@@ -63,19 +63,19 @@ fn guest(generation: u64, state: GuestState) -> Option<GuestRecord> {
 #[test]
 fn machine_that_is_away_says_nothing_any_more() {
     let record = instance(Power::Running, 1, "create");
-    let running = Standing::new(&record, guest(1, GuestState::Running), true);
+    let running = InstanceStatus::new(&record, guest(1, GuestState::Running), true);
     assert_eq!((running.state, running.reason.as_str(), running.since_unix_ms), (State::Running, "so", 5));
-    let lost = Standing::new(&record, guest(1, GuestState::Running), false);
+    let lost = InstanceStatus::new(&record, guest(1, GuestState::Running), false);
     assert_eq!((lost.state, lost.since_unix_ms, lost.generation), (State::Unknown, 0, 1));
     assert_eq!(lost.reason, "machine host-1 is away; the instance was running");
-    let new = Standing::new(&record, None, true);
+    let new = InstanceStatus::new(&record, None, true);
     assert_eq!((new.state, new.since_unix_ms, new.generation), (State::Preparing, BEGAN, 0));
     let going = InstanceRecord { is_going: true, ..record };
     for is_there in [true, false] {
-        assert_eq!(Standing::new(&going, guest(1, GuestState::Off), is_there).state, State::Deleting);
+        assert_eq!(InstanceStatus::new(&going, guest(1, GuestState::Off), is_there).state, State::Deleting);
     }
     for guest in [guest(1, GuestState::Off), None] {
-        let left = Standing::new(&going, guest, false);
+        let left = InstanceStatus::new(&going, guest, false);
         assert!(left.reason.ends_with(": photon vm machine remove host-1"), "{}", left.reason);
     }
 }
@@ -89,7 +89,7 @@ fn outcome(
 ) -> Outcome {
     let operation = Operation { instance: Uuid::nil(), generation: 5 };
     let order = operation.order(&instance(change.1, 5, change.0));
-    let standing = Standing::new(latest, guest, true);
+    let standing = InstanceStatus::new(latest, guest, true);
     operation.outcome(order.as_ref(), (latest, &standing), now_unix_ms)
 }
 

@@ -21,7 +21,7 @@ use crate::images::{
 };
 
 /// How long a change may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A file that will be a volume. It goes on from `base`: what that is called, and its format.
 pub(super) async fn create(
@@ -71,7 +71,7 @@ async fn run(arguments: &[&str], input: Option<&File>, output: Option<&File>) ->
         output,
         // With its snapshots, a file may be longer than its disk.
         output_bytes_max: u64::MAX,
-        patience: PATIENCE,
+        patience: TIMEOUT,
     };
     Ok(tool.run().await?)
 }

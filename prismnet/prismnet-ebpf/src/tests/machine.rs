@@ -12,16 +12,16 @@ use aya::{
     programs::SchedClassifier,
 };
 use prismnet_fabric::{
-    Fabric, Here, REASONS, Reason, Vni,
+    Fabric, LocalState, REASONS, Reason, Vni,
     rows::{Part, Role, Rows},
     set_number,
 };
 use uuid::Uuid;
 
 use crate::{
-    Record, Records, Trial, hooks, kernel,
+    Record, Records, TestRun, hooks, kernel,
     tables::{Tables, take},
-    trial::{Steps, Way},
+    test_run::{Steps, Way},
 };
 
 /// Those that other machines and services are reached by.
@@ -56,7 +56,7 @@ pub(super) struct Machine {
     tables: Tables,
     records: Records,
     steps: Steps,
-    pub(super) here: Here,
+    pub(super) here: LocalState,
 }
 
 /// An address as the program has it.
@@ -76,18 +76,18 @@ pub(super) fn load() -> Machine {
     let tables = Tables::of(&mut program).unwrap();
     let records = Records::of(&mut program).unwrap().unwrap();
     let steps = Steps(take(&mut program, "steps").unwrap());
-    Machine { program, tables, records, steps, here: Here::default() }
+    Machine { program, tables, records, steps, here: LocalState::default() }
 }
 
 impl Machine {
     /// Makes the tables what a machine has to know, which is `here`. `others`: the machines whose packets count.
-    pub(super) fn apply(&mut self, fabric: &Fabric, here: Here, others: &[IpAddr]) {
+    pub(super) fn apply(&mut self, fabric: &Fabric, here: LocalState, others: &[IpAddr]) {
         let own = Rows { machines: others.iter().copied().collect(), ..Rows::default() };
         self.apply_with(fabric, here, own);
     }
 
     /// The same with all that a machine knows of the others.
-    pub(super) fn apply_with(&mut self, fabric: &Fabric, here: Here, others: Rows) {
+    pub(super) fn apply_with(&mut self, fabric: &Fabric, here: LocalState, others: Rows) {
         let interfaces = BTreeMap::from([(Role::Overlay, OVERLAY), (Role::Services, SERVICES)]);
         let own = Rows { interfaces, ..others };
         let ports = fabric.networks.values().flat_map(|network| network.ports.values());
@@ -116,12 +116,12 @@ impl Machine {
     }
 
     /// What would become of a frame that a guest sends.
-    pub(super) fn try_out(&mut self, interface: u32, frame: &[u8]) -> Trial {
+    pub(super) fn try_out(&mut self, interface: u32, frame: &[u8]) -> TestRun {
         self.steps.follow(&self.program, Way::Sent(interface), frame).unwrap()
     }
 
     /// The same of one that another machine sends for a network.
-    pub(super) fn try_in(&mut self, from: IpAddr, network: Vni, frame: &[u8]) -> Trial {
+    pub(super) fn try_in(&mut self, from: IpAddr, network: Vni, frame: &[u8]) -> TestRun {
         self.steps.follow(&self.program, Way::Received(from, network), frame).unwrap()
     }
 

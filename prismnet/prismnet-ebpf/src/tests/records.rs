@@ -3,7 +3,7 @@
 use std::{thread::sleep, time::Duration};
 
 use super::*;
-use crate::{Decision, Event, Record, Trial};
+use crate::{Decision, Event, Record, TestRun};
 
 /// Longer than refusals are counted together.
 const A_WHILE: Duration = Duration::from_millis(2_500);
@@ -94,10 +94,10 @@ fn trial_says_what_is_decided_and_changes_nothing() {
     let mut machine = settled();
     let other = ip("192.0.2.2");
     machine.apply(&town(), here(), &[other]);
-    let decisions = |trial: &Trial| trial.steps.iter().map(|step| step.decision).collect::<Vec<_>>();
+    let decisions = |trial: &TestRun| trial.steps.iter().map(|step| step.decision).collect::<Vec<_>>();
     let there = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
     let trial = machine.try_out(ANNS, &there);
-    assert_eq!(trial.fate, crate::Fate::Delivered(BENS));
+    assert_eq!(trial.fate, crate::Disposition::Delivered(BENS));
     let all = [Decision::Sender, Decision::Receiver, Decision::LetOut, Decision::LetIn];
     assert_eq!(decisions(&trial), all);
     assert_eq!([2, 3].map(|step| trial.steps[step].rule), [200, 201].map(number));
@@ -105,13 +105,13 @@ fn trial_says_what_is_decided_and_changes_nothing() {
 
     let refused = frame(&packet("10.0.1.10", "10.0.1.11", Payload::Udp { from: 5_000, to: 53 }));
     let trial = machine.try_out(ANNS, &refused);
-    assert_eq!((trial.fate, trial.steps.len()), (crate::Fate::Dropped(Reason::RefusedIn), 3));
+    assert_eq!((trial.fate, trial.steps.len()), (crate::Disposition::Dropped(Reason::RefusedIn), 3));
     // Outside, Ben has a port of the address that everybody shares, and gets none for a trial.
     let outside = frame(&packet("10.0.1.11", STRANGER, tcp(5_000, 443)));
     let trial = machine.try_out(BENS, &outside);
-    assert_eq!((trial.fate, frames::read(&trial.frame).0), (crate::Fate::Released, ip(SHARED)));
+    assert_eq!((trial.fate, frames::read(&trial.frame).0), (crate::Disposition::Released, ip(SHARED)));
     let trial = machine.try_in(other, 1, &frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80))));
-    assert_eq!(trial.fate, crate::Fate::Delivered(BENS));
+    assert_eq!(trial.fate, crate::Disposition::Delivered(BENS));
     assert_eq!(decisions(&trial), [Decision::Receiver, Decision::LetIn]);
 
     sleep(A_WHILE);

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{FAMILIES, OUTSIDE, SHARED, address, beyond, one_in, pick};
 use crate::{
-    Arp, Content, Fabric, Family, Fragment, Ip, Mac, Packet, Payload, Port, SERVICES, places::Place,
+    Arp, Content, Fabric, Family, Fragment, Ip, Mac, Packet, Payload, Port, SERVICES, routing::Place,
 };
 
 /// Long enough for all headers that a packet can have.

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::{Endpoint, ListNumber, Peer, Port, Remote, Rows, RuleNumber, Service, SetNumber, Way};
 use crate::{
-    Content, Direction, Fabric, Family, Flows, Here, Ip, Mac, Packet, Payload, Reason, SERVICES, Verdict,
-    Vni, addresses,
+    Content, Direction, Fabric, Family, Flows, Ip, LocalState, Mac, Packet, Payload, Reason, SERVICES,
+    Verdict, Vni, addresses,
     examples::{self, MACHINES},
     flows::Question,
 };
@@ -195,7 +195,7 @@ impl Rows {
 }
 
 /// All rows of a machine.
-fn rows(fabric: &Fabric, here: &Here) -> Rows {
+fn rows(fabric: &Fabric, here: &LocalState) -> Rows {
     let ports = fabric.networks.values().flat_map(|network| network.ports.values());
     let sets: BTreeSet<BTreeSet<Uuid>> = ports.filter_map(|port| port.groups.clone()).collect();
     let mut rows = Rows::default();

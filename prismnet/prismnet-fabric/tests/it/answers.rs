@@ -2,7 +2,7 @@
 
 use prismnet_fabric::{Content, Fabric, Flows, Ip, Reason, Verdict};
 
-use crate::town::{address, change, frame, id, tcp, town};
+use crate::fixture::{address, change, frame, id, tcp, town};
 
 /// What becomes of the answer to a packet that port 10 sends; `None`: no port gives one that the networks have to take back.
 fn answered(town: &Fabric, ip: Ip) -> Option<Verdict> {

@@ -7,7 +7,7 @@ use std::{
 
 use prismnet_fabric::{Arp, Content, Flows, Ip, Mac, Packet, Payload, Reason, Verdict};
 
-use crate::town::{change, frame, icmp, id, ip, mac, tcp, town};
+use crate::fixture::{change, frame, icmp, id, ip, mac, tcp, town};
 
 /// Port 10 sends each frame; what becomes of it?
 fn check(cases: impl IntoIterator<Item = (Packet, Verdict)>) {

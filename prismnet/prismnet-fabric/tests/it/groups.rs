@@ -6,7 +6,7 @@ use prismnet_fabric::{
     Content, Direction, Explanation, Family, Flows, Ip, Payload, Reason, Remote, Rule, Verdict,
 };
 
-use crate::town::{ALL, GROUP, change, change_rules, frame, icmp, id, ip, rule, send, tcp, town};
+use crate::fixture::{ALL, GROUP, change, change_rules, frame, icmp, id, ip, rule, send, tcp, town};
 
 const REFUSED_IN: Verdict = Verdict::Dropped(Reason::RefusedIn);
 

@@ -2,8 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod answers;
+mod fixture;
 mod frames;
 mod groups;
 mod routes;
 mod rows;
-mod town;

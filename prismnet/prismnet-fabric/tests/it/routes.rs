@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prismnet_fabric::{Content, Flows, Fragment, Hop, Ip, Payload, Reason, Verdict, Vni};
 
-use crate::town::{address, change, frame, id, ip, send, tcp, town};
+use crate::fixture::{address, change, frame, id, ip, send, tcp, town};
 
 fn to(port: u8, network: Vni) -> Verdict {
     Verdict::Delivered { to: id(port.into()), network }

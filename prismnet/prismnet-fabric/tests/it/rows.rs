@@ -6,13 +6,13 @@ use std::{
 };
 
 use prismnet_fabric::{
-    Device, Direction, Fabric, Group, Here, Remote, Rule,
+    Device, Direction, Fabric, Group, LocalState, Remote, Rule,
     rows::{Endpoint, Rows, Site},
     set_number,
 };
 use uuid::Uuid;
 
-use crate::town::{ALL, GROUP, address, change, id, rule, town};
+use crate::fixture::{ALL, GROUP, address, change, id, rule, town};
 
 /// The rows of a set of one group, if there are ports in these sets.
 fn rows<const N: usize>(rules: Vec<Rule>, sets: [&[Uuid]; N]) -> Rows {
@@ -83,7 +83,7 @@ fn sets_with_the_same_rules_share_no_rows() {
 fn a_network_has_rows_for_whoever_is_plugged_in() {
     let mut town = town();
     let device = Device { interface: 7, is_namespace: true };
-    let here = Here { devices: BTreeMap::from([(id(10), device)]), outsides: BTreeMap::from([(4, 3)]) };
+    let here = LocalState { devices: BTreeMap::from([(id(10), device)]), outsides: BTreeMap::from([(4, 3)]) };
     change(&mut town, 1, |network| {
         Arc::make_mut(network.ports.get_mut(&id(11)).unwrap()).machine = None;
     });

@@ -20,7 +20,7 @@ use crate::{
         records::PortRecord,
     },
     spec::{self, Invalid},
-    why::{End, Outcome, Question, Sight, Step, Told, Traffic},
+    why::{Diagnosis, End, Outcome, Question, Step, TenantView, Traffic},
 };
 
 impl Api {
@@ -58,8 +58,8 @@ impl Api {
     /// What a caller may know of the networks, as one revision has it. `project` is the one that the question is about.
     ///
     /// All records are read for it. People ask seldom, and a copy in every process would cost more.
-    pub(super) async fn sight(&self, caller: &Caller, project: String) -> Result<Sight, EditError> {
-        let (mut sight, mut token) = (Sight::new(project, caller.sees_all()), None);
+    pub(super) async fn sight(&self, caller: &Caller, project: String) -> Result<TenantView, EditError> {
+        let (mut sight, mut token) = (TenantView::new(project, caller.sees_all()), None);
         loop {
             let Page { records, next, .. } =
                 self.editor.store().scan(keys::PREFIX, 0, token.as_ref()).await?;
@@ -116,7 +116,7 @@ pub(super) fn traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
     }
 }
 
-fn response(told: Told) -> WhyResponse {
+fn response(told: Diagnosis) -> WhyResponse {
     let outcome = match told.outcome {
         Outcome::Reached => v1::Outcome::Reached,
         Outcome::OneWay => v1::Outcome::OneWay,

@@ -6,7 +6,7 @@ use photon_records::code;
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
-use crate::{editor::EditError, holdings::Withheld};
+use crate::{editor::EditError, quota::QuotaError};
 
 impl From<EditError> for Status {
     fn from(error: EditError) -> Self {
@@ -23,10 +23,10 @@ impl From<EditError> for Status {
             | EditError::MacTaken { .. } => Code::AlreadyExists,
             EditError::Conflict(_)
             | EditError::InUse { .. }
-            | EditError::Withheld(Withheld::Closed | Withheld::Going(_) | Withheld::InUse { .. }) => {
+            | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }
-            EditError::NoneLeft { .. } | EditError::Withheld(Withheld::TooMany { .. }) => {
+            EditError::NoneLeft { .. } | EditError::Withheld(QuotaError::TooMany { .. }) => {
                 Code::ResourceExhausted
             }
             EditError::Changed { .. } | EditError::Contended => Code::Aborted,

@@ -10,23 +10,23 @@ use uuid::Uuid;
 use super::{Api, Caller, peers, wire};
 use crate::{
     editor::EditError,
-    flows::{Happening, Line},
+    flows::{EventKind, Line},
     metadata::keys::Kind,
 };
 
 /// What somebody wants to know of, and may.
-struct Wanted {
+struct FlowFilter {
     /// `None`: all of them.
     project: Option<String>,
     port: Option<Uuid>,
     refused: bool,
 }
 
-impl Wanted {
+impl FlowFilter {
     fn has(&self, line: &Line) -> bool {
         self.project.as_ref().is_none_or(|project| *project == line.project)
             && self.port.is_none_or(|port| port == line.port)
-            && (!self.refused || line.event == Happening::Refused)
+            && (!self.refused || line.event == EventKind::Refused)
     }
 }
 
@@ -38,7 +38,7 @@ impl Api {
     ) -> Result<ListFlowsResponse, Status> {
         let (token, caller) = (peers::token(&request), Caller::admit(&request, Action::Read)?);
         let request = request.into_inner();
-        let wanted = Wanted {
+        let wanted = FlowFilter {
             project: self.projects.scope(&caller, &request.project).await?,
             port: match request.port.as_str() {
                 "" => None,
@@ -84,7 +84,7 @@ impl Api {
         &self,
         own: &str,
         request: &ListFlowsRequest,
-        wanted: &Wanted,
+        wanted: &FlowFilter,
     ) -> Result<ListFlowsResponse, Status> {
         let Some(witness) = &self.witness else { return Ok(ListFlowsResponse::default()) };
         let from = request.positions.get(own).and_then(|position| position.parse().ok());
@@ -121,9 +121,9 @@ impl Api {
 
 fn record(machine: &str, line: Line) -> FlowRecord {
     let event = match line.event {
-        Happening::Began => FlowEvent::Began,
-        Happening::Ended => FlowEvent::Ended,
-        Happening::Refused => FlowEvent::Refused,
+        EventKind::Began => FlowEvent::Began,
+        EventKind::Ended => FlowEvent::Ended,
+        EventKind::Refused => FlowEvent::Refused,
     };
     FlowRecord {
         machine: machine.to_owned(),

@@ -122,7 +122,7 @@ impl Machines for Api {
         Caller::admit_peer(&request)?;
         let HearMachineRequest { version, wait_ms } = request.into_inner();
         let witness = self.witness.as_ref();
-        let missing = || Status::failed_precondition("this process drives no machine");
+        let missing = || Status::failed_precondition("this process manages no node");
         let mut reports = witness.ok_or_else(missing)?.reports.clone();
         let is_later = |record: &MachineRecord| record.version > Version(version);
         drop(timeout(limit(wait_ms), reports.wait_for(is_later)).await);
@@ -143,7 +143,7 @@ impl Machines for Api {
         if found.is_none()
             && store.get(&keys::host(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
         {
-            return Err(Status::not_found(format!("there is no machine {}", quoted(&name))));
+            return Err(Status::not_found(format!("there is no node {}", quoted(&name))));
         }
         let mut commit = found.as_ref().map(|found| Commit::delete(&key, found.version)).unwrap_or_default();
         if found.is_none() || !self.machines.living().await.map_err(EditError::from)?.contains_key(&name) {
@@ -152,7 +152,7 @@ impl Machines for Api {
         }
         match store.commit(commit).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
-                "machine {name} is there: it has just told how it is"
+                "node {name} is still up: it has just reported its status"
             ))),
             removed => {
                 removed.map_err(EditError::from)?;

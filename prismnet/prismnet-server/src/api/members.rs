@@ -19,7 +19,7 @@ use crate::{
     },
     plan::hosts,
     spec,
-    why::{End, Outcome, Question, Sight, Traffic},
+    why::{End, Outcome, Question, TenantView, Traffic},
 };
 
 const QUERIES_MAX: usize = 1_000;
@@ -162,7 +162,7 @@ impl Api {
     /// What stops traffic from the nodes to a member, and the command that changes it.
     pub(super) async fn blocker(
         &self,
-        sight: &Sight,
+        sight: &TenantView,
         member: &ResolvedMember,
         traffic: Traffic,
     ) -> Result<Option<String>, EditError> {

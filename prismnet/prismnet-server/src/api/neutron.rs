@@ -21,13 +21,13 @@ mod networks;
 mod ports;
 mod protocols;
 mod quotas;
+mod request;
 mod resource;
 mod routers;
 mod rules;
-mod shown;
 mod subnets;
 mod tags;
-mod visit;
+mod views;
 
 use axum::{
     Router,

@@ -18,7 +18,7 @@ use crate::{
         records::{BindingRecord, PortRecord},
     },
     spec::{self, Invalid, quoted},
-    status::{Standing, Subject},
+    status::{PortHealth, Subject},
 };
 
 impl Api {
@@ -28,7 +28,7 @@ impl Api {
         if self.machine.as_ref() != Some(&record.machine)
             && !self.machines.all().await?.contains_key(&record.machine)
         {
-            let accepted = "a machine that is in networks; see photon net machine list";
+            let accepted = "a node that runs PrismNET; see photon net machine list";
             return Err(Invalid::new("machine", quoted(&record.machine), accepted).into());
         }
         Ok(record)
@@ -146,7 +146,7 @@ impl Ports for Api {
         let network = self.anywhere(Kind::Network, &project, port.record.network).await?;
         let machines = self.machines.living().await.map_err(EditError::from)?;
         let subject = Subject::new(&port, &network);
-        let is_active = subject.standing(&machines) == Standing::Well;
+        let is_active = subject.standing(&machines) == PortHealth::Well;
         let findings = subject.findings(&machines).into_iter().map(wire::finding).collect();
         Ok(Response::new(GetPortStatusResponse { port: Some(wire::port(port)), is_active, findings }))
     }

@@ -11,12 +11,12 @@ use uuid::Uuid;
 use super::{Api, Caller, wire};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
-    holdings::Held,
+    quota::QuotaUsage,
     spec::{Invalid, quoted},
 };
 
 impl Api {
-    fn held(&self, project: String, held: &Held) -> Response<Project> {
+    fn held(&self, project: String, held: &QuotaUsage) -> Response<Project> {
         let name = self.projects.name(&project);
         Response::new(wire::project(project, name, held))
     }

@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, given, open::optional, wire};
+use super::{Api, Caller, Place, given, shared_networks::optional, wire};
 use crate::{
     editor::{ConnectSubnet, CreateRouter, DeleteRouter, DisconnectSubnet, EditError, Stored, UpdateRouter},
     metadata::{

@@ -30,7 +30,7 @@ use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuer
 
 use crate::{Config, PrismNet};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A viewer and an editor of the first project, and an editor of another one.
 static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
@@ -93,7 +93,7 @@ impl Node {
         let endpoint = format!("http://{}", process.grpc_address());
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
-        timeout(PATIENCE, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
+        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
         Self { process, channel, admin, _folder: folder }
     }
 

@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use super::{Api, Caller, explanations::step, peers};
 use crate::{
     editor::EditError,
-    keeper::{Untried, Way},
+    reconciler::{TraceError, Way},
     spec,
     why::{Next, Stage},
 };
@@ -35,7 +35,7 @@ impl Api {
         if self.machine.as_ref() != Some(&machine) {
             // A machine that was asked by another one asks nobody else: they would never end.
             if !request.machine.is_empty() {
-                return Err(Status::failed_precondition(format!("this is not machine {}", request.machine)));
+                return Err(Status::failed_precondition(format!("this is not node {}", request.machine)));
             }
             let told = self.traced_at(&machine, request, token).await;
             return told.map_err(|why| unanswered(&machine, &why));
@@ -79,13 +79,13 @@ impl Api {
 }
 
 fn unanswered(machine: &str, why: &str) -> Status {
-    Status::unavailable(format!("machine {machine} does not say what it does with the packet: {why}"))
+    Status::unavailable(format!("node {machine} could not trace the packet: {why}"))
 }
 
-fn untried(error: Untried) -> Status {
+fn untried(error: TraceError) -> Status {
     let message = chain(&error).to_string();
     match error {
-        Untried::Ending => Status::unavailable(message),
+        TraceError::Ending => Status::unavailable(message),
         _ => Status::failed_precondition(message),
     }
 }

@@ -8,7 +8,6 @@ use uuid::Uuid;
 
 use crate::{
     editor::Stored,
-    holdings::{Held, resource},
     metadata::{
         keys::Kind,
         records::{
@@ -17,6 +16,7 @@ use crate::{
             SubnetRecord,
         },
     },
+    quota::{QuotaUsage, resource},
     status::Finding,
 };
 
@@ -266,7 +266,7 @@ pub(super) fn finding(Finding { is_well, message, machines }: Finding) -> v1::Fi
 }
 
 /// How many a project has of everything, and may have.
-pub(super) fn project(id: String, name: String, held: &Held) -> v1::Project {
+pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Project {
     let quota = |kind| {
         let (used, limit) = held.of(kind);
         v1::Quota { resource: resource(kind).to_owned(), used, limit }

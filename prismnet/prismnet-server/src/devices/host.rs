@@ -16,7 +16,7 @@ use rtnetlink::{
     },
 };
 
-use super::{inside, links::Link, make, netlink::Netlink};
+use super::{addressing, create, links::Link, netlink::Netlink};
 use crate::{metadata::records::LinksRecord, plan::hosts::NAT_HOST};
 
 /// What the node's end is called.
@@ -30,7 +30,7 @@ pub(super) fn create(kernel: &mut Netlink, device: &str, index: u32, mac: Mac, m
     let own = LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(InfoKind::Veth)
         .name(name(index).as_str())
         .index(index);
-    make::create(
+    create::create(
         kernel,
         own.address(mac.0.to_vec()).arp(false).set_info_data(InfoData::Veth(InfoVeth::Peer(other))).build(),
     )
@@ -45,14 +45,14 @@ pub(super) fn configure(kernel: &mut Netlink, index: u32, address: IpNet, mtu: u
     let is_filtered = fs::read_to_string("/proc/sys/net/ipv4/conf/all/rp_filter")?.trim() != "0";
     fs::write(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), if is_filtered { "2" } else { "0" })?;
     fs::write(format!("/proc/sys/net/ipv4/conf/{name}/accept_local"), "1")?;
-    inside::add_address(kernel, index, address)?;
+    addressing::add_address(kernel, index, address)?;
     kernel.order(RouteNetlinkMessage::SetLink(LinkUnspec::new_with_index(index).mtu(mtu).up().build()), 0)
 }
 
 /// The node's addresses, the MTU of the interface with `address`, and those of its physical networks.
 pub(crate) fn survey(address: IpAddr, physical: &BTreeMap<String, String>) -> io::Result<LinksRecord> {
     let mut kernel = Netlink::open()?;
-    let addresses = inside::all_addresses(&mut kernel)?;
+    let addresses = addressing::all_addresses(&mut kernel)?;
     let mtu =
         addresses.get(&address).and_then(|index| Link::at(&mut kernel, *index).ok()).map(|link| link.mtu);
     let mtus = physical

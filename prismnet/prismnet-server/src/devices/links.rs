@@ -50,7 +50,7 @@ pub(super) struct Link {
 
 /// What has happened to interfaces.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct LinkEvents {
     /// As they are now, by their indices; `None`: it is gone.
     links: BTreeMap<u32, Option<Link>>,
     /// Some of it was lost.
@@ -116,7 +116,7 @@ fn text(data: &[u8]) -> String {
     String::from_utf8_lossy(data.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
 }
 
-impl News {
+impl LinkEvents {
     /// Whether there is something that nobody has known.
     pub(super) fn is_new(&self, links: &Links) -> bool {
         let is_known = |(index, link): (&u32, &Option<Link>)| links.by_index.get(index) == link.as_ref();
@@ -160,7 +160,7 @@ impl Links {
     }
 
     /// Takes over what has happened. Returns whether the rest has to be asked for.
-    pub(super) fn learn(&mut self, news: News) -> bool {
+    pub(super) fn learn(&mut self, news: LinkEvents) -> bool {
         for (index, link) in news.links {
             match link {
                 Some(link) => self.put(link),
@@ -223,7 +223,7 @@ mod tests {
     fn interface_is_known_by_its_last_name_until_it_is_gone() {
         let mut links = Links::default();
         let link = |name: &str| Link { index: 7, name: name.to_owned(), ..Link::default() };
-        let news = |link| News { links: BTreeMap::from([(7, link)]), is_partial: false };
+        let news = |link| LinkEvents { links: BTreeMap::from([(7, link)]), is_partial: false };
         assert!(news(Some(link("old"))).is_new(&links));
         links.learn(news(Some(link("old"))));
         assert!(!news(Some(link("old"))).is_new(&links));

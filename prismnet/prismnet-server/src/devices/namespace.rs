@@ -18,10 +18,10 @@ use nix::sched::{CloneFlags, setns, unshare};
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 
 use super::{
-    inside,
+    addressing,
+    error::DeviceError,
     links::{Link, Links},
     netlink::Netlink,
-    trouble::Trouble,
 };
 use crate::plan::Plug;
 
@@ -43,12 +43,12 @@ pub(super) fn identity(path: &str) -> Option<Identity> {
 
 impl Namespace {
     /// Opens a namespace by its file.
-    pub(super) fn open(path: &str) -> Result<Self, Trouble> {
+    pub(super) fn open(path: &str) -> Result<Self, DeviceError> {
         // Whatever else the file may be, such as a pipe that nobody writes to, no other port waits for it.
         let opened = OpenOptions::new().read(true).custom_flags(nix::libc::O_NONBLOCK).open(path);
         let opened = opened.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => Trouble::NoNamespace(path.to_owned()),
-            _ => Trouble::Closed(path.to_owned(), error),
+            io::ErrorKind::NotFound => DeviceError::NoNamespace(path.to_owned()),
+            _ => DeviceError::Closed(path.to_owned(), error),
         });
         Ok(Self { file: opened?, path: path.to_owned() })
     }
@@ -70,7 +70,10 @@ impl Namespace {
     }
 
     /// Does something on a thread that has entered the namespace, and ends.
-    pub(super) fn visit<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> Result<T, Trouble> {
+    pub(super) fn visit<T: Send>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send,
+    ) -> Result<T, DeviceError> {
         let visited = thread::scope(|scope| {
             let visitor = thread::Builder::new().name("namespace".to_owned());
             let visitor = visitor.spawn_scoped(scope, || {
@@ -80,55 +83,55 @@ impl Namespace {
             visitor.join().unwrap_or_else(|_panic| Err(io::Error::other("the thread has panicked")))
         });
         visited.map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidInput => Trouble::NotNamespace(self.path.clone()),
-            _ => Trouble::Closed(self.path.clone(), error),
+            io::ErrorKind::InvalidInput => DeviceError::NotNamespace(self.path.clone()),
+            _ => DeviceError::Closed(self.path.clone(), error),
         })
     }
 
     /// Whether the other end of an interface of the machine is there.
-    pub(super) fn has(&self, interface: &str, other: u32) -> Result<bool, Trouble> {
+    pub(super) fn has(&self, interface: &str, other: u32) -> Result<bool, DeviceError> {
         let mut kernel = self.visit(Netlink::open)?;
         Ok(end(&mut kernel, interface, other).is_ok())
     }
 
     /// Gives the interface that is the other end of one of the machine's all that the port has, and puts it up.
-    pub(super) fn settle(&self, interface: &str, other: u32, plug: &Plug) -> Result<(), Trouble> {
+    pub(super) fn settle(&self, interface: &str, other: u32, plug: &Plug) -> Result<(), DeviceError> {
         let mut kernel = self.visit(Netlink::open)?;
-        let failed = |error| Trouble::Change(interface.to_owned(), error);
+        let failed = |error| DeviceError::Change(interface.to_owned(), error);
         let link = end(&mut kernel, interface, other).map_err(failed)?;
         let change = LinkUnspec::new_with_index(link.index).address(plug.mac.0.to_vec()).mtu(plug.mtu.into());
         kernel.order(RouteNetlinkMessage::SetLink(change.build()), 0).map_err(failed)?;
-        let had = inside::addresses(&mut kernel, link.index).map_err(failed)?;
+        let had = addressing::addresses(&mut kernel, link.index).map_err(failed)?;
         for address in plug.addresses.difference(&had) {
-            let refused = |error| Trouble::Address(interface.to_owned(), *address, error);
-            match inside::add_address(&mut kernel, link.index, *address) {
+            let refused = |error| DeviceError::Address(interface.to_owned(), *address, error);
+            match addressing::add_address(&mut kernel, link.index, *address) {
                 // Somebody has switched IPv6 off for whatever comes into the namespace, as Docker does.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied && is_ipv6(*address) => {
                     self.allow_ipv6(interface)?;
-                    inside::add_address(&mut kernel, link.index, *address).map_err(refused)?;
+                    addressing::add_address(&mut kernel, link.index, *address).map_err(refused)?;
                 }
                 added => added.map_err(refused)?,
             }
         }
         for address in had.difference(&plug.addresses) {
-            inside::remove_address(&mut kernel, link.index, *address).map_err(failed)?;
+            addressing::remove_address(&mut kernel, link.index, *address).map_err(failed)?;
         }
         let up = LinkUnspec::new_with_index(link.index).up().build();
         kernel.order(RouteNetlinkMessage::SetLink(up), 0).map_err(failed)?;
-        let had = inside::routes(&mut kernel, link.index).map_err(failed)?;
+        let had = addressing::routes(&mut kernel, link.index).map_err(failed)?;
         for (destination, next_hop) in had.iter().filter(|(to, _)| !plug.routes.contains_key(*to)) {
-            inside::remove_route(&mut kernel, link.index, *destination, *next_hop).map_err(failed)?;
+            addressing::remove_route(&mut kernel, link.index, *destination, *next_hop).map_err(failed)?;
         }
         for (destination, next_hop) in &plug.routes {
             if had.get(destination) != Some(next_hop) {
-                let refused = |error| Trouble::Route(interface.to_owned(), *destination, error);
-                inside::put_route(&mut kernel, link.index, *destination, *next_hop).map_err(refused)?;
+                let refused = |error| DeviceError::Route(interface.to_owned(), *destination, error);
+                addressing::put_route(&mut kernel, link.index, *destination, *next_hop).map_err(refused)?;
             }
         }
         Ok(())
     }
 
-    fn allow_ipv6(&self, interface: &str) -> Result<(), Trouble> {
+    fn allow_ipv6(&self, interface: &str) -> Result<(), DeviceError> {
         let switch = Path::new("/proc/sys/net/ipv6/conf").join(interface).join("disable_ipv6");
         // If that does not help, the next attempt says what is wrong.
         self.visit(|| {

@@ -119,7 +119,7 @@ fn outcome(body: &[u8]) -> io::Result<()> {
     match number(body).map(u32::cast_signed) {
         Some(0) => Ok(()),
         Some(code) => Err(io::Error::from_raw_os_error(code.saturating_neg())),
-        None => Err(io::Error::other("the kernel's answer makes no sense")),
+        None => Err(io::Error::other("invalid response from the kernel")),
     }
 }
 

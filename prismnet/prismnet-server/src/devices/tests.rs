@@ -30,7 +30,7 @@ use crate::{
         records::{BindingRecord, PortRecord},
     },
     plan::examples::{self, Cloud},
-    services::{self, Book, Instances},
+    services::{self, GuestDirectory, Instances},
 };
 
 /// Does something in a network namespace that is empty, and ends with it.
@@ -89,7 +89,7 @@ impl Site {
 
     fn look(&mut self) -> Arranged {
         let plugs = self.cloud.plan.plugs().map(|(id, plug)| (id, Arc::clone(plug))).collect();
-        let wishes = Wishes { plugs, ..Wishes::default() };
+        let wishes = DeviceSpecs { plugs, ..DeviceSpecs::default() };
         let mut arranged = self.devices.arrange(&wishes).unwrap();
         self.devices.open(&wishes, &mut arranged);
         arranged
@@ -100,8 +100,8 @@ impl Site {
 fn found_in(guest: &Guest) -> Option<(Link, BTreeSet<String>, Vec<String>)> {
     let mut kernel = Namespace::open(&guest.path).unwrap().visit(Netlink::open).unwrap();
     let link = Link::find(&mut kernel, "eth0").ok()?;
-    let addresses = inside::addresses(&mut kernel, link.index).unwrap();
-    let routes = inside::routes(&mut kernel, link.index).unwrap();
+    let addresses = addressing::addresses(&mut kernel, link.index).unwrap();
+    let routes = addressing::routes(&mut kernel, link.index).unwrap();
     let routes = routes.iter().map(|(to, next_hop)| format!("{to} by {next_hop}")).collect();
     Some((link, addresses.iter().map(ToString::to_string).collect(), routes))
 }
@@ -116,19 +116,19 @@ fn port_in_a_namespace_has_all_that_it_needs_and_comes_back_when_somebody_delete
         };
         let before = names(&mut kernel);
         let arranged = site.plug_into(&guest);
-        assert!(arranged.troubles.is_empty() && arranged.overlay.is_some(), "{:?}", arranged.troubles);
+        assert!(arranged.errors.is_empty() && arranged.overlay.is_some(), "{:?}", arranged.errors);
         let first = arranged.here.devices[&site.port];
         let (link, addresses, routes) = found_in(&guest).unwrap();
         assert!(link.is_up && link.mtu == 1_450 && link.other == Some(first.interface));
         assert_eq!(addresses, BTreeSet::from(["10.0.0.5/24".to_owned()]));
         assert_eq!(routes, ["0.0.0.0/0 by 10.0.0.1"]);
         // What the kernel tells of this is no news.
-        let mut news = News::default();
+        let mut news = LinkEvents::default();
         news.hear(&mut ear).unwrap();
         assert!(!site.devices.is_new(&news), "{news:?}");
         let deleted = LinkUnspec::new_with_index(first.interface).build();
         kernel.order(RouteNetlinkMessage::DelLink(deleted), 0).unwrap();
-        let mut news = News::default();
+        let mut news = LinkEvents::default();
         news.hear(&mut ear).unwrap();
         assert!(site.devices.is_new(&news));
         site.devices.learn(news).unwrap();
@@ -154,15 +154,15 @@ fn port_moves_from_namespace_to_namespace_and_waits_for_one_that_is_gone() {
         // Another process goes on with what there is.
         let index = found_in(&second).unwrap().0.index;
         site.devices = Devices::find("host-1").unwrap();
-        assert!(site.look().troubles.is_empty());
+        assert!(site.look().errors.is_empty());
         assert_eq!(found_in(&second).unwrap().0.index, index);
         let place =
             PlugRecord::Namespace { path: "/run/netns/pnm-nobody".to_owned(), interface: "eth0".to_owned() };
         let arranged = site.plug(place);
         assert!(arranged.here.devices.is_empty());
-        let trouble = arranged.troubles[&Purpose::Port(site.port)].to_string();
-        assert!(trouble.contains("no network namespace /run/netns/pnm-nobody"), "{trouble}");
-        assert!(site.plug_into(&first).troubles.is_empty() && found_in(&first).is_some());
+        let error = arranged.errors[&Purpose::Port(site.port)].to_string();
+        assert!(error.contains("no network namespace /run/netns/pnm-nobody"), "{error}");
+        assert!(site.plug_into(&first).errors.is_empty() && found_in(&first).is_some());
     });
 }
 
@@ -171,7 +171,7 @@ fn virtual_machine_gets_a_device_that_is_of_its_own() {
     apart(|| {
         let mut site = Site::new();
         let arranged = site.plug(PlugRecord::Tap { device: Some("vm-1".to_owned()), user: 1_000 });
-        assert!(arranged.troubles.is_empty(), "{:?}", arranged.troubles);
+        assert!(arranged.errors.is_empty(), "{:?}", arranged.errors);
         let device = arranged.here.devices[&site.port];
         let link = Link::find(&mut Netlink::open().unwrap(), "vm-1").unwrap();
         assert_eq!((link.index, link.kind.as_str(), link.mtu), (device.interface, "tun", 1_450));
@@ -183,8 +183,8 @@ fn virtual_machine_gets_a_device_that_is_of_its_own() {
 fn stand_in(kernel: &mut Netlink, interface: u32) {
     let quiet = LinkUnspec::new_with_index(interface).arp(false).build();
     kernel.order(RouteNetlinkMessage::SetLink(quiet), 0).unwrap();
-    inside::add_address(kernel, interface, "240.0.0.7/32".parse().unwrap()).unwrap();
-    inside::put_direct_route(kernel, interface, "169.254.169.254/32".parse().unwrap()).unwrap();
+    addressing::add_address(kernel, interface, "240.0.0.7/32".parse().unwrap()).unwrap();
+    addressing::put_direct_route(kernel, interface, "169.254.169.254/32".parse().unwrap()).unwrap();
 }
 
 /// The address that a guest is offered, and what it finds by HTTP.
@@ -213,22 +213,22 @@ fn guest_is_known_by_its_interface_and_answered_also_when_somebody_has_deleted_t
         let mut site = Site::new();
         let port = site.cloud.port(site.place, "10.0.0.5", "host-1");
         let there = BTreeMap::from([(port, Device { interface: 7, is_namespace: true })]);
-        let book = Book::default().next(site.cloud.next(), &there).unwrap();
+        let book = GuestDirectory::default().next(site.cloud.next(), &there).unwrap();
         let (_guests, books) = watch::channel(Arc::new(book));
-        let room = Arc::new(Room::new().unwrap());
+        let room = Arc::new(ServiceNamespace::new().unwrap());
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let tasks = Tasks::new(Shutdown::default());
         let (instances, metrics) = (Instances::default(), Metrics::new("prismnet"));
         let (reception, node) =
-            (services::Reception::new(books, &metrics), crate::config::NodeConfig::default());
+            (services::ServiceContext::new(books, &metrics), crate::config::NodeConfig::default());
         let start = async { services::listen(&room, reception, &node, instances, &tasks) };
         runtime.block_on(start).unwrap();
-        let wishes = Wishes { room: Some(room), ..Wishes::default() };
+        let wishes = DeviceSpecs { room: Some(room), ..DeviceSpecs::default() };
         let mut kernel = Netlink::open().unwrap();
         for _ in 0..2 {
             let mut arranged = site.devices.arrange(&wishes).unwrap();
             site.devices.open(&wishes, &mut arranged);
-            assert!(!arranged.troubles.contains_key(&Purpose::Services), "{:?}", arranged.troubles);
+            assert!(!arranged.errors.contains_key(&Purpose::Services), "{:?}", arranged.errors);
             let interface = arranged.services.unwrap();
             stand_in(&mut kernel, interface);
             assert_eq!(ask(), ("10.0.0.5".to_owned(), "10.0.0.5".to_owned()));

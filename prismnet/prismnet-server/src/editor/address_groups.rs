@@ -4,7 +4,7 @@ use metadata_store::Version;
 use prismnet_proto::v1::AddressGroupSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -22,12 +22,13 @@ pub(crate) struct CreateAddressGroup<'a> {
 impl Change for CreateAddressGroup<'_> {
     type Made = (Uuid, AddressGroupRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = AddressGroupRecord { stamp: draft.stamp(), ..spec::address_group(self.spec, None)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let record =
+            AddressGroupRecord { stamp: transaction.stamp(), ..spec::address_group(self.spec, None)? };
         let id = Uuid::now_v7();
-        draft.held.gain(Kind::AddressGroup, 1)?;
-        draft.rename(Kind::AddressGroup, id, "", &record.name).await?;
-        draft.add(Kind::AddressGroup, id, &record)?;
+        transaction.held.gain(Kind::AddressGroup, 1)?;
+        transaction.rename(Kind::AddressGroup, id, "", &record.name).await?;
+        transaction.add(Kind::AddressGroup, id, &record)?;
         Ok((id, record))
     }
 }
@@ -43,13 +44,17 @@ pub(crate) struct UpdateAddressGroup<'a> {
 impl Change for UpdateAddressGroup<'_> {
     type Made = AddressGroupRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, AddressGroupRecord) =
-            draft.expected(Kind::AddressGroup, self.id, self.expected).await?;
-        let (name, stamp) = (before.name.clone(), draft.restamp(&before.stamp));
+            transaction.expected(Kind::AddressGroup, self.id, self.expected).await?;
+        let (name, stamp) = (before.name.clone(), transaction.restamp(&before.stamp));
         let record = AddressGroupRecord { stamp, ..spec::address_group(self.spec, Some(before))? };
-        draft.rename(Kind::AddressGroup, self.id, &name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::AddressGroup, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::AddressGroup, self.id, &name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::AddressGroup, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -64,15 +69,15 @@ pub(crate) struct DeleteAddressGroup {
 impl Change for DeleteAddressGroup {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, AddressGroupRecord) =
-            draft.expected(Kind::AddressGroup, self.id, self.expected).await?;
-        draft.ensure_unused(Kind::AddressGroup, self.id).await?;
-        draft.remove_address_group(self.id, (version, &record)).await
+            transaction.expected(Kind::AddressGroup, self.id, self.expected).await?;
+        transaction.ensure_unused(Kind::AddressGroup, self.id).await?;
+        transaction.remove_address_group(self.id, (version, &record)).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Takes away a group of addresses that no rule names any more.
     pub(super) async fn remove_address_group(
         &mut self,

@@ -10,7 +10,7 @@ use prismnet_fabric::Mac;
 use prismnet_proto::v1::FixedIpSpecs;
 use uuid::Uuid;
 
-use super::{EditError, Stored, draft::Draft, read::keyed};
+use super::{EditError, Stored, read::keyed, transaction::Transaction};
 use crate::{
     ipam,
     metadata::{
@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::{AddressOfPort, OwnerRecord, SubnetRecord},
     },
-    spec::{self, Invalid, Wish},
+    spec::{self, AddressRequest, Invalid},
 };
 
 /// What a port may have addresses of.
@@ -33,7 +33,7 @@ pub(super) struct Offer<'a> {
     pub(super) may_be_gateway: bool,
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// The subnets stay of which a port has addresses now.
     pub(super) fn keep_subnets(&mut self, subnets: &[Stored<SubnetRecord>], addresses: &[AddressOfPort]) {
         let is_used = |subnet: &&Stored<SubnetRecord>| addresses.iter().any(|own| own.subnet == subnet.id);
@@ -90,7 +90,7 @@ impl Draft<'_, '_> {
     /// The address that is wished for, or one that the port has, or a free one. `taken` is spoken for by the rest of the request.
     pub(super) async fn grant(
         &self,
-        wish: Wish<'_>,
+        wish: AddressRequest<'_>,
         offer: Offer<'_>,
         taken: &[IpAddr],
     ) -> Result<AddressOfPort, EditError> {
@@ -218,7 +218,7 @@ fn ensure_fits(subnet: &SubnetRecord, address: IpAddr, offer: Offer<'_>) -> Resu
     }
     match ipam::self_made(subnet, offer.mac) {
         Some(made) if made != address => {
-            Err(Invalid::new("address", address, format!("{made}, which guests make of the MAC address")))
+            Err(Invalid::new("address", address, format!("{made}, which guests derive from the MAC address")))
         }
         _ => Ok(()),
     }

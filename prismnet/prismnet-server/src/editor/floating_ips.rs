@@ -4,7 +4,7 @@ use metadata_store::Version;
 use prismnet_proto::v1::FloatingIpSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -23,12 +23,12 @@ pub(crate) struct CreateFloatingIp<'a> {
 impl Change for CreateFloatingIp<'_> {
     type Made = (Uuid, FloatingIpRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let wanted = spec::given_address("address", &self.spec.address)?;
-        let network = draft.external(&self.spec.external_network).await?;
+        let network = transaction.external(&self.spec.external_network).await?;
         let id = Uuid::now_v7();
-        draft.held.gain(Kind::FloatingIp, 1)?;
-        let (holder, address) = draft.enter(&network, (owners::FLOATING_IP, id), wanted).await?;
+        transaction.held.gain(Kind::FloatingIp, 1)?;
+        let (holder, address) = transaction.enter(&network, (owners::FLOATING_IP, id), wanted).await?;
         let new = FloatingIpRecord {
             network: network.id,
             holder,
@@ -36,12 +36,12 @@ impl Change for CreateFloatingIp<'_> {
             target: None,
             dns_name: String::new(),
             description: String::new(),
-            stamp: draft.stamp(),
+            stamp: transaction.stamp(),
             notes: Notes::default(),
         };
         let mut record = spec::floating_ip(self.spec, new)?;
-        draft.aim(id, self.spec, &mut record).await?;
-        draft.add(Kind::FloatingIp, id, &record)?;
+        transaction.aim(id, self.spec, &mut record).await?;
+        transaction.add(Kind::FloatingIp, id, &record)?;
         Ok((id, record))
     }
 }
@@ -57,14 +57,18 @@ pub(crate) struct UpdateFloatingIp<'a> {
 impl Change for UpdateFloatingIp<'_> {
     type Made = FloatingIpRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, FloatingIpRecord) =
-            draft.expected(Kind::FloatingIp, self.id, self.expected).await?;
+            transaction.expected(Kind::FloatingIp, self.id, self.expected).await?;
         spec::ensure_same_address(self.spec, &before)?;
-        let stamp = draft.restamp(&before.stamp);
+        let stamp = transaction.restamp(&before.stamp);
         let mut record = FloatingIpRecord { stamp, ..spec::floating_ip(self.spec, before)? };
-        draft.aim(self.id, self.spec, &mut record).await?;
-        draft.records.replace(keys::object(Kind::FloatingIp, draft.project, self.id), version, &record)?;
+        transaction.aim(self.id, self.spec, &mut record).await?;
+        transaction.records.replace(
+            keys::object(Kind::FloatingIp, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -79,13 +83,13 @@ pub(crate) struct DeleteFloatingIp {
 impl Change for DeleteFloatingIp {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, FloatingIpRecord) =
-            draft.expected(Kind::FloatingIp, self.id, self.expected).await?;
-        draft.retarget(self.id, record.target, None)?;
-        draft.leave(record.holder).await?;
-        draft.held.lose(Kind::FloatingIp, 1);
-        draft.remove(Kind::FloatingIp, self.id, version);
+            transaction.expected(Kind::FloatingIp, self.id, self.expected).await?;
+        transaction.retarget(self.id, record.target, None)?;
+        transaction.leave(record.holder).await?;
+        transaction.held.lose(Kind::FloatingIp, 1);
+        transaction.remove(Kind::FloatingIp, self.id, version);
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    draft::{Draft, USUAL_GROUP},
+    transaction::{Transaction, USUAL_GROUP},
 };
 use crate::{
     metadata::{
@@ -28,15 +28,15 @@ pub(crate) struct CreateGroup<'a> {
 impl Change for CreateGroup<'_> {
     type Made = (Uuid, GroupRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = GroupRecord { stamp: draft.stamp(), ..spec::group(self.spec, None)? };
-        let id = draft.add_group(&record).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let record = GroupRecord { stamp: transaction.stamp(), ..spec::group(self.spec, None)? };
+        let id = transaction.add_group(&record).await?;
         let mut rules = match self.without_egress {
             true => Vec::new(),
-            false => draft.everything(true, RemoteRecord::Anybody).to_vec(),
+            false => transaction.everything(true, RemoteRecord::Anybody).to_vec(),
         };
-        rules.extend(draft.read_rules(self.rules).await?);
-        draft.add_rules(id, rules).await?;
+        rules.extend(transaction.read_rules(self.rules).await?);
+        transaction.add_rules(id, rules).await?;
         Ok((id, record))
     }
 }
@@ -48,8 +48,8 @@ pub(crate) struct CreateUsualGroup;
 impl Change for CreateUsualGroup {
     type Made = (Uuid, GroupRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        draft.add_usual_group().await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        transaction.add_usual_group().await
     }
 }
 
@@ -64,15 +64,20 @@ pub(crate) struct UpdateGroup<'a> {
 impl Change for UpdateGroup<'_> {
     type Made = GroupRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, GroupRecord) = draft.expected(Kind::Group, self.id, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, before): (_, GroupRecord) =
+            transaction.expected(Kind::Group, self.id, self.expected).await?;
         let record = spec::group(self.spec, Some(before.clone()))?;
-        let record = GroupRecord { stamp: draft.restamp(&before.stamp), ..record };
-        if draft.is_neutrons && before.name == USUAL_GROUP && record.name != USUAL_GROUP {
+        let record = GroupRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        if transaction.is_neutrons && before.name == USUAL_GROUP && record.name != USUAL_GROUP {
             return Err(EditError::Conflict("the default security group cannot be renamed"));
         }
-        draft.rename(Kind::Group, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Group, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Group, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Group, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -88,19 +93,20 @@ impl Change for DeleteGroup {
     /// Whether it is gone. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, record): (_, GroupRecord) = draft.expected(Kind::Group, self.id, self.expected).await?;
-        draft.ensure_unused(Kind::Group, self.id).await?;
-        if !draft.remove_rules(self.id).await? {
-            draft.held.begin_to_lose(self.id);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, record): (_, GroupRecord) =
+            transaction.expected(Kind::Group, self.id, self.expected).await?;
+        transaction.ensure_unused(Kind::Group, self.id).await?;
+        if !transaction.remove_rules(self.id).await? {
+            transaction.held.begin_to_lose(self.id);
             return Ok(false);
         }
-        draft.remove_group(self.id, (version, &record)).await?;
+        transaction.remove_group(self.id, (version, &record)).await?;
         Ok(true)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     async fn add_group(&mut self, record: &GroupRecord) -> Result<Uuid, EditError> {
         let id = Uuid::now_v7();
         self.held.gain(Kind::Group, 1)?;

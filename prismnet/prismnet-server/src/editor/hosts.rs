@@ -10,7 +10,9 @@ use prismnet_proto::{
 };
 use uuid::Uuid;
 
-use super::{AddRules, Change, CreateNetwork, EditError, Editor, Stored, addresses::Offer, draft::Draft};
+use super::{
+    AddRules, Change, CreateNetwork, EditError, Editor, Stored, addresses::Offer, transaction::Transaction,
+};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -18,7 +20,7 @@ use crate::{
         records::{DefaultsRecord, HostRecord, NetworkRecord, PortRecord, SubnetRecord, UseRecord},
     },
     plan::hosts,
-    spec::{self, Invalid, Wish},
+    spec::{self, AddressRequest, Invalid},
 };
 
 const DEFAULT: &str = "default";
@@ -34,13 +36,13 @@ pub(crate) struct EnsureDefaultNetwork;
 impl Change for EnsureDefaultNetwork {
     type Made = Uuid;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Uuid, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Uuid, EditError> {
         if let Some(id) =
-            draft.records.named(&keys::name(Kind::Network, draft.project, DEFAULT)).await?.first()
+            transaction.records.named(&keys::name(Kind::Network, transaction.project, DEFAULT)).await?.first()
         {
             return Ok(*id);
         }
-        let used = draft.node_addresses().await?;
+        let used = transaction.node_addresses().await?;
         let is_far = |cidr: &&str| {
             cidr.parse().is_ok_and(|cidr: IpNet| {
                 !used.iter().any(|address| IpNet::new_assert(cidr.addr(), 16).contains(address))
@@ -50,7 +52,7 @@ impl Change for EnsureDefaultNetwork {
             (Some(DEFAULT.to_owned()), SUBNETS.into_iter().find(is_far).unwrap_or(SUBNETS[0]).to_owned());
         let spec = NetworkSpec { name: name.clone(), nat: Some(true), ..NetworkSpec::default() };
         Ok(CreateNetwork { spec: &spec, subnets: &[SubnetSpec { name, cidr, ..SubnetSpec::default() }] }
-            .decide(draft)
+            .decide(transaction)
             .await?
             .0)
     }
@@ -93,10 +95,10 @@ pub(crate) struct AttachHosts(pub(crate) Uuid);
 impl Change for AttachHosts {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record) = draft.object(Kind::Network, self.0).await?;
-        let key = keys::object(Kind::Network, draft.project, self.0);
-        Ok(draft.records.replace(key, version, &NetworkRecord { has_hosts: true, ..record })?)
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record) = transaction.object(Kind::Network, self.0).await?;
+        let key = keys::object(Kind::Network, transaction.project, self.0);
+        Ok(transaction.records.replace(key, version, &NetworkRecord { has_hosts: true, ..record })?)
     }
 }
 
@@ -112,8 +114,8 @@ pub(crate) struct CreateVip<'a> {
 impl Change for CreateVip<'_> {
     type Made = PortRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<PortRecord, EditError> {
-        if draft
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<PortRecord, EditError> {
+        if transaction
             .records
             .look::<crate::metadata::records::OwnerRecord>(&keys::alias(self.alias))
             .await?
@@ -121,11 +123,12 @@ impl Change for CreateVip<'_> {
         {
             return Err(EditError::Contended);
         }
-        let network = draft.network(self.subnet.record.network, |network| network.is_shared).await?;
+        let network = transaction.network(self.subnet.record.network, |network| network.is_shared).await?;
         let (subnets, new) =
             (slice::from_ref(self.subnet), spec::new_port(network.id, prismnet_fabric::Mac::NETWORK, false));
         let offer = Offer { subnets, mac: new.mac, before: &[], may_be_gateway: false };
-        let own = draft.grant(Wish { subnet: None, address: self.address }, offer, &[]).await?;
+        let own =
+            transaction.grant(AddressRequest { subnet: None, address: self.address }, offer, &[]).await?;
         let IpAddr::V4(address) = own.address else {
             return Err(Invalid::new("subnet", self.subnet.record.cidr, "an IPv4 subnet").into());
         };
@@ -135,14 +138,14 @@ impl Change for CreateVip<'_> {
             alias: Some(self.alias),
             device_owner: owners::BALANCER.to_owned(),
             device_id: format!("lb-{}", self.id),
-            stamp: draft.stamp(),
+            stamp: transaction.stamp(),
             ..new
         };
-        draft.keep(Kind::Network, &network);
-        draft.keep_subnets(subnets, &record.addresses);
-        draft.add_port(self.id, &record).await?;
-        if network.project != draft.project {
-            draft.records.put_along(keys::guest(network.id, self.id), &UseRecord {})?;
+        transaction.keep(Kind::Network, &network);
+        transaction.keep_subnets(subnets, &record.addresses);
+        transaction.add_port(self.id, &record).await?;
+        if network.project != transaction.project {
+            transaction.records.put_along(keys::guest(network.id, self.id), &UseRecord {})?;
         }
         Ok(record)
     }
@@ -160,18 +163,22 @@ pub(crate) struct ClaimAddress {
 impl Change for ClaimAddress {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, mut record): (_, PortRecord) = draft.object(Kind::Port, self.port).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record): (_, PortRecord) = transaction.object(Kind::Port, self.port).await?;
         record.claims.insert(self.address, self.number);
         if record.claims.len() > CLAIMS_MAX {
             let oldest = record.claims.values().min().copied();
             record.claims.retain(|_, number| Some(*number) != oldest);
         }
-        Ok(draft.records.replace(keys::object(Kind::Port, draft.project, self.port), version, &record)?)
+        Ok(transaction.records.replace(
+            keys::object(Kind::Port, transaction.project, self.port),
+            version,
+            &record,
+        )?)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     pub(super) async fn hosts(&self) -> Result<Vec<HostRecord>, StoreError> {
         self.records
             .store()

@@ -6,8 +6,8 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, Stored, addresses::Offer, belongings::ensure_free_hand, draft::Draft,
-    subnets::ensure_apart,
+    Change, EditError, Stored, addresses::Offer, port_claims::ensure_free_hand, subnets::ensure_apart,
+    transaction::Transaction,
 };
 use crate::{
     ipam,
@@ -16,7 +16,7 @@ use crate::{
         owners,
         records::{AddressOfPort, NetworkRecord, PortRecord, RouterRecord, SubnetRecord},
     },
-    spec::{self, Invalid, Wish},
+    spec::{self, AddressRequest, Invalid},
 };
 
 /// Connects a subnet to a router.
@@ -31,11 +31,15 @@ pub(crate) struct ConnectSubnet {
 impl Change for ConnectSubnet {
     type Made = RouterRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, mut record): (_, RouterRecord) = draft.object(Kind::Router, self.router).await?;
-        draft.connect(self.router, &mut record, self.subnet, self.port).await?;
-        record.stamp = draft.restamp(&record.stamp);
-        draft.records.replace(keys::object(Kind::Router, draft.project, self.router), version, &record)?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, mut record): (_, RouterRecord) = transaction.object(Kind::Router, self.router).await?;
+        transaction.connect(self.router, &mut record, self.subnet, self.port).await?;
+        record.stamp = transaction.restamp(&record.stamp);
+        transaction.records.replace(
+            keys::object(Kind::Router, transaction.project, self.router),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -50,23 +54,27 @@ pub(crate) struct DisconnectSubnet {
 impl Change for DisconnectSubnet {
     type Made = RouterRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, mut record): (_, RouterRecord) = draft.object(Kind::Router, self.router).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, mut record): (_, RouterRecord) = transaction.object(Kind::Router, self.router).await?;
         let missing = || EditError::Missing { kind: Kind::Subnet, named: self.subnet.to_string() };
         let port = record.interfaces.remove(&self.subnet).ok_or_else(missing)?;
-        let (_, SubnetRecord { cidr, .. }) = draft.object(Kind::Subnet, self.subnet).await?;
+        let (_, SubnetRecord { cidr, .. }) = transaction.object(Kind::Subnet, self.subnet).await?;
         if let Some(route) = record.routes.iter().find(|route| cidr.contains(&route.next_hop)) {
             return Err(EditError::in_use(Kind::Subnet, "route", route.destination));
         }
-        draft.ensure_no_floats_by(self.router, cidr).await?;
-        draft.leave(port).await?;
-        record.stamp = draft.restamp(&record.stamp);
-        draft.records.replace(keys::object(Kind::Router, draft.project, self.router), version, &record)?;
+        transaction.ensure_no_floats_by(self.router, cidr).await?;
+        transaction.leave(port).await?;
+        record.stamp = transaction.restamp(&record.stamp);
+        transaction.records.replace(
+            keys::object(Kind::Router, transaction.project, self.router),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Notes in the record of a router that it connects a subnet, and gives it a port there. The subnet is the project's own: a router says where
     /// the packets of all guests go.
     pub(super) async fn connect(
@@ -107,7 +115,7 @@ impl Draft<'_, '_> {
             (Some(_), _) => {
                 let (subnets, mac) = (slice::from_ref(subnet), new.mac);
                 let offer = Offer { subnets, mac, before: &[], may_be_gateway: false };
-                self.grant(Wish { subnet: None, address: None }, offer, &[]).await?
+                self.grant(AddressRequest { subnet: None, address: None }, offer, &[]).await?
             }
             (None, Some(address)) => {
                 let own = AddressOfPort { subnet: subnet.id, address };

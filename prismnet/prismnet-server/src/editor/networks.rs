@@ -8,7 +8,7 @@ use prismnet_fabric::Vni;
 use prismnet_proto::v1::{NetworkSpec, SubnetSpec};
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, draft::Draft, subnets::SUBNETS_MAX};
+use super::{Change, EditError, Stored, subnets::SUBNETS_MAX, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -30,31 +30,32 @@ pub(crate) struct CreateNetwork<'a> {
 impl Change for CreateNetwork<'_> {
     type Made = (Uuid, NetworkRecord, Vec<(Uuid, SubnetRecord)>);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = spec::network(self.spec, None, draft.author.is_operator)?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let record = spec::network(self.spec, None, transaction.author.is_operator)?;
         if record.has_nat {
-            draft.ensure_nat_allowed().await?;
+            transaction.ensure_nat_allowed().await?;
         }
         let mtu = if self.spec.mtu.is_some() {
             record.mtu
         } else {
-            spec::fitting_mtu(&record, &draft.hosts().await?)
+            spec::fitting_mtu(&record, &transaction.hosts().await?)
         };
-        let record = NetworkRecord { mtu, vni: rand::random_range(VNIS), stamp: draft.stamp(), ..record };
+        let record =
+            NetworkRecord { mtu, vni: rand::random_range(VNIS), stamp: transaction.stamp(), ..record };
         let id = Uuid::now_v7();
-        draft.held.gain(Kind::Network, 1)?;
-        draft.rename(Kind::Network, id, "", &record.name).await?;
-        let owner = OwnerRecord { project: draft.project.to_owned(), id };
+        transaction.held.gain(Kind::Network, 1)?;
+        transaction.rename(Kind::Network, id, "", &record.name).await?;
+        let owner = OwnerRecord { project: transaction.project.to_owned(), id };
         // If another network has the number, the commit fails, and the next attempt takes another one.
-        draft.records.create(keys::vni(record.vni), &owner)?;
+        transaction.records.create(keys::vni(record.vni), &owner)?;
         if let Some(physical) = &record.physical {
-            draft.take_segment(physical, &owner).await?;
+            transaction.take_segment(physical, &owner).await?;
         }
-        draft.add(Kind::Network, id, &record)?;
-        draft.open(id, None, Some(&record))?;
+        transaction.add(Kind::Network, id, &record)?;
+        transaction.open(id, None, Some(&record))?;
         let (mut subnets, mut cidrs) = (Vec::new(), Vec::new());
         for (index, spec) in spec::at_most("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
-            let made = draft.add_subnet((id, record.mtu), spec, &cidrs).await;
+            let made = transaction.add_subnet((id, record.mtu), spec, &cidrs).await;
             let made = made.map_err(|error| error.within("subnets", index))?;
             cidrs.push(made.1.cidr);
             subnets.push(made);
@@ -74,20 +75,24 @@ pub(crate) struct UpdateNetwork<'a> {
 impl Change for UpdateNetwork<'_> {
     type Made = NetworkRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, NetworkRecord) =
-            draft.expected(Kind::Network, self.id, self.expected).await?;
-        let record = spec::network(self.spec, Some(before.clone()), draft.author.is_operator)?;
-        let record = NetworkRecord { stamp: draft.restamp(&before.stamp), ..record };
+            transaction.expected(Kind::Network, self.id, self.expected).await?;
+        let record = spec::network(self.spec, Some(before.clone()), transaction.author.is_operator)?;
+        let record = NetworkRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if record.has_nat && !before.has_nat {
-            draft.ensure_nat_allowed().await?;
+            transaction.ensure_nat_allowed().await?;
         }
         if record.mtu < before.mtu {
-            let network =
-                Stored { project: draft.project.to_owned(), id: self.id, version, record: before.clone() };
+            let network = Stored {
+                project: transaction.project.to_owned(),
+                id: self.id,
+                version,
+                record: before.clone(),
+            };
             // Subnets come and go with the project's record.
-            draft.depend_on_held();
-            let mut subnets = draft.subnets_of(&network).await?.into_iter();
+            transaction.depend_on_held();
+            let mut subnets = transaction.subnets_of(&network).await?.into_iter();
             if let Some(subnet) = subnets.find(|subnet| !spec::carries(record.mtu, subnet.record.cidr)) {
                 let (mtu, cidr) = (spec::MTU_OF_IPV6, subnet.record.cidr);
                 let accepted = format!("{mtu} and more, as the network has the subnet {cidr}");
@@ -95,15 +100,19 @@ impl Change for UpdateNetwork<'_> {
             }
         }
         if before.is_external && !record.is_external {
-            draft.ensure_unused_by(Kind::Network, self.id, Kind::Router).await?;
-            draft.ensure_unused_by(Kind::Network, self.id, Kind::FloatingIp).await?;
+            transaction.ensure_unused_by(Kind::Network, self.id, Kind::Router).await?;
+            transaction.ensure_unused_by(Kind::Network, self.id, Kind::FloatingIp).await?;
         }
         if before.is_shared && !record.is_shared {
-            draft.ensure_no_guests(self.id).await?;
+            transaction.ensure_no_guests(self.id).await?;
         }
-        draft.rename(Kind::Network, self.id, &before.name, &record.name).await?;
-        draft.open(self.id, Some(&before), Some(&record))?;
-        draft.records.replace(keys::object(Kind::Network, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Network, self.id, &before.name, &record.name).await?;
+        transaction.open(self.id, Some(&before), Some(&record))?;
+        transaction.records.replace(
+            keys::object(Kind::Network, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -118,32 +127,33 @@ pub(crate) struct DeleteNetwork {
 impl Change for DeleteNetwork {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, NetworkRecord) =
-            draft.expected(Kind::Network, self.id, self.expected).await?;
-        let subnets = draft.users(Kind::Network, self.id, Kind::Subnet).await?;
+            transaction.expected(Kind::Network, self.id, self.expected).await?;
+        let subnets = transaction.users(Kind::Network, self.id, Kind::Subnet).await?;
         for by in [Kind::Port, Kind::Router, Kind::FloatingIp] {
-            draft.records.keep_empty(keys::uses_by(self.id, by));
+            transaction.records.keep_empty(keys::uses_by(self.id, by));
         }
         for id in subnets {
             // What is not there any more, somebody else has just deleted. So the commit is refused, and decided again.
-            let found = draft.records.read(&keys::object(Kind::Subnet, draft.project, id)).await?;
+            let found =
+                transaction.records.read(&keys::object(Kind::Subnet, transaction.project, id)).await?;
             let Some(subnet) = found else { continue };
-            draft.remove_subnet(id, subnet).await?;
+            transaction.remove_subnet(id, subnet).await?;
         }
-        draft.held.lose(Kind::Network, 1);
-        draft.rename(Kind::Network, self.id, &record.name, "").await?;
-        draft.open(self.id, Some(&record), None)?;
-        draft.records.delete_along(keys::vni(record.vni));
+        transaction.held.lose(Kind::Network, 1);
+        transaction.rename(Kind::Network, self.id, &record.name, "").await?;
+        transaction.open(self.id, Some(&record), None)?;
+        transaction.records.delete_along(keys::vni(record.vni));
         if let Some(PhysicalRecord { name, vlan }) = &record.physical {
-            draft.records.delete_along(keys::segment(name, *vlan));
+            transaction.records.delete_along(keys::segment(name, *vlan));
         }
-        draft.remove(Kind::Network, self.id, version);
+        transaction.remove(Kind::Network, self.id, version);
         Ok(())
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Notes by which name other projects find a network after the change, if they do. It changes with the network's own record.
     fn open(
         &mut self,
@@ -177,7 +187,7 @@ impl Draft<'_, '_> {
         let key = keys::segment(name, *vlan);
         if let Some((_, other)) = read::<OwnerRecord>(self.records.store(), &key).await? {
             let found = vlan.map_or_else(|| format!("{name:?}"), |vlan| format!("{name:?}, VLAN {vlan}"));
-            let accepted = format!("what no network is yet; {} is this one", other.id);
+            let accepted = format!("an unused segment; {} uses this one", other.id);
             return Err(Invalid::new("physical_network", found, accepted).into());
         }
         Ok(self.records.create(key, owner)?)

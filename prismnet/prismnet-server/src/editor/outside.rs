@@ -6,7 +6,9 @@ use ipnet::IpNet;
 use prismnet_proto::v1::RouterSpec;
 use uuid::Uuid;
 
-use super::{EditError, Stored, addresses::Offer, draft::Draft, read::open_networks, subnets::ensure_apart};
+use super::{
+    EditError, Stored, addresses::Offer, read::open_networks, subnets::ensure_apart, transaction::Transaction,
+};
 use crate::{
     ipam,
     metadata::{
@@ -14,10 +16,10 @@ use crate::{
         owners,
         records::{AddressOfPort, NetworkRecord, OutsideRecord, PortRecord, RouterRecord, SubnetRecord},
     },
-    spec::{self, Invalid, Wish, called, quoted},
+    spec::{self, AddressRequest, Invalid, called, quoted},
 };
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// An external network that is given by id or name. An empty name stands for the only one that there is.
     pub(super) async fn external(&mut self, named: &str) -> Result<Stored<NetworkRecord>, EditError> {
         let id = match named {
@@ -58,7 +60,7 @@ impl Draft<'_, '_> {
         self.ensure_may_choose(&network.record, wanted)?;
         let mut port = spec::new_port(network.id, ipam::mac(rand::random()), false);
         let offer = Offer { subnets: &subnets, mac: port.mac, before: &[], may_be_gateway: false };
-        let own = self.grant(Wish { subnet: None, address: wanted }, offer, &[]).await?;
+        let own = self.grant(AddressRequest { subnet: None, address: wanted }, offer, &[]).await?;
         port.addresses = vec![own];
         port.device_owner = owner.to_owned();
         port.device_id = device.to_string();
@@ -149,7 +151,8 @@ impl Draft<'_, '_> {
         let subnets = self.subnets_of(network).await?;
         let offer =
             Offer { subnets: &subnets, mac: before.mac, before: &before.addresses, may_be_gateway: false };
-        let own: AddressOfPort = self.grant(Wish { subnet: None, address: wanted }, offer, &[]).await?;
+        let own: AddressOfPort =
+            self.grant(AddressRequest { subnet: None, address: wanted }, offer, &[]).await?;
         let after = PortRecord { addresses: vec![own], stamp: self.restamp(&before.stamp), ..before.clone() };
         self.keep_subnets(&subnets, &after.addresses);
         self.change_port(now.port, (version, &before), &after).await?;

@@ -9,8 +9,8 @@ use uuid::Uuid;
 use super::{
     Change, EditError, Stored,
     addresses::Offer,
-    belongings::ensure_free_hand,
-    draft::{Draft, USUAL_GROUP},
+    port_claims::ensure_free_hand,
+    transaction::{Transaction, USUAL_GROUP},
 };
 use crate::{
     ipam,
@@ -39,31 +39,31 @@ impl Change for CreatePort<'_> {
         names.chain([network, keys::uses_by(self.network, Kind::Subnet)]).collect()
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let network = draft.network(self.network, |network| network.is_shared).await?;
-        draft.keep(Kind::Network, &network);
-        draft.look_ahead(&network, self.spec).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let network = transaction.network(self.network, |network| network.is_shared).await?;
+        transaction.keep(Kind::Network, &network);
+        transaction.look_ahead(&network, self.spec).await?;
         let new = spec::new_port(network.id, ipam::mac(rand::random()), network.record.guards_ports);
         let mut record = spec::port(self.spec, new.clone())?;
-        draft.ensure_honest(&new, &record).await?;
+        transaction.ensure_honest(&new, &record).await?;
         if self.spec.mac_address.is_some() {
-            draft.ensure_mac_free(&record).await?;
+            transaction.ensure_mac_free(&record).await?;
         }
-        record.groups = draft.groups_of(self.spec, &record, None).await?;
-        let subnets = draft.subnets_of(&network).await?;
-        let may_be_gateway = draft.owns(&network);
+        record.groups = transaction.groups_of(self.spec, &record, None).await?;
+        let subnets = transaction.subnets_of(&network).await?;
+        let may_be_gateway = transaction.owns(&network);
         let offer = Offer { subnets: &subnets, mac: record.mac, before: &[], may_be_gateway };
         record.addresses = match &self.spec.fixed_ips {
-            Some(wanted) => draft.wished(wanted, offer).await?,
-            None => draft.usual_addresses(offer).await?,
+            Some(wanted) => transaction.wished(wanted, offer).await?,
+            None => transaction.usual_addresses(offer).await?,
         };
-        draft.keep_subnets(&subnets, &record.addresses);
+        transaction.keep_subnets(&subnets, &record.addresses);
         record.binding.clone_from(&self.binding);
-        record.stamp = draft.stamp();
+        record.stamp = transaction.stamp();
         let id = Uuid::now_v7();
-        draft.add_port(id, &record).await?;
-        if network.project != draft.project {
-            draft.records.put_along(keys::guest(network.id, id), &UseRecord {})?;
+        transaction.add_port(id, &record).await?;
+        if network.project != transaction.project {
+            transaction.records.put_along(keys::guest(network.id, id), &UseRecord {})?;
         }
         Ok((id, record))
     }
@@ -85,17 +85,18 @@ impl Change for UpdatePort<'_> {
         names.chain([keys::object(Kind::Port, project, self.id)]).collect()
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, PortRecord) = draft.expected(Kind::Port, self.id, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, before): (_, PortRecord) =
+            transaction.expected(Kind::Port, self.id, self.expected).await?;
         ensure_free_hand(&before)?;
         let mut record = spec::port(self.spec, before.clone())?;
-        draft.ensure_honest(&before, &record).await?;
-        record.groups = draft.groups_of(self.spec, &record, Some(&before.groups)).await?;
+        transaction.ensure_honest(&before, &record).await?;
+        record.groups = transaction.groups_of(self.spec, &record, Some(&before.groups)).await?;
         let has_another_mac = record.mac != before.mac;
         if before.alias.is_some() && (has_another_mac || self.spec.fixed_ips.is_some()) {
             return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
         }
-        if draft.is_neutrons
+        if transaction.is_neutrons
             && !record.is_guarded
             && !before.groups.is_empty()
             && self.spec.security_groups.is_none()
@@ -105,16 +106,16 @@ impl Change for UpdatePort<'_> {
             ));
         }
         if has_another_mac {
-            draft.ensure_mac_free(&record).await?;
+            transaction.ensure_mac_free(&record).await?;
         }
         if has_another_mac || self.spec.fixed_ips.is_some() {
-            record.addresses = self.addresses(draft, &record).await?;
+            record.addresses = self.addresses(transaction, &record).await?;
             let is_gone = |own: &&AddressOfPort| !record.addresses.contains(own);
             let gone: Vec<_> = before.addresses.iter().filter(is_gone).map(|own| own.address).collect();
-            draft.ensure_no_floats(self.id, &gone).await?;
+            transaction.ensure_no_floats(self.id, &gone).await?;
         }
-        record.stamp = draft.restamp(&before.stamp);
-        draft.change_port(self.id, (version, &before), &record).await?;
+        record.stamp = transaction.restamp(&before.stamp);
+        transaction.change_port(self.id, (version, &before), &record).await?;
         Ok(record)
     }
 }
@@ -123,19 +124,19 @@ impl UpdatePort<'_> {
     /// The addresses after the change, of a record that still has those from before.
     async fn addresses(
         &self,
-        draft: &mut Draft<'_, '_>,
+        transaction: &mut Transaction<'_, '_>,
         record: &PortRecord,
     ) -> Result<Vec<AddressOfPort>, EditError> {
         // The port is in it, so it is open to the project.
-        let network = draft.network(record.network, |_network| true).await?;
-        let subnets = draft.subnets_of(&network).await?;
-        let may_be_gateway = draft.owns(&network);
+        let network = transaction.network(record.network, |_network| true).await?;
+        let subnets = transaction.subnets_of(&network).await?;
+        let may_be_gateway = transaction.owns(&network);
         let offer = Offer { subnets: &subnets, mac: record.mac, before: &record.addresses, may_be_gateway };
         let addresses = match &self.spec.fixed_ips {
-            Some(wanted) => draft.wished(wanted, offer).await?,
-            None => draft.remade(offer).await?,
+            Some(wanted) => transaction.wished(wanted, offer).await?,
+            None => transaction.remade(offer).await?,
         };
-        draft.keep_subnets(&subnets, &addresses);
+        transaction.keep_subnets(&subnets, &addresses);
         Ok(addresses)
     }
 }
@@ -154,11 +155,12 @@ impl Change for DeletePort {
         vec![keys::object(Kind::Port, project, self.id)]
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let (version, record): (_, PortRecord) = draft.expected(Kind::Port, self.id, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record): (_, PortRecord) =
+            transaction.expected(Kind::Port, self.id, self.expected).await?;
         ensure_free_hand(&record)?;
-        draft.release_floats(self.id).await?;
-        draft.remove_port(self.id, (version, &record)).await
+        transaction.release_floats(self.id).await?;
+        transaction.remove_port(self.id, (version, &record)).await
     }
 }
 
@@ -176,8 +178,8 @@ impl Change for PlugPort {
         vec![keys::object(Kind::Port, project, self.id)]
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, PortRecord) = draft.object(Kind::Port, self.id).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, before): (_, PortRecord) = transaction.object(Kind::Port, self.id).await?;
         ensure_free_hand(&before)?;
         if before.alias.is_some() {
             return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
@@ -188,9 +190,13 @@ impl Change for PlugPort {
         if let (Some(now), Some(_elsewhere)) = (&before.binding, &self.binding) {
             return Err(EditError::in_use(Kind::Port, "machine", &now.machine));
         }
-        let stamp = draft.restamp(&before.stamp);
+        let stamp = transaction.restamp(&before.stamp);
         let record = PortRecord { binding: self.binding.clone(), stamp, ..before };
-        draft.records.replace(keys::object(Kind::Port, draft.project, self.id), version, &record)?;
+        transaction.records.replace(
+            keys::object(Kind::Port, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -203,7 +209,7 @@ fn named(spec: &PortSpec) -> impl Iterator<Item = &str> {
     usual.into_iter().chain(wanted.filter(|named| named.parse::<Uuid>().is_err()))
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Reads at once what groups and addresses of a new port are decided by.
     async fn look_ahead(
         &mut self,
@@ -237,7 +243,7 @@ impl Draft<'_, '_> {
         if self.network(after.network, |_network| true).await?.project == self.project {
             return Ok(());
         }
-        let rest = "the network is another project's, where this is for operators to say";
+        let rest = "the network belongs to another project, so only operators may set this";
         let invalid = match other {
             Some(pair) => Invalid::new("allowed_addresses", pair.prefix, format!("no others; {rest}")),
             None => Invalid::new("port_security_enabled", false, format!("true; {rest}")),

@@ -2,13 +2,13 @@
 
 use prismnet_proto::v1::Limit;
 
-use super::{Change, EditError, draft::Draft, read::all, rules::OPERATIONS_OF_GROUP};
+use super::{Change, EditError, read::all, rules::OPERATIONS_OF_GROUP, transaction::Transaction};
 use crate::{
-    holdings::{HINDRANCES, Held},
     metadata::{
         keys::{self, Kind},
         records::{AddressGroupRecord, GroupRecord},
     },
+    quota::{DELETION_BLOCKERS, QuotaUsage},
     spec,
 };
 
@@ -19,13 +19,13 @@ pub(crate) struct LimitProject<'a> {
 }
 
 impl Change for LimitProject<'_> {
-    type Made = Held;
+    type Made = QuotaUsage;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Held, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         for (kind, limit) in spec::limits(self.limits)? {
-            draft.held.limit(kind, limit);
+            transaction.held.limit(kind, limit);
         }
-        Ok(draft.held.clone())
+        Ok(transaction.held.clone())
     }
 }
 
@@ -40,17 +40,17 @@ impl Change for CloseProject {
     /// Whether nothing is left. What does not fit into one commit needs another one.
     type Made = bool;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<bool, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         if self.is_trial {
-            draft.held.clone().close(&HINDRANCES)?;
+            transaction.held.clone().close(&DELETION_BLOCKERS)?;
             return Ok(true);
         }
-        draft.held.close(&HINDRANCES)?;
-        draft.remove_groups().await
+        transaction.held.close(&DELETION_BLOCKERS)?;
+        transaction.remove_groups().await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Takes away all security groups and address groups, which no port is in any more; false if there are more than fit into one commit.
     async fn remove_groups(&mut self) -> Result<bool, EditError> {
         let (store, project) = (self.records.store(), Some(self.project));

@@ -2,30 +2,31 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use metadata_store::{Entity, MetadataStore as _, Page, Record, Scan, StoreError};
+use metadata_store::{Entity, MetadataStore as _, Scan, StoreError};
+pub(super) use photon_records::resources as all;
 use photon_records::{NameRecord, read};
 use uuid::Uuid;
 
 use super::{EditError, Editor, Stored};
 use crate::{
-    holdings::Held,
     metadata::{
         FlareDbMetadataStore,
         keys::{self, Kind},
         records::{FloatingIpRecord, NetworkRecord, OwnerRecord, RuleRecord, RulesRecord},
     },
+    quota::QuotaUsage,
     spec::Invalid,
 };
 
 impl Editor {
     /// Where everything is.
     pub(crate) fn store(&self) -> &FlareDbMetadataStore {
-        self.desk.store()
+        self.runner.store()
     }
 
     /// What a project has, and may have.
-    pub(crate) async fn held(&self, project: &str) -> Result<Held, StoreError> {
-        let found = read::<Held>(self.store(), &keys::project(project)).await?;
+    pub(crate) async fn held(&self, project: &str) -> Result<QuotaUsage, StoreError> {
+        let found = read::<QuotaUsage>(self.store(), &keys::project(project)).await?;
         Ok(found.map(|(_, held)| held).unwrap_or_default())
     }
 
@@ -114,16 +115,6 @@ impl Editor {
     }
 }
 
-impl<E: Entity> Stored<E> {
-    /// What a record is.
-    pub(crate) fn read(found: &Record) -> Result<Self, StoreError> {
-        let id =
-            keys::id_of(&found.key).ok_or_else(|| StoreError::corrupt(&found.key, "it ends with no id"))?;
-        let project = keys::project_of(&found.key).to_owned();
-        Ok(Self { project, id, version: found.version, record: found.decode()? })
-    }
-}
-
 /// Which one is meant by a name that these have in the project. If none has, it may be a network of another one.
 pub(super) async fn only(
     store: &FlareDbMetadataStore,
@@ -163,38 +154,15 @@ pub(super) async fn home(store: &FlareDbMetadataStore, id: Uuid) -> Result<Optio
     Ok(found.map(|(_, owner)| owner.project))
 }
 
-/// All records under a prefix.
-pub(super) async fn all<E: Entity>(
-    store: &FlareDbMetadataStore,
-    prefix: &str,
-) -> Result<Vec<Stored<E>>, StoreError> {
-    let (mut all, mut token) = (Vec::new(), None);
-    loop {
-        let Page { records, next, .. } = store.scan(prefix, 0, token.as_ref()).await?;
-        for found in &records {
-            all.push(Stored::read(found)?);
-        }
-        token = next;
-        if token.is_none() {
-            return Ok(all);
-        }
-    }
-}
-
 /// What the keys under a prefix say.
 pub(super) async fn keyed<T>(
     store: &FlareDbMetadataStore,
     prefix: &str,
     read: fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, StoreError> {
-    let scan = Scan { value_bytes_max: Some(0), ..Scan::under(prefix) };
-    let (mut found, mut token) = (Vec::new(), None);
-    loop {
-        let Page { records, next, .. } = store.page(&scan, token.as_ref()).await?;
-        found.extend(records.iter().filter_map(|record| read(&record.key)));
-        token = next;
-        if token.is_none() {
-            return Ok(found);
-        }
-    }
+    Ok(photon_records::scan_keys(store, Scan::under(prefix))
+        .await?
+        .iter()
+        .filter_map(|key| read(key))
+        .collect())
 }

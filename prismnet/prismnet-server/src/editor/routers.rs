@@ -4,7 +4,7 @@ use metadata_store::Version;
 use prismnet_proto::v1::RouterSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -24,18 +24,18 @@ pub(crate) struct CreateRouter<'a> {
 impl Change for CreateRouter<'_> {
     type Made = (Uuid, RouterRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let mut record = RouterRecord { stamp: draft.stamp(), ..spec::router(self.spec, None)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let mut record = RouterRecord { stamp: transaction.stamp(), ..spec::router(self.spec, None)? };
         let id = Uuid::now_v7();
-        draft.held.gain(Kind::Router, 1)?;
-        draft.rename(Kind::Router, id, "", &record.name).await?;
-        draft.lead_outside(id, self.spec, &mut record).await?;
+        transaction.held.gain(Kind::Router, 1)?;
+        transaction.rename(Kind::Router, id, "", &record.name).await?;
+        transaction.lead_outside(id, self.spec, &mut record).await?;
         for named in self.subnets {
-            let subnet = draft.id(Kind::Subnet, named).await?;
-            draft.connect(id, &mut record, subnet, None).await?;
+            let subnet = transaction.id(Kind::Subnet, named).await?;
+            transaction.connect(id, &mut record, subnet, None).await?;
         }
-        draft.ensure_ways(&record).await?;
-        draft.add(Kind::Router, id, &record)?;
+        transaction.ensure_ways(&record).await?;
+        transaction.add(Kind::Router, id, &record)?;
         Ok((id, record))
     }
 }
@@ -51,17 +51,21 @@ pub(crate) struct UpdateRouter<'a> {
 impl Change for UpdateRouter<'_> {
     type Made = RouterRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, RouterRecord) =
-            draft.expected(Kind::Router, self.id, self.expected).await?;
+            transaction.expected(Kind::Router, self.id, self.expected).await?;
         let record = spec::router(self.spec, Some(before.clone()))?;
-        let mut record = RouterRecord { stamp: draft.restamp(&before.stamp), ..record };
-        draft.lead_outside(self.id, self.spec, &mut record).await?;
+        let mut record = RouterRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        transaction.lead_outside(self.id, self.spec, &mut record).await?;
         if record.routes != before.routes || record.outside != before.outside {
-            draft.ensure_ways(&record).await?;
+            transaction.ensure_ways(&record).await?;
         }
-        draft.rename(Kind::Router, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Router, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Router, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Router, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -76,24 +80,24 @@ pub(crate) struct DeleteRouter {
 impl Change for DeleteRouter {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, RouterRecord) =
-            draft.expected(Kind::Router, self.id, self.expected).await?;
+            transaction.expected(Kind::Router, self.id, self.expected).await?;
         if let Some(subnet) = record.interfaces.keys().next() {
             return Err(EditError::in_use(Kind::Router, "subnet", subnet));
         }
-        draft.ensure_unused(Kind::Router, self.id).await?;
+        transaction.ensure_unused(Kind::Router, self.id).await?;
         if let Some(outside) = &record.outside {
-            draft.leave(outside.port).await?;
+            transaction.leave(outside.port).await?;
         }
-        draft.held.lose(Kind::Router, 1);
-        draft.rename(Kind::Router, self.id, &record.name, "").await?;
-        draft.remove(Kind::Router, self.id, version);
+        transaction.held.lose(Kind::Router, 1);
+        transaction.rename(Kind::Router, self.id, &record.name, "").await?;
+        transaction.remove(Kind::Router, self.id, version);
         Ok(())
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Makes sure that a router reaches all to whom its routes lead.
     async fn ensure_ways(&mut self, record: &RouterRecord) -> Result<(), EditError> {
         if record.routes.is_empty() {

@@ -6,7 +6,7 @@ use metadata_store::{MetadataStore as _, Page, Version};
 use prismnet_proto::v1::RuleSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, draft::Draft};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -38,11 +38,11 @@ impl Change for AddRules<'_> {
         names.into_iter().chain([keys::object(Kind::Group, project, self.group)]).collect()
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        draft.keep_group(self.group).await?;
-        draft.touch::<GroupRecord>(Kind::Group, self.group).await?;
-        let rules = draft.read_rules(self.rules).await?;
-        draft.add_rules(self.group, rules).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        transaction.keep_group(self.group).await?;
+        transaction.touch::<GroupRecord>(Kind::Group, self.group).await?;
+        let rules = transaction.read_rules(self.rules).await?;
+        transaction.add_rules(self.group, rules).await
     }
 }
 
@@ -60,15 +60,15 @@ impl Change for DeleteRule {
         vec![keys::page(project, self.group, keys::page_of(self.id, 0))]
     }
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let missing = || EditError::Missing { kind: Kind::Rule, named: self.id.to_string() };
-        let mut pages = draft.chains(self.group, vec![self.id]).await?.into_iter().flatten();
+        let mut pages = transaction.chains(self.group, vec![self.id]).await?.into_iter().flatten();
         let taken = pages.find_map(|mut page| Some((page.record.rules.remove(&self.id)?, page)));
         let (rule, mut page) = taken.ok_or_else(missing)?;
         page.record.versions.remove(&self.id);
-        draft.lose_rule(self.group, self.id, &rule);
-        draft.touch::<GroupRecord>(Kind::Group, self.group).await?;
-        draft.put_page(page)
+        transaction.lose_rule(self.group, self.id, &rule);
+        transaction.touch::<GroupRecord>(Kind::Group, self.group).await?;
+        transaction.put_page(page)
     }
 }
 
@@ -130,7 +130,7 @@ fn chain_of(said: &str) -> u8 {
     hash.to_be_bytes().into_iter().fold(0, |number, byte| number ^ byte)
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// What rules are, with whom they name. They stay.
     pub(super) async fn read_rules(&mut self, specs: &[RuleSpec]) -> Result<Vec<RuleRecord>, EditError> {
         let mut rules = Vec::new();

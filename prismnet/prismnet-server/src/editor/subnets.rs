@@ -7,7 +7,7 @@ use photon_records::read;
 use prismnet_proto::v1::SubnetSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, draft::Draft};
+use super::{Change, EditError, Stored, transaction::Transaction};
 use crate::{
     ipam,
     metadata::{
@@ -31,19 +31,19 @@ pub(crate) struct CreateSubnet<'a> {
 impl Change for CreateSubnet<'_> {
     type Made = (Uuid, SubnetRecord);
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, record): (_, NetworkRecord) = draft.object(Kind::Network, self.network).await?;
-        let network = Stored { project: draft.project.to_owned(), id: self.network, version, record };
-        draft.touch::<NetworkRecord>(Kind::Network, self.network).await?;
-        draft.keep(Kind::Network, &network);
-        let others = draft.subnets_of(&network).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, record): (_, NetworkRecord) = transaction.object(Kind::Network, self.network).await?;
+        let network = Stored { project: transaction.project.to_owned(), id: self.network, version, record };
+        transaction.touch::<NetworkRecord>(Kind::Network, self.network).await?;
+        transaction.keep(Kind::Network, &network);
+        let others = transaction.subnets_of(&network).await?;
         if others.len() >= SUBNETS_MAX {
             let found = format!("one with {} subnets", others.len());
             let accepted = format!("a network with fewer than {SUBNETS_MAX}");
             return Err(Invalid::new("network", found, accepted).into());
         }
         let cidrs: Vec<IpNet> = others.iter().map(|other| other.record.cidr).collect();
-        draft.add_subnet((self.network, network.record.mtu), self.spec, &cidrs).await
+        transaction.add_subnet((self.network, network.record.mtu), self.spec, &cidrs).await
     }
 }
 
@@ -58,16 +58,20 @@ pub(crate) struct UpdateSubnet<'a> {
 impl Change for UpdateSubnet<'_> {
     type Made = SubnetRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before): (_, SubnetRecord) =
-            draft.expected(Kind::Subnet, self.id, self.expected).await?;
+            transaction.expected(Kind::Subnet, self.id, self.expected).await?;
         let record = spec::subnet(self.spec, Some(before.clone()))?;
-        let record = SubnetRecord { stamp: draft.restamp(&before.stamp), ..record };
+        let record = SubnetRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if record.gateway != before.gateway {
-            draft.ensure_gateway_moves(self.id, &before, &record).await?;
+            transaction.ensure_gateway_moves(self.id, &before, &record).await?;
         }
-        draft.rename(Kind::Subnet, self.id, &before.name, &record.name).await?;
-        draft.records.replace(keys::object(Kind::Subnet, draft.project, self.id), version, &record)?;
+        transaction.rename(Kind::Subnet, self.id, &before.name, &record.name).await?;
+        transaction.records.replace(
+            keys::object(Kind::Subnet, transaction.project, self.id),
+            version,
+            &record,
+        )?;
         Ok(record)
     }
 }
@@ -82,15 +86,16 @@ pub(crate) struct DeleteSubnet {
 impl Change for DeleteSubnet {
     type Made = ();
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<(), EditError> {
-        let subnet: (Version, SubnetRecord) = draft.expected(Kind::Subnet, self.id, self.expected).await?;
-        draft.ensure_unused(Kind::Subnet, self.id).await?;
-        draft.touch::<NetworkRecord>(Kind::Network, subnet.1.network).await?;
-        draft.remove_subnet(self.id, subnet).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let subnet: (Version, SubnetRecord) =
+            transaction.expected(Kind::Subnet, self.id, self.expected).await?;
+        transaction.ensure_unused(Kind::Subnet, self.id).await?;
+        transaction.touch::<NetworkRecord>(Kind::Network, subnet.1.network).await?;
+        transaction.remove_subnet(self.id, subnet).await
     }
 }
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Adds a subnet to a network that stays, or is new, and has these already.
     pub(super) async fn add_subnet(
         &mut self,

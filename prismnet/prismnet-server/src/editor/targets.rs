@@ -12,9 +12,9 @@ use uuid::Uuid;
 
 use super::{
     EditError,
-    belongings::ensure_free_hand,
-    draft::Draft,
+    port_claims::ensure_free_hand,
     read::{all, keyed},
+    transaction::Transaction,
 };
 use crate::{
     metadata::{
@@ -27,7 +27,7 @@ use crate::{
 /// A floating IP, its version and its record.
 type Float = (Uuid, Version, FloatingIpRecord);
 
-impl Draft<'_, '_> {
+impl Transaction<'_, '_> {
     /// Notes in the record of a floating IP whom it is for after the change.
     pub(super) async fn aim(
         &mut self,

@@ -17,7 +17,7 @@ use crate::metadata::{
     records::{PortRecord, SubnetRecord},
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Where all processes of a test keep what they have.
 struct Cloud {
@@ -28,13 +28,13 @@ struct Cloud {
 impl Cloud {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         Self { store: FlareDbMetadataStore::over(Arc::new(store)), _folder: folder }
     }
 
     /// Another process.
     fn editor(&self) -> Editor {
-        Editor::new(self.store.clone(), Known::follow(&self.store))
+        Editor::new(self.store.clone(), AddressCache::follow(&self.store))
     }
 
     /// All that is stored, and since when.

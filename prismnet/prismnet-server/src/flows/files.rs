@@ -160,7 +160,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::flows::{Happening, line::tests::line};
+    use crate::flows::{EventKind, line::tests::line};
 
     fn text(lines: &[Line]) -> String {
         lines.iter().map(|line| serde_json::to_string(line).unwrap() + "\n").collect()
@@ -195,7 +195,7 @@ mod tests {
         assert!(read(&path, position, 0, |_| true).unwrap().lines.is_empty());
         last.write_all(end.as_bytes()).unwrap();
         assert_eq!(read(&path, position, 0, |_| true).unwrap().lines, more);
-        let since = read(&path, None, 2_499, |line| line.event == Happening::Began).unwrap();
+        let since = read(&path, None, 2_499, |line| line.event == EventKind::Began).unwrap();
         assert_eq!(since.lines, lines[2_499..]);
     }
 

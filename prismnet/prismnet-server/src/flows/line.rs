@@ -12,7 +12,7 @@ use uuid::Uuid;
 pub(crate) struct Line {
     /// Of an end, when the last packet came.
     pub(crate) unix_ms: u64,
-    pub(crate) event: Happening,
+    pub(crate) event: EventKind,
     /// Tells flows between the same ends apart. A flow has the same at its beginning and at its end.
     pub(crate) flow: String,
     pub(crate) began_unix_ms: u64,
@@ -45,7 +45,7 @@ pub(crate) struct Line {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Happening {
+pub(crate) enum EventKind {
     Began,
     Ended,
     Refused,
@@ -63,11 +63,11 @@ impl Line {
     /// What the program has noted. `started`: when the machine's monotonic clock was 0, since 1970.
     pub(super) fn new(record: &Record, owner: Owner, rule: Option<Uuid>, started: Duration) -> Self {
         let (event, reason) = match record.event {
-            Event::Began => (Happening::Began, None),
-            Event::Ended => (Happening::Ended, None),
+            Event::Began => (EventKind::Began, None),
+            Event::Ended => (EventKind::Ended, None),
             Event::Refused(reason) => {
                 let known = REASONS.iter().find(|(known, _)| *known == reason);
-                (Happening::Refused, known.map(|(_, name)| (*name).to_owned()))
+                (EventKind::Refused, known.map(|(_, name)| (*name).to_owned()))
             }
         };
         let unix_ms = |at: Duration| u64::try_from((started + at).as_millis()).unwrap_or(u64::MAX);

@@ -26,7 +26,7 @@ use uuid::Uuid;
 use super::{Archive, Line, files::Writer, line::Owner};
 use crate::{
     plan::Plan,
-    services::{Book, Guest},
+    services::{Guest, GuestDirectory},
 };
 
 /// Between two looks at what is new.
@@ -40,7 +40,7 @@ const KNOWN_FOR: Duration = Duration::from_secs(1_200);
 #[derive(Debug)]
 pub(crate) struct Recorder {
     archive: Archive,
-    guests: watch::Receiver<Arc<Book>>,
+    guests: watch::Receiver<Arc<GuestDirectory>>,
     plans: watch::Receiver<Arc<Plan>>,
     /// Who ends the thread by being dropped, and the thread.
     running: Option<(SyncSender<()>, JoinHandle<()>)>,
@@ -51,10 +51,10 @@ pub(crate) struct Recorder {
 /// What the thread has.
 struct Scribe {
     records: Records,
-    guests: watch::Receiver<Arc<Book>>,
+    guests: watch::Receiver<Arc<GuestDirectory>>,
     plans: watch::Receiver<Arc<Plan>>,
     /// The guests at the last look.
-    book: Arc<Book>,
+    book: Arc<GuestDirectory>,
     /// Who is, or was, at an interface, and when that was so.
     known: HashMap<u32, (Arc<Guest>, Instant)>,
     rules: HashMap<RuleNumber, Uuid>,
@@ -67,7 +67,7 @@ struct Scribe {
 impl Recorder {
     pub(crate) fn new(
         archive: Archive,
-        guests: watch::Receiver<Arc<Book>>,
+        guests: watch::Receiver<Arc<GuestDirectory>>,
         plans: watch::Receiver<Arc<Plan>>,
     ) -> Self {
         Self { archive, guests, plans, running: None, counted: 0 }
@@ -207,5 +207,5 @@ fn started() -> Duration {
 }
 
 fn unwritten(error: &str) {
-    tracing::warn!(error, "flows are not written down; metrics count those that are missing");
+    tracing::warn!(error, "cannot write flow records; metrics count the lost ones");
 }

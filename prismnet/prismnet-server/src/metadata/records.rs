@@ -7,17 +7,10 @@ use std::{
 
 use ipnet::IpNet;
 use metadata_store::{Entity, Version};
+pub(crate) use photon_records::{OwnerRecord, Stamp};
 use prismnet_fabric::{Mac, Vni};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-/// When something was created, and when and by whom it was changed last.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stamp {
-    pub(crate) created_unix_ms: u64,
-    pub(crate) updated_unix_ms: u64,
-    pub(crate) updated_by: String,
-}
 
 /// What networks do not work by, and clients want to find again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -366,18 +359,6 @@ pub(crate) struct UseRecord {}
 
 impl Entity for UseRecord {
     const KIND: &'static str = "Use";
-    const SCHEMA: u32 = 1;
-}
-
-/// Whose something is: a thing of which only the id is known, the number of a network, an address or a MAC address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OwnerRecord {
-    pub(crate) project: String,
-    pub(crate) id: Uuid,
-}
-
-impl Entity for OwnerRecord {
-    const KIND: &'static str = "Owner";
     const SCHEMA: u32 = 1;
 }
 

@@ -7,16 +7,16 @@ use std::{
 
 use uuid::Uuid;
 
-use super::Outline;
+use super::Topology;
 use crate::{
+    desired_state::Records,
     metadata::{owners, records::PortRecord},
-    wanted::Records,
 };
 
 /// By address: the number of the claim that counts, and its port.
 pub(crate) type Claims = BTreeMap<IpAddr, (u64, Uuid)>;
 
-impl Outline {
+impl Topology {
     /// Whether a port may take over an address.
     pub(crate) fn may_claim(&self, port: &PortRecord, address: IpAddr) -> bool {
         let is_allowed = port.pairs.iter().any(|pair| pair.prefix.contains(&address))
@@ -30,7 +30,7 @@ impl Outline {
 }
 
 /// The claims that count. An address that a port in use has as its own stays there.
-pub(super) fn decide(claimants: &BTreeSet<Uuid>, ports: &Records<PortRecord>, outline: &Outline) -> Claims {
+pub(super) fn decide(claimants: &BTreeSet<Uuid>, ports: &Records<PortRecord>, outline: &Topology) -> Claims {
     let mut claims = Claims::new();
     for (id, port) in claimants.iter().filter_map(|id| Some((*id, ports.get(id)?))) {
         for (address, number) in &port.claims {

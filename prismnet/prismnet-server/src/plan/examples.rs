@@ -3,12 +3,13 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use metadata_store::{Entity, Version, encode};
-use photon_records::{Plan as _, Wanted as _};
+use photon_records::{DesiredState as _, Plan as _};
 use prismnet_fabric::{Mac, Vni};
 use uuid::Uuid;
 
 use super::{Plan, Site};
 use crate::{
+    desired_state::DesiredState,
     metadata::{
         keys::{self, Kind},
         records::{
@@ -16,20 +17,19 @@ use crate::{
             PortRecord, RemoteRecord, RouterRecord, RuleRecord, RulesRecord, Stamp, SubnetRecord,
         },
     },
-    wanted::Wanted,
 };
 
 /// Records that change, and the plans of the machine `host-1`, which is at 192.0.2.1.
 #[derive(Debug)]
 pub(crate) struct Cloud {
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: DesiredState,
     pub(crate) plan: Plan,
 }
 
 impl Cloud {
     pub(crate) fn new() -> Self {
         let site = Site::new("host-1".to_owned(), "192.0.2.1".parse().unwrap());
-        let mut cloud = Self { wanted: Wanted::default(), plan: Plan::new(site) };
+        let mut cloud = Self { wanted: DesiredState::default(), plan: Plan::new(site) };
         for (name, address) in [("host-1", "192.0.2.1"), ("host-2", "192.0.2.2")] {
             cloud.put(&keys::host(name), &HostRecord { links: None, address: address.parse().unwrap() });
         }

@@ -11,8 +11,8 @@ use prismnet_fabric::{Direction, Family, Group, Remote, Rule};
 use uuid::Uuid;
 
 use crate::{
+    desired_state::{DesiredState, Records},
     metadata::records::{AddressGroupRecord, RemoteRecord, RuleRecord, RulesRecord},
-    wanted::{Records, Wanted},
 };
 
 /// Protocols whose rules name types and codes in place of ports: ICMP of IPv4 and IPv6.
@@ -37,7 +37,7 @@ pub(super) struct Known {
 
 impl Groups {
     /// Those after these; the same ones where nothing has changed.
-    pub(super) fn next(&self, wanted: &Wanted) -> Self {
+    pub(super) fn next(&self, wanted: &DesiredState) -> Self {
         let are_same = self.address_groups.is(&wanted.address_groups);
         let next = |(id, source): (&Uuid, &Records<RulesRecord>)| {
             let before = self.all.get(id);

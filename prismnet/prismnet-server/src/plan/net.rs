@@ -10,24 +10,24 @@ use std::{
 };
 
 use ipnet::IpNet;
-use prismnet_fabric::{Hop, Many, Network, Port};
+use prismnet_fabric::{Hop, Network, PersistentMap, Port};
 use uuid::Uuid;
 
 use super::{
     claims::{self, Claims},
     hosts,
-    outline::{Outline, everywhere},
     plug::Plug,
     site::Site,
+    topology::{Topology, everywhere},
 };
-use crate::{metadata::records::PortRecord, wanted::Records};
+use crate::{desired_state::Records, metadata::records::PortRecord};
 
 /// A network as this machine sees it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Net {
     pub(crate) network: Arc<Network>,
     /// The ports that are plugged in here.
-    pub(crate) plugs: Many<Plug>,
+    pub(crate) plugs: PersistentMap<Plug>,
     /// The sets of security groups that its ports are in.
     pub(super) sets: BTreeMap<BTreeSet<Uuid>, Members>,
     /// Ports that have the address of a gateway, and so forward what is for others.
@@ -36,7 +36,7 @@ pub(crate) struct Net {
     pub(crate) claims: Claims,
     claimants: BTreeSet<Uuid>,
     /// The ports with their own addresses alone.
-    unclaimed: Many<Port>,
+    unclaimed: PersistentMap<Port>,
     /// What it was made of.
     source: Records<PortRecord>,
 }
@@ -54,7 +54,7 @@ impl Net {
     pub(super) fn next(
         before: Option<&Arc<Self>>,
         is_framed: bool,
-        outline: &Outline,
+        outline: &Topology,
         source: &Records<PortRecord>,
         site: &Site,
     ) -> Arc<Self> {
@@ -99,7 +99,7 @@ impl Net {
     }
 
     /// All of its ports, wherever they are.
-    pub(crate) fn ports(&self) -> &Many<PortRecord> {
+    pub(crate) fn ports(&self) -> &PersistentMap<PortRecord> {
         &self.source
     }
 
@@ -107,7 +107,7 @@ impl Net {
         &mut self,
         (id, record): (Uuid, &PortRecord),
         before: Option<&Arc<Self>>,
-        outline: &Outline,
+        outline: &Topology,
         site: &Site,
     ) -> Port {
         let plug = Plug::new(id, record, &site.name, outline);
@@ -152,7 +152,7 @@ impl Net {
         }
     }
 
-    fn network(&self, outline: &Outline, ports: Many<Port>) -> Network {
+    fn network(&self, outline: &Topology, ports: PersistentMap<Port>) -> Network {
         let routers = outline.routers.iter().filter_map(|port| self.source.get(port));
         let mut gateways: BTreeSet<IpAddr> =
             routers.flat_map(|port| &port.addresses).map(|own| own.address).collect();
@@ -180,7 +180,7 @@ impl Net {
     }
 }
 
-impl Outline {
+impl Topology {
     /// Whether a port is the network's own, and nobody's.
     fn is_own(&self, port: Uuid) -> bool {
         self.routers.contains(&port) || self.holders.contains(&port)

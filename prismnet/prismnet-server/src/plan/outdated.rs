@@ -9,15 +9,15 @@ use prismnet_fabric::Port;
 use uuid::Uuid;
 
 use super::Plan;
-use crate::{metadata::keys::Place, wanted::Wanted};
+use crate::{desired_state::DesiredState, metadata::keys::Place};
 
 /// The ports, and why they are not as they are wanted.
-pub(super) fn ports(plan: &Plan, wanted: &Wanted) -> BTreeMap<Uuid, String> {
+pub(super) fn ports(plan: &Plan, wanted: &DesiredState) -> BTreeMap<Uuid, String> {
     let mut outdated = BTreeMap::new();
     for place in wanted.unread() {
         match place {
             Place::Port(id) if wanted.port(id).is_none() => {
-                let why = "this machine runs an older version and cannot read the port";
+                let why = "this node runs an older version and cannot read the port";
                 outdated.insert(id, why.to_owned());
             }
             Place::Port(port) => note(&mut outdated, "the port", plan, |id, _| id == port),
@@ -55,7 +55,7 @@ fn note(
         let ports = net.plugs.keys().filter_map(|id| Some((*id, net.network.ports.get(id)?)));
         for (id, _) in ports.filter(|(id, port)| is_concerned(*id, port)) {
             outdated.entry(id).or_insert_with(|| {
-                format!("this machine runs an older version and cannot read {what} as it is now, so that stays as it was")
+                format!("this node runs an older version and cannot read {what} as it is now, so that stays as it was")
             });
         }
     }

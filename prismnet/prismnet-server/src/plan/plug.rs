@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use prismnet_fabric::{Mac, Vni};
 use uuid::Uuid;
 
-use super::outline::{Outline, everywhere};
+use super::topology::{Topology, everywhere};
 use crate::metadata::records::{PlugRecord, PortRecord, RouteRecord};
 
 /// A port that is plugged in here.
@@ -30,7 +30,7 @@ pub(crate) struct Plug {
 
 impl Plug {
     /// `None`: the port is plugged in elsewhere, or nowhere.
-    pub(super) fn new(id: Uuid, port: &PortRecord, machine: &str, outline: &Outline) -> Option<Self> {
+    pub(super) fn new(id: Uuid, port: &PortRecord, machine: &str, outline: &Topology) -> Option<Self> {
         let place = match port.alias {
             Some(address) => {
                 PlugRecord::Host { index: prismnet_proto::hosts::alias_interface(address)?, address }

@@ -1,6 +1,6 @@
 //! Networks, routers, floating IPs and security groups, as one machine sees them.
 
-use photon_records::Wanted as _;
+use photon_records::DesiredState as _;
 use prismnet_fabric::{Float, Remote};
 
 use super::{examples::Cloud, *};

@@ -6,7 +6,7 @@ use prismnet_fabric::Mac;
 
 use super::{
     LEASE_S, OWN_6, Reply,
-    book::{Guest, ipv6},
+    directory::{Guest, ipv6},
 };
 use crate::metadata::records::{Ipv6Mode, SubnetRecord};
 
@@ -74,7 +74,7 @@ fn put(bytes: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::examples::Town;
+    use crate::services::examples::Fixture;
 
     /// The options of an advertisement, by their kinds.
     fn options(bytes: &[u8]) -> BTreeMap<u8, &[u8]> {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn guest_is_told_its_router_its_prefix_and_whom_to_ask() {
-        let mut town = Town::new();
+        let mut town = Fixture::new();
         for (mode, flags, flags_of_prefix) in
             [(Ipv6Mode::Stateful, 0xc0, 0x80), (Ipv6Mode::Stateless, 0x40, 0xc0), (Ipv6Mode::Slaac, 0, 0xc0)]
         {
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn there_is_no_router_without_a_gateway_and_nothing_without_dhcp() {
-        let mut town = Town::new();
+        let mut town = Fixture::new();
         town.subnet(1, |subnet| subnet.gateway = None);
         let Reply { bytes, .. } = advertisement(&town.guest()).unwrap();
         assert_eq!(bytes[6..8], [0, 0]);
@@ -116,7 +116,7 @@ mod tests {
         town.subnet(1, |subnet| subnet.has_dhcp = false);
         assert_eq!(advertisement(&town.guest()), None);
         for other in [&[135, 0, 0, 0][..], &[133], &[]] {
-            assert_eq!(answer(&Town::new().guest(), other), None);
+            assert_eq!(answer(&Fixture::new().guest(), other), None);
         }
     }
 }

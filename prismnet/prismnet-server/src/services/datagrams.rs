@@ -6,10 +6,10 @@ use tokio::{net::UdpSocket, time::interval};
 
 use super::{
     Reply, adverts,
-    book::{Book, Guest},
-    reception::{Reception, apart},
+    context::{ServiceContext, apart},
+    directory::{Guest, GuestDirectory},
 };
-use crate::devices::Room;
+use crate::devices::ServiceNamespace;
 
 /// No message is longer that matters here. The rest of a longer one is lost.
 const MESSAGE_BYTES_MAX: usize = 4_096;
@@ -19,7 +19,7 @@ const ADVERTISE_EVERY: Duration = Duration::from_secs(200);
 /// Answers what comes to a socket.
 pub(super) async fn serve(
     socket: Arc<UdpSocket>,
-    reception: Reception,
+    reception: ServiceContext,
     answer: fn(&Guest, &[u8]) -> Option<Reply>,
 ) -> Infallible {
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
@@ -33,16 +33,18 @@ pub(super) async fn serve(
 }
 
 /// Sends router advertisements to whom they say something new, and now and then to all.
-pub(super) async fn advertise(socket: Arc<UdpSocket>, mut reception: Reception) -> Infallible {
+pub(super) async fn advertise(socket: Arc<UdpSocket>, mut reception: ServiceContext) -> Infallible {
     let mut ticks = interval(ADVERTISE_EVERY);
-    let mut told = Arc::new(Book::default());
+    let mut told = Arc::new(GuestDirectory::default());
     loop {
         let now = Arc::clone(&reception.books.borrow_and_update());
         for (interface, guest, before) in now.changes(&told) {
             let known = before.and_then(adverts::advertisement);
             let news = adverts::advertisement(guest).filter(|news| known.as_ref() != Some(news));
             if let Some(news) = news {
-                reception.send(&socket, &news, SocketAddr::from((Room::ipv6_of(interface), 0))).await;
+                reception
+                    .send(&socket, &news, SocketAddr::from((ServiceNamespace::ipv6_of(interface), 0)))
+                    .await;
             }
         }
         told = now;

@@ -12,7 +12,7 @@ use dhcproto::{
 
 use super::{
     LEASE_S, OWN, Reply,
-    book::{Guest, ipv4},
+    directory::{Guest, ipv4},
 };
 use crate::metadata::records::{RouteRecord, SubnetRecord};
 

@@ -10,7 +10,7 @@ use dhcproto::{
 };
 use prismnet_fabric::Mac;
 
-use super::{LEASE_S, Reply, book::Guest};
+use super::{LEASE_S, Reply, directory::Guest};
 use crate::metadata::records::Ipv6Mode;
 
 /// What a guest gets for a message; `None`: nothing.
@@ -152,7 +152,7 @@ mod tests {
     use rand::{SeedableRng as _, rngs::StdRng};
 
     use super::*;
-    use crate::services::examples::{Town, damaged};
+    use crate::services::examples::{Fixture, damaged};
 
     const CLIENT: [u8; 4] = [0, 3, 0, 1];
 
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn guest_gets_its_own_address_and_keeps_it() {
-        let guest = Town::new().guest();
+        let guest = Fixture::new().guest();
         let own = vec![("fd00:1::5".to_owned(), 86_400)];
         let offer = ask(&guest, MessageType::Solicit, vec![association(&[])]).unwrap();
         assert_eq!(
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn address_is_confirmed_if_it_is_the_ports_own() {
-        let guest = Town::new().guest();
+        let guest = Fixture::new().guest();
         let confirm = |addresses: &[&str]| {
             let reply = ask(&guest, MessageType::Confirm, vec![association(addresses)])?;
             match reply.opts().get(OptionCode::StatusCode) {
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn guest_that_makes_its_own_address_is_told_the_rest() {
-        let mut town = Town::new();
+        let mut town = Fixture::new();
         town.subnet(1, |subnet| subnet.ipv6_mode = Some(Ipv6Mode::Stateless));
         let guest = town.guest();
         let told = ask(&guest, MessageType::InformationRequest, Vec::new()).unwrap();
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn damaged_messages_do_no_harm() {
-        let (guest, mut random) = (Town::new().guest(), StdRng::seed_from_u64(8415));
+        let (guest, mut random) = (Fixture::new().guest(), StdRng::seed_from_u64(8415));
         let message = question(MessageType::Rebind, vec![association(&["fd00:1::5", "fd00:1::6"])]);
         for _ in 0..20_000 {
             if let Some(reply) = answer(&guest, &damaged(&message, &mut random)) {

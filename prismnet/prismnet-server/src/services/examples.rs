@@ -7,7 +7,7 @@ use prismnet_fabric::Device;
 use rand::{RngExt as _, rngs::StdRng};
 use uuid::Uuid;
 
-use super::book::{Book, Guest};
+use super::directory::{Guest, GuestDirectory};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -21,7 +21,7 @@ use crate::{
 
 /// A network of both families, and a port there.
 #[derive(Debug)]
-pub(super) struct Town {
+pub(super) struct Fixture {
     pub(super) cloud: Cloud,
     pub(super) network: Uuid,
     /// 10.0.0.0/24 and fd00:1::/64.
@@ -30,7 +30,7 @@ pub(super) struct Town {
     pub(super) port: Uuid,
 }
 
-impl Town {
+impl Fixture {
     pub(super) fn new() -> Self {
         let mut cloud = Cloud::new();
         let (network, ipv4) = cloud.network(1, "10.0.0.0/24");
@@ -58,9 +58,9 @@ impl Town {
     }
 
     /// All guests of the machine, each plugged in by an interface of its own.
-    pub(super) fn book(&mut self) -> Book {
+    pub(super) fn book(&mut self) -> GuestDirectory {
         let plan = self.cloud.next();
-        Book::default().next(plan, &devices(plan)).unwrap()
+        GuestDirectory::default().next(plan, &devices(plan)).unwrap()
     }
 
     /// The port, as whoever answers it knows it.
@@ -97,7 +97,7 @@ pub(super) fn devices(plan: &Plan) -> BTreeMap<Uuid, Device> {
 }
 
 /// A port in a book.
-pub(super) fn guest(book: &Book, port: Uuid) -> Arc<Guest> {
+pub(super) fn guest(book: &GuestDirectory, port: Uuid) -> Arc<Guest> {
     let mut all = (1..).map_while(|interface| book.guest(interface));
     Arc::clone(all.find(|guest| guest.port == port).unwrap())
 }

@@ -11,7 +11,7 @@ use std::{
 
 use prismnet_fabric::{Hop, Vni};
 
-use crate::plan::{Net, Outline};
+use crate::plan::{Net, Topology};
 
 /// The domain of networks that have none of their own.
 const DOMAIN: &str = "internal";
@@ -19,7 +19,7 @@ const DOMAIN: &str = "internal";
 /// The names in a network.
 #[derive(Debug)]
 pub(super) struct Hosts {
-    outline: Arc<Outline>,
+    outline: Arc<Topology>,
     pub(super) net: Arc<Net>,
     lists: OnceLock<Lists>,
 }
@@ -48,7 +48,7 @@ pub(crate) fn host(dns_name: &str, address: impl Display) -> String {
 
 impl Hosts {
     /// Those of a network as it is now; `before` if it is the same.
-    pub(super) fn next(before: Option<&Arc<Self>>, outline: &Arc<Outline>, net: &Arc<Net>) -> Arc<Self> {
+    pub(super) fn next(before: Option<&Arc<Self>>, outline: &Arc<Topology>, net: &Arc<Net>) -> Arc<Self> {
         let is_same =
             |known: &&Arc<Self>| Arc::ptr_eq(&known.outline, outline) && Arc::ptr_eq(&known.net, net);
         let new = || Self { outline: Arc::clone(outline), net: Arc::clone(net), lists: OnceLock::new() };

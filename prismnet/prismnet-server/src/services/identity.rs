@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{
     OWN, OWN_6,
-    book::Guest,
-    instances::{Told, pages as of_instance},
+    directory::Guest,
+    instances::{InstanceLookup, pages as of_instance},
 };
 use crate::metadata::records::{Ipv6Mode, SubnetRecord};
 
@@ -17,16 +17,16 @@ use crate::metadata::records::{Ipv6Mode, SubnetRecord};
 pub(super) type Pages = BTreeMap<String, Bytes>;
 
 /// All that a guest finds: what the network knows of it, and what it is told as an instance.
-pub(super) fn pages(guest: &Guest, told: &Told) -> Pages {
+pub(super) fn pages(guest: &Guest, told: &InstanceLookup) -> Pages {
     let (mut pages, mut about) = (of_ec2(guest), about(guest));
     pages.insert("openstack/latest/network_data.json".to_owned(), network(guest).to_string().into());
     match told {
-        Told::Nothing => {}
-        Told::Instance(instance) => {
+        InstanceLookup::Nothing => {}
+        InstanceLookup::Instance(instance) => {
             pages.extend(of_instance::pages(guest, instance));
             of_instance::introduce(instance, &mut about);
         }
-        Told::Silence => {
+        InstanceLookup::Silence => {
             // An instance has another id there. Whoever got this one would begin anew with the right one.
             pages.remove("latest/meta-data/instance-id");
             return pages;

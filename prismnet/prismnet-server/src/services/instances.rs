@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tonic::{Status, transport::Channel};
 use uuid::Uuid;
 
-use super::book::Guest;
+use super::directory::Guest;
 
 /// Guests wait no longer for what PlasmaVMC says.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -33,14 +33,14 @@ pub(crate) struct Instances {
     client: Option<GuestsClient<Channel>>,
     tls: ClientTls,
     /// By the ports of guests, and when it was said.
-    kept: Mutex<HashMap<Uuid, (Instant, Told)>>,
+    kept: Mutex<HashMap<Uuid, (Instant, InstanceLookup)>>,
     /// It has not answered the last time.
     is_silent: AtomicBool,
 }
 
 /// What PlasmaVMC says of a guest.
 #[derive(Debug, Clone)]
-pub(super) enum Told {
+pub(super) enum InstanceLookup {
     /// It is no instance.
     Nothing,
     /// It is this one.
@@ -66,10 +66,12 @@ impl Instances {
     }
 
     /// What is said of a guest.
-    pub(super) async fn of(&self, guest: &Guest) -> Told {
+    pub(super) async fn of(&self, guest: &Guest) -> InstanceLookup {
         // The port of an instance says that it belongs to something.
         let is_something = !guest.record.device_id.is_empty();
-        let Some(client) = self.client.as_ref().filter(|_| is_something) else { return Told::Nothing };
+        let Some(client) = self.client.as_ref().filter(|_| is_something) else {
+            return InstanceLookup::Nothing;
+        };
         if let Some(told) = self.recall(guest.port) {
             return told;
         }
@@ -81,32 +83,34 @@ impl Instances {
     }
 
     /// What was said a moment ago.
-    fn recall(&self, port: Uuid) -> Option<Told> {
+    fn recall(&self, port: Uuid) -> Option<InstanceLookup> {
         let kept = self.kept();
         let (since, told) = kept.get(&port)?;
         (since.elapsed() < KEPT_FOR).then(|| told.clone())
     }
 
-    async fn ask(&self, mut client: GuestsClient<Channel>, port: Uuid) -> Told {
+    async fn ask(&self, mut client: GuestsClient<Channel>, port: Uuid) -> InstanceLookup {
         let request = DescribeGuestRequest { port_id: port.to_string() };
         let late = |_elapsed| Err(Status::deadline_exceeded("it takes too long"));
         match timeout(ANSWER_WITHIN, client.describe_guest(request)).await.unwrap_or_else(late) {
             Ok(said) => {
                 self.is_silent.store(false, Ordering::Relaxed);
-                said.into_inner().guest.map_or(Told::Nothing, |guest| Told::Instance(Arc::new(guest)))
+                said.into_inner()
+                    .guest
+                    .map_or(InstanceLookup::Nothing, |guest| InstanceLookup::Instance(Arc::new(guest)))
             }
             Err(status) => {
                 // However many guests ask, it is said once.
                 if !self.is_silent.swap(true, Ordering::Relaxed) {
                     let why = self.tls.explain(&status);
-                    tracing::warn!(why, "PlasmaVMC does not say what guests are to know of their instances");
+                    tracing::warn!(why, "cannot get instance metadata from PlasmaVMC");
                 }
-                Told::Silence
+                InstanceLookup::Silence
             }
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, Told)>> {
+    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, InstanceLookup)>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

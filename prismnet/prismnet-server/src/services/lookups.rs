@@ -10,10 +10,10 @@ use tokio::{
 
 use super::{
     Reply,
-    book::Guest,
+    concurrency_limit::ConcurrencyLimit,
+    context::{ServiceContext, apart},
+    directory::Guest,
     names::{self, Fate},
-    places::Places,
-    reception::{Reception, apart},
     resolvers::{Resolvers, framed},
 };
 
@@ -26,16 +26,16 @@ const OPEN_OF_ALL: usize = 1_024;
 /// Answers questions for names.
 #[derive(Debug)]
 pub(super) struct Lookups {
-    reception: Reception,
+    reception: ServiceContext,
     resolvers: Resolvers,
     /// Where FlashDNS answers.
     zones: Option<SocketAddr>,
-    open: Arc<Places>,
+    open: Arc<ConcurrencyLimit>,
 }
 
 impl Lookups {
-    pub(super) fn new(reception: Reception, resolvers: Resolvers, zones: Option<SocketAddr>) -> Self {
-        Self { reception, resolvers, zones, open: Places::new(OPEN_OF_GUEST, OPEN_OF_ALL) }
+    pub(super) fn new(reception: ServiceContext, resolvers: Resolvers, zones: Option<SocketAddr>) -> Self {
+        Self { reception, resolvers, zones, open: ConcurrencyLimit::new(OPEN_OF_GUEST, OPEN_OF_ALL) }
     }
 
     /// Answers what comes to a socket. Whoever has to wait keeps nobody else waiting.

@@ -11,9 +11,9 @@ use http::{
 };
 
 use super::{
-    book::Guest,
+    directory::Guest,
     identity::{self, Pages},
-    instances::Told,
+    instances::InstanceLookup,
     tokens::Tokens,
 };
 
@@ -37,7 +37,7 @@ impl Metadata {
     /// What a guest gets for a request.
     pub(super) fn answer<B>(
         &self,
-        (guest, told): (&Guest, &Told),
+        (guest, told): (&Guest, &InstanceLookup),
         request: &Request<B>,
         unix_s: u64,
     ) -> Response<Bytes> {
@@ -48,7 +48,7 @@ impl Metadata {
                 let token = request.headers().get(TOKEN).map(HeaderValue::to_str);
                 let is_good = |token: &str| self.tokens.is_good(token, guest.port, unix_s);
                 if token.is_some_and(|token| !token.is_ok_and(is_good)) {
-                    return response(StatusCode::UNAUTHORIZED, "the token is not good, or not any more\n");
+                    return response(StatusCode::UNAUTHORIZED, "the token is invalid or has expired\n");
                 }
                 page(&identity::pages(guest, told), told, &place(path))
             }
@@ -62,7 +62,7 @@ impl Metadata {
 
     fn token<B>(&self, guest: &Guest, request: &Request<B>, unix_s: u64) -> Response<Bytes> {
         if request.headers().contains_key(PASSED_ON) {
-            return response(StatusCode::FORBIDDEN, "tokens are for who asks himself\n");
+            return response(StatusCode::FORBIDDEN, "tokens are not issued to forwarded requests\n");
         }
         let life = request.headers().get(TOKEN_LIFE);
         let life_s: Option<u64> = life.and_then(|life| life.to_str().ok()?.parse().ok());
@@ -81,10 +81,11 @@ impl Metadata {
 }
 
 /// A page, or what is in a folder.
-fn page(pages: &Pages, told: &Told, place: &str) -> Response<Bytes> {
+fn page(pages: &Pages, told: &InstanceLookup, place: &str) -> Response<Bytes> {
     let found = pages.get(place).cloned();
-    if found.is_none() && matches!(told, Told::Silence) && !is_of_network(place) {
-        let mut later = response(StatusCode::SERVICE_UNAVAILABLE, "nobody knows at the moment; try again\n");
+    if found.is_none() && matches!(told, InstanceLookup::Silence) && !is_of_network(place) {
+        let mut later =
+            response(StatusCode::SERVICE_UNAVAILABLE, "metadata is temporarily unavailable; try again\n");
         later.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         return later;
     }

@@ -15,7 +15,7 @@ use domain::{
 };
 
 use super::{
-    book::{Book, Guest},
+    directory::{Guest, GuestDirectory},
     hosts::Hosts,
 };
 
@@ -44,7 +44,7 @@ enum Found {
 }
 
 /// Answers what the network knows itself; `None`: it was no question.
-pub(super) fn answer(book: &Book, guest: &Guest, query: &[u8]) -> Option<Fate> {
+pub(super) fn answer(book: &GuestDirectory, guest: &Guest, query: &[u8]) -> Option<Fate> {
     let query = Message::from_octets(query).ok().filter(|query| !query.header().qr())?;
     if query.header().opcode() != Opcode::QUERY {
         return refuse(&query, Rcode::NOTIMP);
@@ -111,19 +111,19 @@ pub(super) fn fitted(query: &[u8], reply: Vec<u8>) -> Option<Vec<u8>> {
     finish(&query, short)
 }
 
-type Draft = AnswerBuilder<Vec<u8>>;
+type ResponseBuilder = AnswerBuilder<Vec<u8>>;
 
 fn refuse(query: &Message<&[u8]>, rcode: Rcode) -> Option<Fate> {
     finish(query, begin(query, rcode)?).map(Fate::Answered)
 }
 
-fn begin(query: &Message<&[u8]>, rcode: Rcode) -> Option<Draft> {
+fn begin(query: &Message<&[u8]>, rcode: Rcode) -> Option<ResponseBuilder> {
     let mut reply = MessageBuilder::new_vec().start_answer(query, rcode).ok()?;
     reply.header_mut().set_ra(true);
     Some(reply)
 }
 
-fn finish(query: &Message<&[u8]>, reply: Draft) -> Option<Vec<u8>> {
+fn finish(query: &Message<&[u8]>, reply: ResponseBuilder) -> Option<Vec<u8>> {
     let mut reply = reply.additional();
     // Who speaks EDNS takes an answer without it for one of a server that does not (RFC 6891 §7).
     if query.opt().is_some() {

@@ -19,9 +19,9 @@ use nix::sys::socket::{LinkAddr, MsgFlags, recvfrom, sendto};
 use photon_runtime::{StartError, Tasks, errors::chain};
 use tokio::{io::Interest, net::UdpSocket, sync::Notify, task::JoinSet, time::sleep};
 
-use super::{book::ipv4, reception::Reception, sockets::datagrams_of, spawn};
+use super::{context::ServiceContext, directory::ipv4, sockets::datagrams_of, spawn};
 use crate::{
-    devices::Room,
+    devices::ServiceNamespace,
     editor::{Author, ClaimAddress, EditError, Editor},
 };
 
@@ -44,15 +44,15 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 struct SlowPath {
     socket: Arc<UdpSocket>,
-    reception: Reception,
+    reception: ServiceContext,
     /// Announced addresses by interface.
     pending: Mutex<BTreeMap<u32, Vec<IpAddr>>>,
     announced: Notify,
 }
 
 pub(super) fn start(
-    room: &Room,
-    reception: &Reception,
+    room: &ServiceNamespace,
+    reception: &ServiceContext,
     editor: &Editor,
     tasks: &Tasks,
 ) -> Result<(), StartError> {

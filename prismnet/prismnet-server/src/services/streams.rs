@@ -12,7 +12,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{book::Guest, instances::Instances, metadata::Metadata, places::Places, reception::Reception};
+use super::{
+    concurrency_limit::ConcurrencyLimit, context::ServiceContext, directory::Guest, instances::Instances,
+    metadata::Metadata,
+};
 
 /// How many connections there may be, and for how long.
 #[derive(Debug, Clone, Copy)]
@@ -30,14 +33,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Accepts the connections of guests, and has each of them talked to.
 pub(super) async fn accept<T>(
     listener: TcpListener,
-    reception: Reception,
+    reception: ServiceContext,
     limits: Limits,
     talk: impl Fn(TcpStream, u32, Arc<Guest>) -> T,
 ) -> Infallible
 where
     T: Future<Output = ()> + Send + 'static,
 {
-    let (places, mut talks) = (Places::new(limits.of_guest, limits.of_all), JoinSet::new());
+    let (places, mut talks) = (ConcurrencyLimit::new(limits.of_guest, limits.of_all), JoinSet::new());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -69,7 +72,7 @@ pub(super) async fn tell(
     guest: Arc<Guest>,
     metadata: Arc<Metadata>,
     instances: Arc<Instances>,
-    reception: Reception,
+    reception: ServiceContext,
 ) {
     let (guest, metadata, instances) = (&*guest, &*metadata, &*instances);
     let answer = service_fn(|request: Request<Incoming>| {

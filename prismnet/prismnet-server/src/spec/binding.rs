@@ -15,13 +15,13 @@ const PATH_BYTES_MAX: usize = 4_095;
 pub(crate) fn binding(spec: &Binding, here: Option<&str>) -> Result<BindingRecord, Invalid> {
     let machine = match spec.machine.as_str() {
         "" => here.ok_or_else(|| {
-            let accepted = "the name of a machine, as the process that was asked drives none";
+            let accepted = "a node name, because this process manages no node";
             Invalid::new("machine", "nothing", accepted)
         })?,
         named => named,
     };
     if machine.len() > TEXT_BYTES_MAX || machine.contains(|char: char| char == '/' || char.is_control()) {
-        return Err(Invalid::new("machine", quoted(machine), "the name of a machine"));
+        return Err(Invalid::new("machine", quoted(machine), "the name of a node"));
     }
     let plug = match &spec.place {
         Some(Place::Namespace(NamespacePlace { path, interface })) => PlugRecord::Namespace {

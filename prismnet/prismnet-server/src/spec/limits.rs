@@ -3,7 +3,7 @@
 use prismnet_proto::v1::Limit;
 
 use super::{Invalid, quoted};
-use crate::{holdings::resource, metadata::keys::Kind};
+use crate::{metadata::keys::Kind, quota::resource};
 
 /// How many there may be of which kinds.
 pub(crate) fn limits(wanted: &[Limit]) -> Result<Vec<(Kind, u64)>, Invalid> {

@@ -125,12 +125,12 @@ fn physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalReco
         };
     }
     if !is_operator {
-        let accepted = "nothing, for a network of the cloud's own; others are for operators to make";
+        let accepted = "nothing, for an overlay network; only operators may create other kinds";
         return Err(Invalid::new("physical_network", quoted(name), accepted));
     }
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.len() > TEXT_BYTES_MAX || !name.bytes().all(is_word) {
-        let accepted = "a name from the machines' configuration: letters, digits, '.', '_' and '-'";
+        let accepted = "a name from the nodes' configuration: letters, digits, '.', '_' and '-'";
         return Err(Invalid::new("physical_network", quoted(name), accepted));
     }
     Ok(Some(PhysicalRecord { name: name.to_owned(), vlan }))
@@ -145,7 +145,7 @@ fn for_operators(
 ) -> Result<bool, Invalid> {
     match wanted {
         Some(wanted) if wanted != before && !is_operator => {
-            Err(Invalid::new(field, wanted, format!("{before}; {wanted} is for operators to say")))
+            Err(Invalid::new(field, wanted, format!("{before}; only operators may set {wanted}")))
         }
         _ => Ok(wanted.unwrap_or(before)),
     }

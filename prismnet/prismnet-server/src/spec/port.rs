@@ -22,7 +22,7 @@ const PAIRS_MAX: usize = 100;
 
 /// An address that is wanted for a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct AddressRequest<'a> {
     /// By name or id; `None`: the one that has the address, or any.
     pub(crate) subnet: Option<&'a str>,
     /// `None`: one that is free.
@@ -138,8 +138,8 @@ fn without_guard(field: &str, count: usize) -> Invalid {
 }
 
 /// The addresses that are wanted.
-pub(crate) fn wishes(spec: &FixedIpSpecs) -> Result<Vec<Wish<'_>>, Invalid> {
-    let mut wishes: Vec<Wish<'_>> = Vec::new();
+pub(crate) fn wishes(spec: &FixedIpSpecs) -> Result<Vec<AddressRequest<'_>>, Invalid> {
+    let mut wishes: Vec<AddressRequest<'_>> = Vec::new();
     for (index, wanted) in at_most("fixed_ips", &spec.fixed_ips, ADDRESSES_MAX)?.iter().enumerate() {
         let within = |invalid: Invalid| invalid.within("fixed_ips", index);
         let address = optional("address", &wanted.address, address).map_err(within)?;
@@ -147,7 +147,7 @@ pub(crate) fn wishes(spec: &FixedIpSpecs) -> Result<Vec<Wish<'_>>, Invalid> {
             return Err(within(Invalid::new("address", quoted(&wanted.address), "each address once")));
         }
         let subnet = Some(wanted.subnet.as_str()).filter(|named| !named.is_empty());
-        wishes.push(Wish { subnet, address });
+        wishes.push(AddressRequest { subnet, address });
     }
     Ok(wishes)
 }

@@ -83,7 +83,7 @@ fn is_ipv6(wanted: i32, remote: RemoteRecord) -> Result<bool, Invalid> {
 /// People call ICMPv6 by ICMP's number as well, which means nothing in IPv6.
 fn protocol(wanted: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, Invalid> {
     let Some(wanted) = wanted else { return Ok(None) };
-    let accepted = "a number of IANA's from 0 to 255, such as 6 for TCP";
+    let accepted = "an IANA protocol number from 0 to 255, such as 6 for TCP";
     let protocol = u8::try_from(wanted).map_err(|_large| Invalid::new("protocol", wanted, accepted))?;
     match (protocol, is_ipv6) {
         (ICMP, true) => Ok(Some(ICMPV6)),

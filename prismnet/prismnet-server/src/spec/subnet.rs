@@ -113,7 +113,9 @@ fn cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
     }
     let mut reserved = RESERVED.iter().filter_map(|reserved| reserved.parse::<IpNet>().ok());
     match reserved.find(|reserved| ipam::overlap(*reserved, cidr)) {
-        Some(reserved) => Err(Invalid::new(field, cidr, format!("what has nothing of {reserved}"))),
+        Some(reserved) => {
+            Err(Invalid::new(field, cidr, format!("a network that does not overlap {reserved}")))
+        }
         None => Ok(cidr),
     }
 }
@@ -130,7 +132,7 @@ fn mode(wanted: i32, cidr: IpNet, before: Option<Ipv6Mode>) -> Result<Option<Ipv
         return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), "nothing for a subnet of IPv4"));
     }
     if mode != Ipv6Mode::Stateful && cidr.prefix_len() != BITS_OF_SELF_MADE {
-        let accepted = "STATEFUL, unless the subnet is a /64, of which guests make their own addresses";
+        let accepted = "STATEFUL, unless the subnet is a /64, from which guests derive their own addresses";
         return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), accepted));
     }
     Ok(Some(mode))
@@ -161,10 +163,10 @@ fn ranges(wanted: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, Invalid> {
         let first = end("first", range.first.as_str()).map_err(within)?;
         let last = end("last", range.last.as_str()).map_err(within)?;
         if last < first {
-            return Err(within(Invalid::new("last", last, format!("{first}, or one behind it"))));
+            return Err(within(Invalid::new("last", last, format!("{first} or a later address"))));
         }
         if ranges.iter().any(|(other_first, other_last)| *other_first <= last && first <= *other_last) {
-            return Err(within(Invalid::new("first", first, "ranges that have no address in common")));
+            return Err(within(Invalid::new("first", first, "ranges that do not overlap")));
         }
         ranges.push((first, last));
     }
@@ -229,7 +231,7 @@ mod tests {
         }
         for reserved in ["169.254.169.0/24", "127.0.0.0/8", "fe80::/64", "fd00:ec2::/64", "::ffff:a00:0/120"]
         {
-            assert!(refusal(&of(reserved), None).contains("what has nothing of"), "{reserved}");
+            assert!(refusal(&of(reserved), None).contains("does not overlap"), "{reserved}");
         }
     }
 

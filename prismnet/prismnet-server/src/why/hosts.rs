@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use prismnet_proto::hosts::HOSTS;
 use uuid::Uuid;
 
-use super::{End, Ends, Obstacle, Sight, Told, Traffic, Trip, add_stranger, missing};
+use super::{Blocker, Diagnosis, End, Ends, Probe, TenantView, Traffic, add_stranger, missing};
 use crate::{editor::EditError, plan::hosts};
 
 /// Whether guests know a node by this address.
@@ -14,14 +14,14 @@ pub(super) fn is_host(address: IpAddr) -> bool {
     HOSTS.parse().is_ok_and(|hosts: IpNet| hosts.contains(&address))
 }
 
-impl Sight {
+impl TenantView {
     /// The address of the node that a port is plugged in at.
     pub(super) fn node_of(&self, port: Uuid) -> Option<IpAddr> {
         self.wanted.hosts.get(&self.wanted.port(port)?.binding.as_ref()?.machine).copied()
     }
 
     /// From the nodes' own ports, as load balancers and tunnels send. One node that is stopped is enough.
-    pub(super) fn sent_by_host(&self, to: End, traffic: Traffic) -> Result<Told, EditError> {
+    pub(super) fn sent_by_host(&self, to: End, traffic: Traffic) -> Result<Diagnosis, EditError> {
         let (id, typed) = self.receiver(to)?;
         let (port, ends) =
             (self.found(id)?, Ends { from: "host".to_owned(), to: self.port_name(id), traffic });
@@ -35,11 +35,11 @@ impl Sight {
         let Some(own) = own else {
             return match self.node_of(id).filter(|_| typed.is_some()) {
                 Some(node) => self.sent_from_outside(node, to, traffic),
-                None => Ok(ends.stopped(Obstacle::new("nodes reach guests only by IPv4", &[]))),
+                None => Ok(ends.stopped(Blocker::new("nodes reach guests only by IPv4", &[]))),
             };
         };
         if self.wanted.subnets.get(&own.subnet).is_some_and(|subnet| subnet.gateway.is_none()) {
-            return Ok(ends.stopped(Obstacle::new(
+            return Ok(ends.stopped(Blocker::new(
                 "its subnet has no gateway, so it has no route back to the nodes",
                 &[],
             )));
@@ -54,7 +54,7 @@ impl Sight {
             vni,
             sources.clone().collect(),
         );
-        let trips = sources.filter_map(|from| Trip::new(&fabric, sender, (from, own.address), traffic));
+        let trips = sources.filter_map(|from| Probe::new(&fabric, sender, (from, own.address), traffic));
         let answers = trips.map(|trip| self.told(&trip, self.fate(&trip, Some(id)), &ends));
         answers.min_by_key(|told| told.reason.is_empty()).ok_or_else(|| missing(id))
     }

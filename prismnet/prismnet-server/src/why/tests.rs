@@ -1,13 +1,12 @@
 //! What people are told, by a small town: the networks `shop` and `db` of one project, and `office`, which leads outside.
 
 use metadata_store::{Entity, Record, Version, encode};
-use photon_records::Wanted as _;
-use prismnet_ebpf::{Decision, Fate, Trial};
+use photon_records::DesiredState as _;
+use prismnet_ebpf::{Decision, Disposition, TestRun};
 use prismnet_fabric::Reason;
 
 use super::*;
 use crate::{
-    keeper::Way,
     metadata::{
         keys,
         records::{
@@ -17,6 +16,7 @@ use crate::{
         },
     },
     plan::examples,
+    reconciler::Way,
     status::MachineRecords,
 };
 
@@ -27,8 +27,8 @@ const OTHERS: &str = "others";
 type Place = (Uuid, Uuid);
 
 /// Records as they are read for somebody of the project.
-struct Town {
-    sight: Sight,
+struct Fixture {
+    sight: TenantView,
     group: Uuid,
     shop: Place,
     db: Place,
@@ -48,10 +48,10 @@ fn named(name: &str) -> String {
 }
 
 /// Ports are in the group `web`, by which they send everything, and get what is for port 80 of TCP.
-fn town() -> Town {
+fn town() -> Fixture {
     let nobody = Uuid::nil();
-    let mut town = Town {
-        sight: Sight::new(named(PROJECT), false),
+    let mut town = Fixture {
+        sight: TenantView::new(named(PROJECT), false),
         group: Uuid::now_v7(),
         shop: (nobody, nobody),
         db: (nobody, nobody),
@@ -86,7 +86,7 @@ fn town() -> Town {
     town
 }
 
-impl Town {
+impl Fixture {
     fn put<E: Entity>(&mut self, key: String, record: &E) {
         let is_known = keys::project_of(&key) == PROJECT;
         self.sight.take(&Record { key, value: encode(record).unwrap(), version: Version(1) }, is_known);
@@ -143,7 +143,7 @@ impl Town {
         self.router(&[(self.shop, "10.0.1.1")], |router| router.outside = Some(outside))
     }
 
-    fn ask(&self, from: End, to: End, port: u16) -> Told {
+    fn ask(&self, from: End, to: End, port: u16) -> Diagnosis {
         let machines = MachineRecords::from([(named("host-1"), MachineRecord::default())]);
         let sight = self.sight.clone().complete(machines);
         sight.why(&Question { from, to, traffic: Traffic::Tcp(port) }).unwrap()
@@ -151,7 +151,7 @@ impl Town {
 }
 
 /// That packets are stopped, why, and what changes it.
-fn assert_stopped(told: &Told, why: &str, remedy: &str) {
+fn assert_stopped(told: &Diagnosis, why: &str, remedy: &str) {
     assert_eq!((told.outcome, told.remedy.join(" ").as_str()), (Outcome::Stopped, remedy), "{told:?}");
     let (_, found) = told.message.split_once(": ").unwrap();
     assert_eq!(found, why);
@@ -196,13 +196,13 @@ fn packet_that_was_tried_is_told_of_by_each_machine() {
     let trial = |decisions: &[Decision], fate| {
         let step =
             |decision: &Decision| prismnet_ebpf::Step { decision: *decision, network: 1, rule: None, ends };
-        Trial { steps: decisions.iter().map(step).collect(), fate, frame: Vec::new() }
+        TestRun { steps: decisions.iter().map(step).collect(), fate, frame: Vec::new() }
     };
-    let out = trial(&[Decision::Sender, Decision::Receiver], Fate::Carried);
+    let out = trial(&[Decision::Sender, Decision::Receiver], Disposition::Carried);
     let told = sight.tried(("host-1", Way::Sent(town.web)), &out, traffic);
     assert_eq!(told.next, Some(Next { machine: named("host-2"), from: ip("192.0.2.1"), vni: 1 }));
     assert_eq!(told.steps.last().unwrap().message, "host-1 sends it to host-2");
-    let refused = trial(&[Decision::Receiver], Fate::Dropped(Reason::RefusedIn));
+    let refused = trial(&[Decision::Receiver], Disposition::Dropped(Reason::RefusedIn));
     let told = sight.tried(("host-2", Way::Received(ip("192.0.2.1"), 1)), &refused, Traffic::Tcp(22));
     let last = told.steps.last().unwrap();
     assert_eq!((told.reason, last.passes), ("refused_in", false));
@@ -212,7 +212,7 @@ fn packet_that_was_tried_is_told_of_by_each_machine() {
 #[test]
 fn missing_connection_is_named_with_the_command_that_makes_it() {
     let mut town = town();
-    let ask = |town: &Town| town.ask(End::Port(town.web), End::Port(town.store), 80);
+    let ask = |town: &Fixture| town.ask(End::Port(town.web), End::Port(town.store), 80);
     let why = "no router connects network shop with network db";
     assert_stopped(&ask(&town), why, "router create NAME --subnet shop --subnet db");
     let by_address = town.ask(End::Port(town.web), End::Address(ip("10.0.2.5")), 80);
@@ -241,15 +241,15 @@ fn port_that_does_not_work_is_why() {
     let disabled = town.put_port(PROJECT, PortRecord { is_enabled: false, ..plugged("off", "host-1") });
     let lost = town.put_port(PROJECT, plugged("lost", "host-9"));
     for (port, why, remedy) in [
-        (idle, "port idle is plugged in nowhere", "plug idle --namespace NAMESPACE"),
+        (idle, "port idle is not plugged in", "plug idle --namespace NAMESPACE"),
         (disabled, "port off is disabled", "port update off --state on"),
-        (lost, "port lost is plugged in on host-9, and that machine is not there", "port show lost"),
+        (lost, "port lost is plugged in on host-9, and that node is down", "port show lost"),
     ] {
         assert_stopped(&town.ask(End::Port(town.web), End::Port(port), 80), why, remedy);
         assert_stopped(&town.ask(End::Port(port), End::Port(town.web), 80), why, remedy);
     }
     let nobody = town.ask(End::Port(town.web), End::Address(ip("10.0.1.99")), 80);
-    assert_stopped(&nobody, "nobody in network shop has the address 10.0.1.99", "port list shop");
+    assert_stopped(&nobody, "no port in network shop has the address 10.0.1.99", "port list shop");
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn nobody_finds_out_who_of_another_project_is_there() {
     let shared = NetworkRecord { name: named("tools"), is_shared: true, ..examples::network(4) };
     let tools = town.network(OTHERS, "10.4.0.0/24", shared);
     let own = town.port("guest", tools, "10.4.0.5");
-    let ask = |town: &Town| town.ask(End::Port(own), End::Address(ip("10.4.0.6")), 80);
+    let ask = |town: &Fixture| town.ask(End::Port(own), End::Address(ip("10.4.0.6")), 80);
     let nobody = ask(&town);
     assert_eq!(nobody.outcome, Outcome::Beyond, "{nobody:?}");
     let stranger = town.put_port(OTHERS, examples::port(tools, ip("10.4.0.6"), "host-1"));
@@ -272,14 +272,14 @@ fn nobody_finds_out_who_of_another_project_is_there() {
 fn outside_is_reached_by_a_router_and_reaches_floating_ips() {
     let mut town = town();
     let world = End::Address(ip("198.51.100.7"));
-    let out = |town: &Town| town.ask(End::Port(town.web), world, 443);
+    let out = |town: &Fixture| town.ask(End::Port(town.web), world, 443);
     let why = "no router leads from network shop to 198.51.100.7";
     assert_stopped(&out(&town), why, "router create NAME --subnet shop --external office");
     let router = town.way_out();
     let gone = out(&town);
     assert!(gone.outcome == Outcome::Beyond && gone.message.contains("from 203.0.113.9"), "{gone:?}");
 
-    let into = |town: &Town, to, port| town.ask(world, to, port);
+    let into = |town: &Fixture, to, port| town.ask(world, to, port);
     let web = End::Port(town.web);
     assert_stopped(&into(&town, web, 80), "port web-1 has no floating IP", "floating-ip create --port web-1");
     let address = ip("203.0.113.10");

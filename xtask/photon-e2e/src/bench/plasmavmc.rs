@@ -25,7 +25,7 @@ use super::{
     load::{histogram, side},
 };
 use crate::{
-    apart::Apart,
+    isolated::Isolated,
     namespace::Namespace,
     process::{output, own_cpu_s, resident_bytes},
     scenarios::instances::guest::{Files, READY},
@@ -100,7 +100,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     output(Command::new("mformat").arg("-i").arg(&seed).args(["-v", "CIDATA", "::"]))?;
     let parts = Parts { folder: folder.path().to_owned(), kernel, initramfs, disk, seed };
     let rounds = options.rounds;
-    Apart::start(move || compare(parts, wanted, rounds)).outcome().await
+    Isolated::start(move || compare(parts, wanted, rounds)).outcome().await
 }
 
 async fn compare(parts: Parts, wanted: Vec<&'static str>, rounds: u32) -> Result<Vec<Row>> {

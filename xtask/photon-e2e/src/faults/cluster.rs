@@ -22,11 +22,11 @@ pub(super) use self::{
 };
 use super::{
     network::{Network, output},
-    subject::{Role, Standing, Subject},
+    subject::{ReplicaReport, Role, Subject},
 };
 use crate::{
     process::{Process, resident_bytes_max},
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 /// Where the members of the first cluster are; one more slot is spare.
@@ -277,7 +277,7 @@ impl<S: Subject> Cluster<S> {
     pub(super) async fn freeze(&self, slot: usize) -> Result<()> {
         let pid = self.pid(slot)?;
         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGSTOP)?;
-        let patience = Patience::new("the process to be stopped", OBEYS_WITHIN);
+        let patience = Timeout::new("the process to be stopped", OBEYS_WITHIN);
         while state_of(pid)? != STOPPED {
             patience.look_again().await?;
         }
@@ -293,7 +293,7 @@ impl<S: Subject> Cluster<S> {
         let before = state_of(pid)?;
         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGCONT)?;
         ensure!(before == STOPPED, "it should have been stopped, but was in state {before}");
-        let patience = Patience::new("the process to run on", OBEYS_WITHIN);
+        let patience = Timeout::new("the process to run on", OBEYS_WITHIN);
         while state_of(pid)? == STOPPED {
             patience.look_again().await?;
         }
@@ -328,7 +328,7 @@ impl<S: Subject> Cluster<S> {
     }
 
     async fn ready_in(&mut self, number: usize) -> Result<()> {
-        let patience = Patience::new("it to be ready", READY_AT_MOST);
+        let patience = Timeout::new("it to be ready", READY_AT_MOST);
         loop {
             let doubts = self.subject.doubts(number).await;
             if doubts.as_ref().is_ok_and(String::is_empty) {
@@ -348,7 +348,7 @@ impl<S: Subject> Cluster<S> {
     ///
     /// # Errors
     /// When it does not answer in time.
-    pub(super) async fn standing(&self, slot: usize) -> Result<Standing> {
+    pub(super) async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
         self.subject.standing(slot).await
     }
 

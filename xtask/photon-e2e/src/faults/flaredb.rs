@@ -1,12 +1,12 @@
 //! FlareDB under test: how its nodes are asked, and what only its clients and its faults know of.
 
 mod eventual_cut;
-mod feed;
+mod foreign_nodes;
 mod load;
 mod membership;
 pub(super) mod replace;
-mod strangers;
 mod verdict;
+mod watch_stream;
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::{
     cluster::{Cluster, Disks, Folders, Member, Plan, SLOTS, url},
     nemesis::{Arena, Fault, Proof, name_of},
     services::Home,
-    subject::{Role, Standing, Subject},
+    subject::{ReplicaReport, Role, Subject},
     verdict::Verdict,
 };
 
@@ -118,7 +118,7 @@ impl Subject for Flaredb {
         Ok(if doubts.is_empty() { String::new() } else { format!("{doubts:?}") })
     }
 
-    async fn standing(&self, slot: usize) -> Result<Standing> {
+    async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
         let region =
             self.status(slot).await?.regions.into_iter().next().context("a node without a region")?;
         let role = match region.role.as_str() {
@@ -126,7 +126,7 @@ impl Subject for Flaredb {
             "follower" => Role::Follower,
             _ => Role::Other,
         };
-        Ok(Standing {
+        Ok(ReplicaReport {
             role,
             term: region.term,
             last_log_index: region.last_log_index,

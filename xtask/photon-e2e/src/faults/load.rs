@@ -31,9 +31,9 @@ pub(super) const WATCHERS: usize = 3;
 /// A client's pause between two requests, so that the machine is not the bottleneck.
 pub(super) const PACE: Duration = Duration::from_millis(12);
 /// How long a client waits for an answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one waits for one node, where no other may be asked.
-pub(super) const NODE_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Until every watch has what was written last.
 const DELIVERED_AT_MOST: Duration = Duration::from_secs(30);

@@ -2,18 +2,18 @@
 //! like those of the store's own clients.
 
 mod access;
+mod backend;
 mod balancers;
-mod bonds;
 mod dns;
 mod forms;
-mod home;
+mod history_check;
 mod hosts;
-mod judged;
+mod invariants;
 mod nets;
 mod objects;
 mod program;
 mod records;
-mod things;
+mod resources;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use self::{
     forms::{Form, Writer},
     records::Records,
 };
-pub(super) use self::{home::Home, program::Program};
+pub(super) use self::{backend::Home, program::Program};
 use super::{
     check::watch::Watched,
     load::{
@@ -168,16 +168,16 @@ impl Service {
         for number in 0..CLIENTS {
             self.clients.spawn(strong::run(Arc::clone(shared), access.clone(), number, seed));
             if access.writes_pairs() {
-                self.clients.spawn(bonds::run(Arc::clone(shared), access.clone(), number, seed));
+                self.clients.spawn(invariants::run(Arc::clone(shared), access.clone(), number, seed));
             }
         }
         if self.form.writer == Writer::LightningStor {
             self.clients.spawn(objects::list(Arc::clone(shared), access.clone()));
         }
         let wanted = access.wanted();
-        let tenants = if wanted.is_empty() { 0 } else { things::TENANTS };
+        let tenants = if wanted.is_empty() { 0 } else { resources::TENANTS };
         for number in 0..tenants {
-            self.clients.spawn(things::run(Arc::clone(shared), access.clone(), wanted, number, seed));
+            self.clients.spawn(resources::run(Arc::clone(shared), access.clone(), wanted, number, seed));
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) trait Subject: Debug + Sized {
     ///
     /// # Errors
     /// When it does not answer in time, or has none.
-    async fn standing(&self, slot: usize) -> Result<Standing>;
+    async fn standing(&self, slot: usize) -> Result<ReplicaReport>;
 
     /// A linearizable read at this slot and no other.
     ///
@@ -138,7 +138,7 @@ pub(super) trait Subject: Debug + Sized {
 
 /// What a node says of its replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct ReplicaReport {
     /// What it does.
     pub(super) role: Role,
     /// The term.

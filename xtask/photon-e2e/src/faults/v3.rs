@@ -3,10 +3,10 @@
 
 mod chainfire;
 mod etcd;
-mod feed;
 mod load;
 mod membership;
 mod verdict;
+mod watch_stream;
 
 use std::{fmt::Debug, process::ExitStatus, time::Duration};
 
@@ -25,7 +25,7 @@ use super::{
     cluster::{Cluster, Disks, Folders, Member, Plan, SLOTS},
     nemesis::{Arena, Fault},
     services::Home,
-    subject::{Role, Standing, Subject},
+    subject::{ReplicaReport, Role, Subject},
     verdict::Verdict,
 };
 
@@ -134,7 +134,7 @@ impl<P: Program> Subject for V3<P> {
         Ok(read.err().map(|error| format!("it does not answer reads: {}", chain(&error))).unwrap_or_default())
     }
 
-    async fn standing(&self, slot: usize) -> Result<Standing> {
+    async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
         let status = self.status(slot).await?;
         let own = status.header.context("a status without a header")?.member_id;
         let role = match status.leader {
@@ -142,7 +142,7 @@ impl<P: Program> Subject for V3<P> {
             leader if leader == own => Role::Leader,
             _ => Role::Follower,
         };
-        Ok(Standing {
+        Ok(ReplicaReport {
             role,
             term: status.raft_term,
             last_log_index: status.raft_index,

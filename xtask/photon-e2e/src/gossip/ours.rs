@@ -30,7 +30,7 @@ const PEERS: u16 = 2380;
 const CLIENTS: u16 = 2379;
 /// 32 bytes.
 const KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=\n";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const WORDS: Words = Words {
     there: |line, node| {
@@ -85,7 +85,7 @@ impl Ours {
                 PutRequest { key: key.clone().into(), value: record.clone().into(), ..PutRequest::default() };
             match self.client.put(put).await {
                 Ok(_) => return Ok(()),
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error.into()),
+                Err(error) if begun.elapsed() > TIMEOUT => return Err(error.into()),
                 Err(error) => tracing::debug!("{name} is not registered yet: {error}"),
             }
         }
@@ -100,7 +100,7 @@ impl Ours {
             if judged.as_ref().is_ok_and(|judged| *judged == wanted) {
                 return Ok(());
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 bail!("waited in vain for verdicts on {wanted:?}; there are {judged:?}");
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -16,7 +16,7 @@ use nix::{
 use crate::process::Process;
 
 /// How long anything may take that works.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two looks at the logs.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
@@ -147,7 +147,7 @@ impl Swarm {
                 }
             }
             waiting = silent;
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 let names: Vec<_> = waiting.iter().map(|node| self.nodes[*node].name.as_str()).collect();
                 bail!("of {}, nothing is said by {}", whom.name, names.join(", "));
             }

@@ -9,9 +9,10 @@ mod failures;
 mod flows;
 mod framing;
 mod guide;
+mod hitless;
 mod http2;
 mod idle;
-mod lasting;
+mod long_lived;
 mod many;
 mod octavia;
 mod outages;
@@ -23,7 +24,6 @@ mod slow;
 mod streams;
 mod takeover;
 mod tls;
-mod unnoticed;
 mod websockets;
 
 use std::{
@@ -45,6 +45,10 @@ pub(super) use self::{
     flows::flows_stay_with_their_members_when_another_one_is_removed,
     framing::members_get_nothing_that_two_servers_read_differently,
     guide::guide_to_load_balancers_works_as_it_is_typed,
+    hitless::{
+        no_client_notices_a_minute_without_the_database_and_new_processes,
+        no_client_notices_a_thousand_changes_in_a_minute,
+    },
     http2::clients_and_servers_speak_http2_and_grpc,
     idle::{idle_connections_of_http2_take_24_kib_each, idle_connections_take_16_kib_each},
     many::ten_thousand_members_are_in_force_within_a_second,
@@ -61,10 +65,6 @@ pub(super) use self::{
         no_client_notices_that_the_program_is_replaced_with_its_records, takeovers, until_ended,
     },
     tls::hosts_have_certificates_that_change_under_their_clients,
-    unnoticed::{
-        no_client_notices_a_minute_without_the_database_and_new_processes,
-        no_client_notices_a_thousand_changes_in_a_minute,
-    },
     websockets::{
         cases_of_autobahn_end_the_same_through_a_load_balancer,
         large_and_compressed_messages_of_autobahn_end_the_same,

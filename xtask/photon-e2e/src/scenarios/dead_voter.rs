@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 
 use super::{Run, say};
 use crate::{
+    bulk_load::{commit, key, put, value},
     cloud::{Cloud, Layout},
-    filling::{commit, key, put, value},
     process,
 };
 

@@ -16,7 +16,7 @@ use tokio::task::yield_now;
 use super::{Run, say};
 use crate::{
     budget,
-    dns::{Asker, Query},
+    dns::{DnsClient, Query},
 };
 
 const ZONES: usize = 40;
@@ -42,7 +42,7 @@ pub(super) async fn answers_agree_with_nsd_and_knot_where_those_agree(run: Run) 
     let zones: Vec<_> = (0..ZONES).map(|number| zones::Zone::random(&mut random, number)).collect();
     let servers = servers::start_all(&run.folder, &zones).await?;
     let [mut ours, mut nsd, mut knot] =
-        servers.ports.map(|port| Asker::new(port, budget::deadline(ANSWERED_AT_MOST)));
+        servers.ports.map(|port| DnsClient::new(port, budget::deadline(ANSWERED_AT_MOST)));
     let (mut agreed, mut different) = (0_u32, Vec::new());
     for _ in 0..QUESTIONS {
         // Whoever interrupts the run is heard.
@@ -72,7 +72,7 @@ pub(super) async fn answers_agree_with_nsd_and_knot_where_those_agree(run: Run) 
     Ok(())
 }
 
-fn ask(asker: &mut Result<Asker>, question: &Query) -> Result<Answer> {
+fn ask(asker: &mut Result<DnsClient>, question: &Query) -> Result<Answer> {
     match asker {
         Ok(asker) => parse(asker.ask(question)?),
         Err(error) => bail!("no socket: {error}"),

@@ -13,7 +13,7 @@ use super::{Run, say};
 use crate::{
     budget,
     cloud::{Cloud, Layout},
-    dns::{Asker, Query, dig},
+    dns::{DnsClient, Query, dig},
 };
 
 const CHANGES: u32 = 200;
@@ -29,7 +29,7 @@ pub(super) async fn every_change_is_answered_within_100_ms_of_the_command(run: R
     let cloud = Cloud::start(&run.folder, Layout { nodes: 3, ..Layout::default() }).await?;
     cloud.photon(&["dns", "zone", "create", ZONE])?;
     let mut random = StdRng::seed_from_u64(run.seed);
-    let mut asker = Asker::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
+    let mut asker = DnsClient::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
     let mut address: Option<Ipv4Addr> = None;
     let mut visible = Vec::new();
     for number in 0..CHANGES {
@@ -72,7 +72,7 @@ fn change(cloud: &Cloud, there: Option<Ipv4Addr>, wanted: Option<Ipv4Addr>) -> R
 
 /// How long after now the answer was `wanted`, by plain questions; then `dig` is asked as well, whose own start takes
 /// longer than most changes.
-fn visible_after(cloud: &Cloud, asker: &mut Asker, wanted: Option<Ipv4Addr>) -> Result<Duration> {
+fn visible_after(cloud: &Cloud, asker: &mut DnsClient, wanted: Option<Ipv4Addr>) -> Result<Duration> {
     let returned = Instant::now();
     let question = Query::new(&format!("www.{ZONE}"), A);
     let waited = loop {

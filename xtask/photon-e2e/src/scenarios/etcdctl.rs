@@ -1,10 +1,10 @@
 //! etcd's own command line, unchanged, drives a cluster through everything that it offers.
 
 mod access;
-mod care;
+mod concurrency;
 mod copies;
-mod holding;
 mod keys;
+mod maintenance;
 mod mirror;
 
 use std::{
@@ -42,12 +42,12 @@ async fn script(folder: &Path, cluster: &Etcd) -> Result<()> {
     keys::transactions_choose_a_branch(&ctl).context("txn")?;
     keys::history_is_read_until_it_is_compacted(&ctl).context("compaction")?;
     keys::watches_see_what_happens(&ctl).await.context("watch")?;
-    holding::leases_take_their_keys_with_them(&ctl).context("lease")?;
-    holding::locks_are_held_by_one(&ctl).await.context("lock")?;
-    holding::leaders_are_elected(&ctl).await.context("elect")?;
-    care::members_and_endpoints_are_told(&ctl, cluster.urls().len()).context("member, endpoint")?;
-    care::snapshot_is_saved(&ctl).context("snapshot")?;
-    care::nodes_are_cared_for(&ctl).context("alarm, defrag, move-leader")?;
+    concurrency::leases_take_their_keys_with_them(&ctl).context("lease")?;
+    concurrency::locks_are_held_by_one(&ctl).await.context("lock")?;
+    concurrency::leaders_are_elected(&ctl).await.context("elect")?;
+    maintenance::members_and_endpoints_are_told(&ctl, cluster.urls().len()).context("member, endpoint")?;
+    maintenance::snapshot_is_saved(&ctl).context("snapshot")?;
+    maintenance::nodes_are_cared_for(&ctl).context("alarm, defrag, move-leader")?;
     access::users_do_what_their_roles_allow(&ctl).context("auth")?;
     let other = folder.join("other");
     std::fs::create_dir(&other)?;
@@ -130,7 +130,7 @@ struct Printing {
 impl Printing {
     /// Waits until it has printed something that the condition accepts.
     async fn until(&self, what: &str, accepted: impl Fn(&str) -> bool) -> Result<String> {
-        let patience = crate::wait::Patience::new(what, std::time::Duration::from_secs(20));
+        let patience = crate::wait::Timeout::new(what, std::time::Duration::from_secs(20));
         loop {
             let printed = std::fs::read_to_string(&self.log).unwrap_or_default();
             if accepted(&printed) {

@@ -18,14 +18,14 @@ use serde_json::Value;
 
 use super::{
     Run,
-    networks::site::{keep_namespaces, keep_programs},
+    networks::testbed::{keep_namespaces, keep_programs},
     say,
 };
 use crate::{
-    apart::Apart,
     cloud::binary,
+    isolated::Isolated,
     process::{Process, output},
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 /// Ten seconds on a machine that does nothing else.
@@ -45,7 +45,7 @@ pub(super) async fn unpacked_tarball_is_a_whole_cloud(run: Run) -> Result<()> {
     for file in ["share/man/man1/photon.1.gz", "share/bash-completion/completions/flaredb"] {
         ensure!(place.join(file).exists(), "the tarball has no {file}");
     }
-    Apart::start(move || serve(place)).outcome().await
+    Isolated::start(move || serve(place)).outcome().await
 }
 
 /// Has `cargo xtask package` make the file with this ending.
@@ -106,7 +106,7 @@ async fn start(place: &Path) -> Result<Process> {
 
 /// Waits until `photon up` says in its log that the cloud is up.
 pub(super) async fn until_up(mut up: Process, log: &Path) -> Result<Process> {
-    let patience = Patience::new("the cloud to be up", UP_AT_MOST);
+    let patience = Timeout::new("the cloud to be up", UP_AT_MOST);
     loop {
         let said = fs::read_to_string(log)?;
         if let Some((_, rest)) = said.split_once(UP) {

@@ -1,20 +1,20 @@
 //! Virtual machines as their users have them.
 
-pub(crate) mod alone;
 pub(crate) mod api;
 pub(crate) mod clones;
 mod ec2;
+mod fixture;
 pub(crate) mod guest;
 mod guide;
 mod kills;
-pub(crate) mod leftovers;
-mod life;
+pub(crate) mod leaks;
+mod lifecycle;
 mod lost;
 mod moves;
+mod process_monitor;
 mod refusals;
-mod sentry;
-mod site;
-mod town;
+pub(crate) mod single_node;
+mod testbed;
 
 pub(super) use self::{
     clones::clones_answer_quickly_and_share_no_secret,
@@ -23,7 +23,7 @@ pub(super) use self::{
     kills::{
         guests_go_on_while_their_process_is_killed, guests_go_on_while_their_process_is_killed_fifty_times,
     },
-    life::instance_lives_from_image_to_deletion,
+    lifecycle::instance_lives_from_image_to_deletion,
     lost::lost_machines_guests_run_elsewhere_and_never_twice,
     moves::guests_move_and_remember,
     refusals::what_cannot_be_is_refused_and_leaves_nothing,

@@ -11,11 +11,11 @@ use anyhow::{Result, ensure};
 use self::machine::{Machines, Part};
 pub(super) use self::{certificates::*, replacement::*};
 use super::Run;
-use crate::apart::Apart;
+use crate::isolated::Isolated;
 
 /// One `up` and two `--join` make three machines that all hold the data. Who must not join is told why, and has nothing of the cloud.
 pub(super) async fn machines_join_by_one_command(run: Run) -> Result<()> {
-    Apart::start(move || join_all(run.folder)).outcome().await
+    Isolated::start(move || join_all(run.folder)).outcome().await
 }
 
 async fn join_all(folder: PathBuf) -> Result<()> {
@@ -26,12 +26,12 @@ async fn join_all(folder: PathBuf) -> Result<()> {
 
     let third = &machines[2];
     third.is_refused(&[&token, "--name", "m3"], "the join token was used")?;
-    third.is_refused(&[&token[..60], "--name", "m3"], "it is no join token")?;
+    third.is_refused(&[&token[..60], "--name", "m3"], "it is not a join token")?;
     let token = machines[0].token(Part::Voter)?;
-    third.is_refused(&[&token, "--name", "m1"], "there is a machine \"m1\" already")?;
+    third.is_refused(&[&token, "--name", "m1"], "there is a node \"m1\" already")?;
     let taken = format!("{}:7001", third.address);
     let listener = third.namespace.visit(|| TcpListener::bind(&taken))?;
-    third.is_refused(&[&token, "--name", "m3"], &format!("{taken} is taken on this machine"))?;
+    third.is_refused(&[&token, "--name", "m3"], &format!("{taken} is in use on this node"))?;
     drop(listener);
 
     // Nobody who was refused has used the token.

@@ -44,7 +44,7 @@ const SESSION_S: i64 = 5;
 /// An end may be so late.
 const LATE_AT_MOST: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const FOLDER: &str = "sessions/";
 
 /// What happens to the leases.
@@ -310,7 +310,7 @@ async fn tells(writer: &Client, watch: &mut Watch, key: &'static str) -> Result<
             }
         }
     };
-    let seen = timeout(PATIENCE, seen).await.context("the watch is silent")??;
+    let seen = timeout(TIMEOUT, seen).await.context("the watch is silent")??;
     ensure!(seen == key, "the watch told of {seen:?} and not of {key}");
     Ok(())
 }

@@ -1,9 +1,10 @@
 //! A service's records move from ChainFire to FlareDB, and back, while it reads, writes and watches.
 
 mod balancing;
-mod breaks;
 mod closed;
+pub(crate) mod crash_point;
 mod dns;
+mod faults;
 mod instances;
 mod kills;
 mod networks;
@@ -13,7 +14,6 @@ mod pauses;
 mod refusals;
 mod service;
 mod speed;
-pub(crate) mod victim;
 
 use std::{
     path::{Path, PathBuf},
@@ -35,12 +35,12 @@ use tokio::{task::JoinSet, time::timeout};
 use self::service::Service;
 pub(super) use self::{
     balancing::load_balancers_move_from_chainfire_to_flaredb_under_load,
-    breaks::records_move_and_go_back_whatever_breaks,
     closed::{
         closed_move_ends_or_is_taken_back_whatever_chainfire_has_forgotten,
         move_that_fails_when_chainfire_is_closed_lets_the_service_go_on,
     },
     dns::flashdns_answers_and_is_edited_while_its_zones_move,
+    faults::records_move_and_go_back_whatever_breaks,
     instances::instances_move_from_chainfire_to_flaredb_under_load,
     kills::migrator_is_killed_at_every_step_and_another_one_goes_on,
     networks::networks_move_from_chainfire_to_flaredb_under_load,
@@ -53,7 +53,7 @@ use super::{Run, prefixes::NAMES, say};
 use crate::{
     cloud::{Cloud, Layout},
     etcd::{Etcd, free_ports},
-    wait::Patience,
+    wait::Timeout,
 };
 
 /// How long a phase may take to come.
@@ -208,7 +208,7 @@ async fn ended(migrator: &mut JoinSet<Result<Phase>>) -> Result<Phase> {
 }
 
 async fn until(looking: &Migration, wanted: Phase, migrator: &mut JoinSet<Result<Phase>>) -> Result<()> {
-    let patience = Patience::new("the next phase", PHASE_AT_MOST);
+    let patience = Timeout::new("the next phase", PHASE_AT_MOST);
     while looking.phase().await? != wanted {
         if let Some(ended) = migrator.try_join_next() {
             bail!("the migrator ended: {:?}", ended?);

@@ -14,8 +14,8 @@ mod old_kernel;
 mod projects;
 mod restarts;
 mod routers;
-pub(crate) mod site;
 mod tenants;
+pub(crate) mod testbed;
 mod virtual_machine;
 
 pub(super) use self::{

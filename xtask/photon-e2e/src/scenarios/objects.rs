@@ -1,17 +1,17 @@
 //! Object storage as its users have it: by an unchanged client of S3's, and with a server that dies.
 
 mod delta;
+mod generated;
 mod import;
 mod lists;
 mod machines;
-mod made;
 mod node;
 mod object_store;
 mod projects;
 mod quotas;
 mod races;
+mod reclamation;
 mod refusals;
-mod room;
 mod transfers;
 
 use std::{
@@ -35,12 +35,13 @@ pub(super) use self::{
     projects::projects_know_nothing_of_each_other,
     quotas::two_processes_use_up_one_quota_and_no_more,
     races::{of_64_writers_of_one_key_one_wins, of_64_writers_of_one_key_one_wins_a_thousand_times},
+    reclamation::{room_of_ten_times_2_gib_comes_back, room_of_what_was_replaced_comes_back},
     refusals::{silent_client_is_given_up_after_a_minute, what_cannot_be_done_is_refused_and_leaves_nothing},
-    room::{room_of_ten_times_2_gib_comes_back, room_of_what_was_replaced_comes_back},
     transfers::{
         many_uploads_and_downloads_take_little_memory, uploads_and_downloads_of_256_mib_take_little_memory,
     },
 };
+pub(super) use super::openstack::venv;
 use super::{
     Run, say,
     suites::{done, kept},
@@ -49,7 +50,7 @@ use crate::{
     cloud::{Backend, Cloud, Layout},
     process::Process,
     s3::{Asked, Key},
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 /// What pip installs.
@@ -148,15 +149,6 @@ async fn with_bucket(folder: &Path, bucket: &str, layout: Layout) -> Result<(Clo
     let key = Key::create(&cloud)?;
     key.ask(key.connect().await?, &Asked::new("PUT", bucket)).await?.must_be(200)?;
     Ok((cloud, key))
-}
-
-/// A virtual environment of Python's with these packages.
-pub(super) fn venv(packages: &[&str]) -> Result<PathBuf> {
-    let kept = kept(&packages.join("-").replace("==", "-"), |folder| {
-        done(folder, Command::new("python3").args(["-m", "venv", "venv"]))?;
-        done(folder, Command::new(folder.join("venv/bin/pip")).arg("install").args(packages)).map(drop)
-    })?;
-    Ok(kept.join("venv"))
 }
 
 /// Buckets, objects of all sizes, conditions, lists and deletions, with the records in LightningSTOR's own process.
@@ -261,7 +253,7 @@ fn lines(file: &Path) -> usize {
 /// Has a client that writes come to its end.
 async fn end(folder: &Path, client: &mut Process) -> Result<()> {
     fs::write(folder.join("enough"), "")?;
-    let patience = Patience::new("the client to end", END_AT_MOST);
+    let patience = Timeout::new("the client to end", END_AT_MOST);
     while client.ended()?.is_none() {
         patience.look_again().await.with_context(|| client.last_words())?;
     }

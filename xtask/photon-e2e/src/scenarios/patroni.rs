@@ -22,7 +22,7 @@ use crate::{
     etcd::{Etcd, free_ports},
     ports,
     process::{Process, output},
-    wait::Patience,
+    wait::Timeout,
 };
 
 const NAME: &str = "patroni-4.1.5";
@@ -142,7 +142,7 @@ impl Drop for Member {
 
 /// Waits until one leads, takes writes, and is followed by all others; returns its place.
 async fn leader(members: &[Member], count: usize) -> Result<usize> {
-    let patience = Patience::new("a primary whose copies follow it", ELECTED_AT_MOST);
+    let patience = Timeout::new("a primary whose copies follow it", ELECTED_AT_MOST);
     loop {
         let told = members.first().and_then(Member::cluster).unwrap_or_default();
         let known = told["members"].as_array().cloned().unwrap_or_default();

@@ -88,7 +88,7 @@ async fn life_of_a_record(store: &dyn MetadataStore, namespace: Namespace) -> Re
     ensure!(store.get(&key, deleted).await?.is_none(), "the deleted record is still there");
     let mut seen = Vec::new();
     while seen.last() != Some(&deleted) {
-        let next = timeout(WATCHED_AT_MOST, watch.next()).await.context("the watch fell silent")?;
+        let next = timeout(WATCHED_AT_MOST, watch.next()).await.context("the watch timed out")?;
         let revision = next.context("the watch ended")??;
         seen.extend((!revision.events.is_empty()).then_some(revision.version));
     }

@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::{Run, openstack::venv, say};
 use crate::{
-    apart::Apart,
     cloud::{Cloud, Layout},
+    isolated::Isolated,
     process::{Process, output},
     wait::wait_for,
 };
@@ -52,7 +52,7 @@ const ENDS_AT_MOST: Duration = Duration::from_secs(180);
 pub(super) async fn programs_use_the_control_apis_by_http(run: Run) -> Result<()> {
     let schemathesis = venv(&PACKAGES)?.join("bin/schemathesis");
     // Random load balancers listen anywhere.
-    Apart::start(move || play(run, schemathesis)).outcome().await
+    Isolated::start(move || play(run, schemathesis)).outcome().await
 }
 
 async fn play(run: Run, schemathesis: PathBuf) -> Result<()> {

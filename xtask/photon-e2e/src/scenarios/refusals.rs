@@ -58,7 +58,7 @@ async fn by_bare_calls(cloud: &Cloud) -> Result<()> {
     };
     let (operator, stranger) = (cloud.operator()?.token, Some(Token::generate()));
     for (what, token, request, code) in [
-        ("no token", None, put(NAMESPACE, 1), Code::Unauthenticated),
+        ("not a token", None, put(NAMESPACE, 1), Code::Unauthenticated),
         ("a wrong token", stranger, put(NAMESPACE, 1), Code::Unauthenticated),
         ("an unknown namespace", operator.clone(), put("nowhere", 1), Code::NotFound),
         ("an oversized value", operator, put(NAMESPACE, VALUE_BYTES_MAX + 1), Code::InvalidArgument),

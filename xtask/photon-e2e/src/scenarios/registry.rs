@@ -20,7 +20,7 @@ use crate::etcd::Etcd;
 const SERVICE: &str = "flaredb";
 const TTL: Duration = Duration::from_secs(3);
 /// Longer than any machine needs; a registry that works never takes so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A registered instance is found until its node is down or it is taken out, and comes back when its lease was lost.
 pub(super) async fn instances_are_found_for_as_long_as_they_may_be_called(run: Run) -> Result<()> {
@@ -90,7 +90,7 @@ async fn until(resolver: &Resolver, wanted: &[&str]) -> Result<()> {
         let ids = known.iter().flat_map(|known| known.instances.iter()).map(|instance| instance.id.as_str());
         known.is_some() && ids.eq(wanted.iter().copied())
     });
-    match tokio::time::timeout(PATIENCE, same).await {
+    match tokio::time::timeout(TIMEOUT, same).await {
         Ok(seen) => Ok(seen.map(drop)?),
         Err(_elapsed) => bail!("waited in vain for {wanted:?}; known is {:?}", resolver.latest()),
     }
@@ -100,7 +100,7 @@ async fn until(resolver: &Resolver, wanted: &[&str]) -> Result<()> {
 async fn until_heard(resolver: &Resolver) -> Result<()> {
     let mut known = resolver.subscribe();
     known.mark_unchanged();
-    Ok(tokio::time::timeout(PATIENCE, known.changed()).await.context("nothing is heard")??)
+    Ok(tokio::time::timeout(TIMEOUT, known.changed()).await.context("nothing is heard")??)
 }
 
 async fn put_verdict(client: &Client, node: &str) -> Result<()> {

@@ -21,9 +21,9 @@ use tokio::task::JoinSet;
 
 use super::{Run, say};
 use crate::{
+    bulk_load::BulkLoad,
     cloud::{Cloud, Layout, is_ready},
     etcd::{Etcd, Ports, free_ports},
-    filling::Filling,
     wait::wait_for,
 };
 
@@ -295,7 +295,7 @@ async fn kill_in_installations(run: Run, kills: u32) -> Result<()> {
         cloud.kill_9(node)?;
         let numbers = records..records + RECORDS;
         records = numbers.end;
-        Filling { namespace: FILLED, numbers, value_bytes: VALUE_BYTES, batch: 1 }.write(&client).await?;
+        BulkLoad { namespace: FILLED, numbers, value_bytes: VALUE_BYTES, batch: 1 }.write(&client).await?;
         cloud.start_node(node)?;
         while killed < kills && begins(&cloud, node, &installing).await? {
             tokio::time::sleep(Duration::from_millis(random.random_range(0..200))).await;

@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use super::{Run, say};
 use crate::{
     budget,
+    bulk_load::{BulkLoad, commit, key, put, value},
     cloud::{Cloud, Layout},
-    filling::{Filling, commit, key, put, value},
     process,
     wait::wait_for,
 };
@@ -161,7 +161,7 @@ async fn filled(
     let cloud = Cloud::start(&run.folder, layout).await?;
     cloud.create_namespace(NAMESPACE).await?;
     let client = cloud.rdb().await?;
-    Filling { namespace: NAMESPACE, numbers, value_bytes, batch }.write(&client).await?;
+    BulkLoad { namespace: NAMESPACE, numbers, value_bytes, batch }.write(&client).await?;
     Ok((cloud, client))
 }
 

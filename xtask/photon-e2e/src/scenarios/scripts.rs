@@ -6,16 +6,16 @@ use anyhow::Result;
 
 use super::{
     Run,
-    instances::leftovers::Abandoned,
-    networks::site::{keep_namespaces, keep_programs},
+    instances::leaks::ProcessCleanup,
+    networks::testbed::{keep_namespaces, keep_programs},
     suites::done,
 };
-use crate::{apart::Apart, cloud::binary, namespace::Namespace};
+use crate::{cloud::binary, isolated::Isolated, namespace::Namespace};
 
 /// Runs the script at this path below the scenarios, and reports the lines that it leaves in the file `notes`.
 pub(super) async fn script(run: Run, path: &'static str) -> Result<()> {
     let work = move || async move {
-        let _processes = Abandoned::new(vec![Namespace::here()?])?;
+        let _processes = ProcessCleanup::new(vec![Namespace::here()?])?;
         keep_programs()?;
         keep_namespaces()?;
         let script = format!("{}/src/scenarios/{path}", env!("CARGO_MANIFEST_DIR"));
@@ -25,5 +25,5 @@ pub(super) async fn script(run: Run, path: &'static str) -> Result<()> {
         }
         Ok(())
     };
-    Apart::start(work).outcome().await
+    Isolated::start(work).outcome().await
 }

@@ -18,10 +18,10 @@ use xtask::cache;
 
 use super::{Run, say};
 use crate::{
-    apart::Apart,
     etcd::{Etcd, Ports},
+    isolated::Isolated,
     process::{Process, where_it_is_from},
-    wait::Patience,
+    wait::Timeout,
 };
 
 /// Longest time of one suite.
@@ -50,7 +50,7 @@ async fn pass(
 ) -> Result<()> {
     let (aetcd, etcd_client) = (aetcd::Suite::prepare()?, etcd_client::Suite::prepare()?);
     let folder = run.folder;
-    let passed = Apart::start(move || async move {
+    let passed = Isolated::start(move || async move {
         let cluster = start(&folder).await?;
         cluster.leader().await?;
         Ok([aetcd.run(&folder).await?, etcd_client.run(&folder).await?])
@@ -96,7 +96,7 @@ pub(super) fn done(folder: &Path, command: &mut Command) -> Result<String> {
 /// Runs a suite to its end, however it ends, and returns what it printed.
 pub(super) async fn printed(program: &Path, arguments: &[&str], log: &Path) -> Result<String> {
     let mut process = Process::start(&program.display().to_string(), arguments, log)?;
-    let patience = Patience::new("the suite to end", SUITE_AT_MOST);
+    let patience = Timeout::new("the suite to end", SUITE_AT_MOST);
     while process.ended()?.is_none() {
         patience.look_again().await.with_context(|| process.last_words())?;
     }

@@ -9,7 +9,7 @@ use super::{Run, say};
 use crate::{
     budget,
     cloud::{Backend, Cloud, Layout},
-    dns::{Asker, Query, dig},
+    dns::{DnsClient, Query, dig},
     wait::wait_for,
 };
 
@@ -80,7 +80,7 @@ pub(super) async fn records_are_published_as_they_are_typed(run: Run) -> Result<
 }
 
 fn ttl_of_0_is_published_and_stays(cloud: &Cloud) -> Result<()> {
-    let mut asker = Asker::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
+    let mut asker = DnsClient::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
     let question = Query::new(&format!("brief.{ZONE}."), A);
     let typed: [(&[&str], u8); 2] = [
         (&["create", ZONE, "brief", "A", "192.0.2.3", "--ttl-s", "0"], 3),

@@ -13,11 +13,11 @@ use super::{
     Run,
     balancing::Member,
     installation::{crash_and_recover, resolves, shut_down, until_up},
-    instances::{guest::Files, leftovers::Abandoned},
-    networks::site::{keep_namespaces, keep_programs},
+    instances::{guest::Files, leaks::ProcessCleanup},
+    networks::testbed::{keep_namespaces, keep_programs},
     suites::done,
 };
-use crate::{apart::Apart, namespace::Namespace, process::Process, wait::wait_for};
+use crate::{isolated::Isolated, namespace::Namespace, process::Process, wait::wait_for};
 
 const SERVICES: [&str; 7] =
     ["flaredb", "chainfire", "flashdns", "lightningstor", "fiberlb", "prismnet", "plasmavmc"];
@@ -55,11 +55,11 @@ pub(super) async fn xtask_up_serves_all_seven_services_and_restarts_each_after_a
     run: Run,
 ) -> Result<()> {
     Files::make(run.folder.join("guest"))?.disk()?;
-    Apart::start(move || use_cloud(run.folder)).outcome().await
+    Isolated::start(move || use_cloud(run.folder)).outcome().await
 }
 
 async fn use_cloud(folder: PathBuf) -> Result<()> {
-    let _guests = Abandoned::new(vec![Namespace::here()?])?;
+    let _guests = ProcessCleanup::new(vec![Namespace::here()?])?;
     keep_programs()?;
     keep_namespaces()?;
     let up = start(&folder).await?;

@@ -163,7 +163,7 @@ async fn history(client: &RdbClient, until: u64) -> Result<BTreeMap<String, u64>
     let mut revisions = client.watch(NAMESPACE, b"", 1).await?;
     let mut seen = 0;
     while seen < until {
-        let next = timeout(WATCHED_AT_MOST, revisions.next()).await.context("the watch fell silent")?;
+        let next = timeout(WATCHED_AT_MOST, revisions.next()).await.context("the watch timed out")?;
         let revision = next.context("the watch ended")??;
         seen = revision.revision;
         for event in revision.events {

@@ -96,7 +96,7 @@ impl World {
             self.nodes[at].failed.insert(node, self.now);
             self.count_hint(usize::try_from(node.0).unwrap());
         }
-        if at == self.court.leader {
+        if at == self.detector.leader {
             self.hear(event);
         }
     }

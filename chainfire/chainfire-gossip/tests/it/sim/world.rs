@@ -11,7 +11,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
     act::Act,
-    court::{Court, HEARTBEAT},
+    detector::{FailureDetector, HEARTBEAT},
     net::{INBOX_MAX, Net},
     node::{Node, census, index},
     report::Report,
@@ -67,7 +67,7 @@ pub(crate) struct World {
     happenings: BTreeMap<u64, Happening>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) net: Net,
-    pub(crate) court: Court,
+    pub(crate) detector: FailureDetector,
     pub(crate) report: Report,
 }
 
@@ -82,7 +82,7 @@ impl World {
             happenings: BTreeMap::new(),
             nodes,
             net: Net::new(plan.loss_percent, rng),
-            court: Court::new(plan.nodes, census(plan.nodes)),
+            detector: FailureDetector::new(plan.nodes, census(plan.nodes)),
             report: Report { trace: 0xcbf2_9ce4_8422_2325, ..Report::default() },
             plan,
         };
@@ -139,7 +139,7 @@ impl World {
             Happening::Thaw(node) => self.thaw(node),
             Happening::Act(act) => self.act(act),
             Happening::Heartbeat => self.elect(),
-            Happening::Deliberate { term } if term == self.court.term => self.deliberate(),
+            Happening::Deliberate { term } if term == self.detector.term => self.deliberate(),
             Happening::Deliberate { .. } => {}
             Happening::Outcome { term, question, answered } => self.outcome(term, question, answered),
             Happening::Commit { term, node, verdict } => self.commit(term, node, verdict),

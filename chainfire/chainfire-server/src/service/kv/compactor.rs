@@ -4,7 +4,7 @@
 //! leads goes by its own notes: a revision that a follower noted was there at that time at the latest. The notes are in a file
 //! of the data folder, so a cluster whose nodes are started anew every day forgets what is a day old all the same.
 
-mod notes;
+mod timeline;
 
 use std::{
     fs, io,
@@ -16,7 +16,7 @@ use chainfire_proto::etcdserverpb::CompactionRequest;
 use chainfire_store::internal::{Caller, command::Request as Proposal};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
-use self::notes::Notes;
+use self::timeline::Timeline;
 use crate::{api::Api, config::Retention};
 
 /// Where the notes are, in the data folder.
@@ -54,7 +54,7 @@ async fn by_number(api: &Api, kept: u64) {
 async fn by_time(api: &Api, time: Duration) {
     let (file, began) = (api.disk.folder().join(FILE), Instant::now());
     let mut notes = fs::read_to_string(&file)
-        .map_or_else(|_none| Notes::default(), |text| Notes::read(&text, since_1970()));
+        .map_or_else(|_none| Timeline::default(), |text| Timeline::read(&text, since_1970()));
     let mut ticks = every(time.min(HOUR) / NOTES);
     loop {
         ticks.tick().await;

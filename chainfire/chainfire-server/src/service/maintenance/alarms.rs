@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// How long the leader may take to say whom it knows to be short of space.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
     /// The alarms that this node knows of.
@@ -41,7 +41,7 @@ impl Api {
         let leader = if self.from == From::Clients { self.leader() } else { Ok(None) };
         let Ok(Some(leader)) = leader else { return Vec::new() };
         let all = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-        let asked = timeout(PATIENCE, async { MaintenanceClient::new(leader).alarm(all).await }).await;
+        let asked = timeout(TIMEOUT, async { MaintenanceClient::new(leader).alarm(all).await }).await;
         match asked {
             Ok(Ok(answer)) => answer.into_inner().alarms,
             _ => Vec::new(),

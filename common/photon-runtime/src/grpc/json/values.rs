@@ -80,7 +80,7 @@ impl Values {
         let mut rest = Bytes::from(mem::take(&mut self.read));
         loop {
             if !rest.trim_ascii().is_empty() {
-                return Err(Status::invalid_argument("there is something behind the JSON object"));
+                return Err(Status::invalid_argument("trailing data after the JSON object"));
             }
             match self.more().await? {
                 Some(more) => rest = more,

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_bgp::{End, Handover, Session, Speaker};
+use fiberlb_bgp::{Handover, Session, SessionEnd, Speaker};
 use photon_runtime::Secret;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::{
@@ -23,10 +23,10 @@ use tokio::{
 };
 
 use super::{
+    connections::{Connections, shut},
     hops::next_hops,
-    lines::{Lines, shut},
     md5,
-    standing::Standing,
+    status::SessionStatus,
 };
 
 /// How long a router may take until there is a connection.
@@ -60,8 +60,8 @@ pub(super) struct Pair {
 #[derive(Debug)]
 pub(super) struct Neighbor {
     pair: Pair,
-    lines: Lines,
-    standing: Standing,
+    lines: Connections,
+    standing: SessionStatus,
     talk: Option<Talk>,
     /// Sessions in a row that have failed.
     failures: usize,
@@ -81,7 +81,7 @@ struct Talk {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     /// One side has ended it, and said why.
-    Ended(End),
+    Ended(SessionEnd),
     /// The router has closed the connection without a word.
     Closed,
     /// There is no connection, for this reason.
@@ -89,7 +89,7 @@ pub(super) enum Failure {
 }
 
 impl Neighbor {
-    pub(super) fn new(pair: Pair, lines: Lines, standing: Standing) -> Self {
+    pub(super) fn new(pair: Pair, lines: Connections, standing: SessionStatus) -> Self {
         Self { pair, lines, standing, talk: None, failures: 0 }
     }
 

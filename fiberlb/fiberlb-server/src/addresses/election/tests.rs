@@ -58,7 +58,8 @@ impl World {
 
     fn tick(&mut self) {
         self.now += TICK;
-        let beats: Vec<Option<Beat>> = (0..self.machines.len()).map(|number| self.beat(number)).collect();
+        let beats: Vec<Option<Heartbeat>> =
+            (0..self.machines.len()).map(|number| self.beat(number)).collect();
         for (from, beat) in beats.iter().enumerate() {
             let Some(beat) = beat else { continue };
             for to in 0..self.machines.len() {
@@ -75,10 +76,10 @@ impl World {
     }
 
     /// Every second tick, as the machines do.
-    fn beat(&self, number: usize) -> Option<Beat> {
+    fn beat(&self, number: usize) -> Option<Heartbeat> {
         let is_due = (self.now.as_millis() / TICK.as_millis()).is_multiple_of(2);
         let election = self.machines[number].as_ref().filter(|_| is_due)?;
-        Some(Beat { held: election.held(), ..Beat::new("photon", &number.to_string()) })
+        Some(Heartbeat { held: election.held(), ..Heartbeat::new("photon", &number.to_string()) })
     }
 
     fn settle_leases(&mut self) {

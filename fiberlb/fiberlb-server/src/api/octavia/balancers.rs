@@ -12,11 +12,11 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    shown,
-    site::created,
-    standing::Standing,
-    visit::{Answer, Visit},
-    wanted,
+    lookup::created,
+    request::{Answer, RequestContext},
+    specs,
+    status::ResourceStatus,
+    views,
 };
 use crate::{
     api::Place,
@@ -26,22 +26,22 @@ use crate::{
 
 const KIND: &str = "loadbalancer";
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
     let (_, pools) = octavia.api.editor.address_pools().await?;
-    let shown = |standing: Standing<'_>| vec![shown::balancer(standing, &pools)];
+    let shown = |standing: ResourceStatus<'_>| vec![views::balancer(standing, &pools)];
     octavia.listed(&visit, "loadbalancers", shown).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
     let named = fields.said("project_id")?.or(fields.said("tenant_id")?).unwrap_or_default();
     let project = octavia.home(&visit, &caller, &named).await?;
-    let spec = octavia.placed(wanted::balancer(fields)?).await?;
+    let spec = octavia.placed(specs::balancer(fields)?).await?;
     let change = CreateBalancer { spec: &spec };
     let ((id, founded), version) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
     let place = Place { project, id };
@@ -52,7 +52,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
     octavia.balancer(&visit, &place).await
@@ -61,12 +61,12 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let place = octavia.find(&visit, &caller, Kind::Balancer, &id).await?;
-    let spec = wanted::balancer(Fields::read(KIND, &body)?)?;
+    let spec = specs::balancer(Fields::read(KIND, &body)?)?;
     let change = UpdateBalancer { id: place.id, spec: &spec, expected: Version::ABSENT };
     octavia.api.editor.edit(&place.project, &caller.author(), &change).await?;
     octavia.balancer(&visit, &place).await
@@ -75,7 +75,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let Place { project, id } = octavia.find(&visit, &caller, Kind::Balancer, &id).await?;
@@ -94,18 +94,18 @@ pub(super) async fn delete(
 pub(super) async fn status(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
     let site = octavia.site(&place.project, place.id).await?;
-    Ok(Answer(StatusCode::OK, shown::statuses(site.standing())))
+    Ok(Answer(StatusCode::OK, views::statuses(site.standing())))
 }
 
 /// `/failover`: machines take over from each other by themselves, so there is nothing to do.
 pub(super) async fn fail_over(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Admin)?, Kind::Balancer, &id).await?;
     octavia.site(&place.project, place.id).await?;

@@ -13,11 +13,11 @@ use uuid::Uuid;
 
 use super::{
     Octavia,
+    enums::undone,
     fault::Fault,
     fields::Fields,
+    request::{Answer, RequestContext},
     secrets::{common, page, reference, referred},
-    visit::{Answer, Visit},
-    words::undone,
 };
 use crate::{
     editor::{JoinSecrets, Stored},
@@ -39,7 +39,7 @@ fn shown(stored: &Stored<CertificateRecord>, address: &str) -> Value {
     container
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
     let certificates = octavia.certificates(&visit).await?;
     let containers = certificates.iter().filter(|stored| !stored.record.parts.is_empty());
     let containers = containers.map(|stored| shown(stored, &visit.address)).collect();
@@ -48,7 +48,7 @@ pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
@@ -75,7 +75,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let stored = octavia.certificate(&visit, &id).await?;
     Ok(Answer(StatusCode::OK, shown(&stored, &visit.address)))

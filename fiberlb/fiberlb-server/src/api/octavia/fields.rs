@@ -4,7 +4,7 @@ use fiberlb_proto::v1::{Note, Notes, Tags};
 use photon_projects::openstack::{self, Dialect};
 use serde_json::Value;
 
-use super::{fault::Fault, words};
+use super::{enums, fault::Fault};
 
 /// The fields of an object in a request.
 pub(super) type Fields = openstack::Fields<Fault>;
@@ -21,7 +21,7 @@ impl Dialect for Fault {
     }
 
     fn unread(kind: &str, field: &str, value: &Value) -> Result<(), Self> {
-        words::refuse(kind, field, value)
+        enums::refuse(kind, field, value)
     }
 
     fn notes(tags: Option<Vec<String>>, others: Vec<(String, String)>) -> Notes {

@@ -17,11 +17,11 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    shown,
-    site::created,
-    standing::Standing,
-    visit::{Answer, Visit},
-    wanted,
+    lookup::created,
+    request::{Answer, RequestContext},
+    specs,
+    status::ResourceStatus,
+    views,
 };
 use crate::{
     api::Place,
@@ -60,24 +60,24 @@ pub(super) fn ensure_family(cidrs: &[String], address: Option<IpAddr>) -> Result
     }
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
-    let shown = |standing: Standing<'_>| -> Vec<Value> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
+    let shown = |standing: ResourceStatus<'_>| -> Vec<Value> {
         let listeners = standing.tree.listeners.iter();
-        listeners.map(|listener| shown::listener(standing, listener, &visit.address)).collect()
+        listeners.map(|listener| views::listener(standing, listener, &visit.address)).collect()
     };
     octavia.listed(&visit, "listeners", shown).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
     let balancer = fields.needed("loadbalancer_id")?;
     let Place { project, id: balancer } = octavia.find(&visit, &caller, Kind::Balancer, &balancer).await?;
-    let spec = wanted::listener(&mut fields, true)?;
+    let spec = specs::listener(&mut fields, true)?;
     fields.end()?;
     octavia.ensure_let_in(&spec, &project, balancer).await?;
     let pool = octavia.api.pool(&project, spec.default_pool.as_deref()).await?;
@@ -91,7 +91,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Listener, &id).await?;
     octavia.listener(&visit, &place).await
@@ -100,13 +100,13 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let place = octavia.find(&visit, &caller, Kind::Listener, &id).await?;
     let mut fields = Fields::read(KIND, &body)?;
-    let spec = wanted::listener(&mut fields, false)?;
+    let spec = specs::listener(&mut fields, false)?;
     fields.end()?;
     if spec.allowed_cidrs.is_some() {
         let (project, id) = (&place.project, place.id);
@@ -122,7 +122,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let Place { project, id } = octavia.find(&visit, &caller, Kind::Listener, &id).await?;

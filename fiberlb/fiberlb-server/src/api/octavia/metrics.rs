@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, iter::once};
 
 use uuid::Uuid;
 
-use super::standing::{Seated, Standing};
+use super::status::{ResourceStatus, ScopedStatuses};
 use crate::{
     editor::Stored,
     metadata::records::ListenerRecord,
@@ -72,7 +72,7 @@ impl Page {
 
 /// The metrics of a load balancer of whose listeners this has passed.
 pub(crate) fn text(tree: &Tree, machines: &MachineRecords, passed: &BTreeMap<Uuid, Sums>) -> String {
-    let (standing, mut page) = (Standing::new(tree, machines), Page::default());
+    let (standing, mut page) = (ResourceStatus::new(tree, machines), Page::default());
     let all = passed.values().copied().fold(Sums::default(), Sums::plus);
     for (family, value) in OF_BALANCER {
         page.add(family, once((String::new(), value(&all))));
@@ -82,7 +82,7 @@ pub(crate) fn text(tree: &Tree, machines: &MachineRecords, passed: &BTreeMap<Uui
     page.0
 }
 
-fn add_listeners(page: &mut Page, standing: Standing<'_>, passed: &BTreeMap<Uuid, Sums>) {
+fn add_listeners(page: &mut Page, standing: ResourceStatus<'_>, passed: &BTreeMap<Uuid, Sums>) {
     let of = |listener: &Stored<ListenerRecord>| {
         (format!("listener=\"{}\"", listener.id), passed.get(&listener.id).copied().unwrap_or_default())
     };
@@ -111,10 +111,10 @@ fn add_listeners(page: &mut Page, standing: Standing<'_>, passed: &BTreeMap<Uuid
     page.add(HTTP_RESPONSES, answers);
 }
 
-fn add_pools(page: &mut Page, standing: Standing<'_>) {
+fn add_pools(page: &mut Page, standing: ResourceStatus<'_>) {
     let pools = &standing.tree.pools;
     let label = |branch: &Branch| format!("{{pool=\"{}\"}}", branch.pool.id);
-    let is_up = |branch: &Branch, seated: &Seated| of_member(standing, branch, seated) == 1;
+    let is_up = |branch: &Branch, seated: &ScopedStatuses| of_member(standing, branch, seated) == 1;
     page.add(
         POOL_STATUS,
         pools.iter().map(|branch| {
@@ -131,7 +131,7 @@ fn add_pools(page: &mut Page, standing: Standing<'_>) {
     }
     let members =
         || pools.iter().flat_map(|branch| branch.members.iter().map(move |seated| (branch, seated)));
-    let labels = |branch: &Branch, (_, _, member): &Seated| {
+    let labels = |branch: &Branch, (_, _, member): &ScopedStatuses| {
         format!("{{pool=\"{}\",member=\"{}\"}}", branch.pool.id, member.id)
     };
     let statuses =
@@ -142,7 +142,7 @@ fn add_pools(page: &mut Page, standing: Standing<'_>) {
 }
 
 /// The number of a member's status.
-fn of_member(standing: Standing<'_>, branch: &Branch, seated: &Seated) -> u64 {
+fn of_member(standing: ResourceStatus<'_>, branch: &Branch, seated: &ScopedStatuses) -> u64 {
     match standing.member(branch, seated).operating {
         "ERROR" => 0,
         "ONLINE" | "NO_MONITOR" => 1,

@@ -14,11 +14,12 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    lists, shown,
-    site::created,
-    standing::Standing,
-    visit::{Answer, Visit},
-    wanted,
+    lists,
+    lookup::created,
+    request::{Answer, RequestContext},
+    specs,
+    status::ResourceStatus,
+    views,
 };
 use crate::{
     api::{Caller, Place},
@@ -30,18 +31,18 @@ const KIND: &str = "healthmonitor";
 
 impl Octavia {
     /// The pool of a monitor, and the pool's version.
-    async fn monitored(&self, visit: &Visit, id: &str) -> Result<(Place, Version), Fault> {
+    async fn monitored(&self, visit: &RequestContext, id: &str) -> Result<(Place, Version), Fault> {
         let (trees, _) = self.sites(visit).await?;
         let mut branches = trees.into_iter().flat_map(|tree| tree.pools);
         let found =
-            branches.find(|branch| shown::monitor_id(branch).is_some_and(|own| own.to_string() == id));
+            branches.find(|branch| views::monitor_id(branch).is_some_and(|own| own.to_string() == id));
         let pool = found.ok_or_else(|| Fault::missing("Health Monitor", id))?.pool;
         Ok((Place { project: pool.project, id: pool.id }, pool.version))
     }
 
-    async fn monitor(&self, visit: &Visit, pool: &Place) -> Result<Answer, Fault> {
+    async fn monitor(&self, visit: &RequestContext, pool: &Place) -> Result<Answer, Fault> {
         let site = self.around(pool).await?;
-        let shown = shown::monitor(site.standing(), site.branch(pool.id)?);
+        let shown = views::monitor(site.standing(), site.branch(pool.id)?);
         let shown = shown.ok_or_else(|| Fault::missing("Health Monitor of pool", &pool.id.to_string()))?;
         Ok(lists::one(KIND, shown, &visit.query))
     }
@@ -60,23 +61,23 @@ impl Octavia {
     }
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
-    let shown = |standing: Standing<'_>| -> Vec<Value> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
+    let shown = |standing: ResourceStatus<'_>| -> Vec<Value> {
         let pools = standing.tree.pools.iter();
-        pools.filter_map(|branch| shown::monitor(standing, branch)).collect()
+        pools.filter_map(|branch| views::monitor(standing, branch)).collect()
     };
     octavia.listed(&visit, "healthmonitors", shown).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
     let pool = octavia.find(&visit, &caller, Kind::Pool, &fields.needed("pool_id")?).await?;
-    let spec = wanted::monitor(&mut fields, true)?;
+    let spec = specs::monitor(&mut fields, true)?;
     fields.end()?;
     let found = octavia.api.editor.object::<PoolRecord>(Kind::Pool, &pool.project, pool.id).await?;
     if found.record.monitor.is_some() {
@@ -90,7 +91,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let (pool, _) = octavia.monitored(&visit, &id).await?;
     octavia.monitor(&visit, &pool).await
@@ -99,13 +100,13 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let (pool, version) = octavia.monitored(&visit, &id).await?;
     let mut fields = Fields::read(KIND, &body)?;
-    let spec = wanted::monitor(&mut fields, false)?;
+    let spec = specs::monitor(&mut fields, false)?;
     fields.end()?;
     octavia.set_monitor(&caller, (&pool, version), spec).await?;
     octavia.monitor(&visit, &pool).await
@@ -114,7 +115,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let (pool, version) = octavia.monitored(&visit, &id).await?;

@@ -23,8 +23,8 @@ use super::{
     fault::Fault,
     listeners::ensure_family,
     lists,
-    visit::{Answer, Visit},
-    wanted::{EVERYWHERE, note},
+    request::{Answer, RequestContext},
+    specs::{EVERYWHERE, note},
 };
 use crate::metadata::addresses::{AddressPool, AddressPools};
 
@@ -155,7 +155,7 @@ impl Octavia {
 async fn list(
     State(octavia): State<Octavia>,
     Path(kind): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     visit.caller(Action::Read)?;
     lists::list(&kind, octavia.networking(&kind).await?, &visit.url, &visit.query)
@@ -164,7 +164,7 @@ async fn list(
 async fn show(
     State(octavia): State<Octavia>,
     Path((kind, id)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     visit.caller(Action::Read)?;
     let found = octavia.networking(&kind).await?.into_iter().find(|item| item["id"] == id.as_str());

@@ -15,11 +15,12 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    lists, shown,
-    site::{Site, created},
-    standing::Standing,
-    visit::{Answer, Visit},
-    wanted,
+    lists,
+    lookup::{Lookup, created},
+    request::{Answer, RequestContext},
+    specs,
+    status::ResourceStatus,
+    views,
 };
 use crate::{
     api::{Place, policies::shown as policy_of},
@@ -32,7 +33,7 @@ const KIND: &str = "l7policy";
 /// A policy, and where it is.
 #[derive(Debug)]
 pub(super) struct Found {
-    pub(super) site: Site,
+    pub(super) site: Lookup,
     pub(super) listener: Stored<ListenerRecord>,
     pub(super) policy: Policy,
 }
@@ -48,7 +49,7 @@ fn policies(listener: &Stored<ListenerRecord>) -> impl Iterator<Item = Policy> {
 
 impl Octavia {
     /// Where the listener of a policy is.
-    pub(super) async fn redirecting(&self, visit: &Visit, id: &str) -> Result<Place, Fault> {
+    pub(super) async fn redirecting(&self, visit: &RequestContext, id: &str) -> Result<Place, Fault> {
         let (trees, _) = self.sites(visit).await?;
         let id = id.parse::<Uuid>().map_err(|_malformed| Fault::missing("L7Policy", id))?;
         let has_it = |listener: &Stored<ListenerRecord>| {
@@ -69,31 +70,36 @@ impl Octavia {
         Ok(Found { site, listener, policy })
     }
 
-    async fn shown_policy(&self, visit: &Visit, listener: &Place, id: &str) -> Result<Answer, Fault> {
+    async fn shown_policy(
+        &self,
+        visit: &RequestContext,
+        listener: &Place,
+        id: &str,
+    ) -> Result<Answer, Fault> {
         let Found { site, listener, policy } = self.policy(listener, id).await?;
-        Ok(lists::one(KIND, shown::policy(site.standing(), &listener, &policy), &visit.query))
+        Ok(lists::one(KIND, views::policy(site.standing(), &listener, &policy), &visit.query))
     }
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
-    let shown = |standing: Standing<'_>| -> Vec<Value> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
+    let shown = |standing: ResourceStatus<'_>| -> Vec<Value> {
         let listeners = standing.tree.listeners.iter();
         let policies =
             listeners.flat_map(|listener| policies(listener).map(move |policy| (listener, policy)));
-        policies.map(|(listener, policy)| shown::policy(standing, listener, &policy)).collect()
+        policies.map(|(listener, policy)| views::policy(standing, listener, &policy)).collect()
     };
     octavia.listed(&visit, "l7policies", shown).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
     let listener = octavia.find(&visit, &caller, Kind::Listener, &fields.needed("listener_id")?).await?;
-    let spec = wanted::policy(fields, true)?;
+    let spec = specs::policy(fields, true)?;
     let change = CreatePolicy { listener: listener.id, spec: &spec };
     let ((_, made), _) = octavia.api.editor.edit(&listener.project, &caller.author(), &change).await?;
     octavia.shown_policy(&visit, &listener, &made.id.to_string()).await.map(created)
@@ -102,7 +108,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let listener = octavia.redirecting(&visit, &id).await?;
     octavia.shown_policy(&visit, &listener, &id).await
@@ -111,12 +117,12 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let listener = octavia.redirecting(&visit, &id).await?;
-    let spec = wanted::policy(Fields::read(KIND, &body)?, false)?;
+    let spec = specs::policy(Fields::read(KIND, &body)?, false)?;
     let change = UpdatePolicy { listener: listener.id, policy: &id, spec: &spec, expected: Version::ABSENT };
     octavia.api.editor.edit(&listener.project, &caller.author(), &change).await?;
     octavia.shown_policy(&visit, &listener, &id).await
@@ -125,7 +131,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let listener = octavia.redirecting(&visit, &id).await?;

@@ -13,11 +13,11 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    shown,
-    site::created,
-    standing::Standing,
-    visit::{Answer, Visit},
-    wanted,
+    lookup::created,
+    request::{Answer, RequestContext},
+    specs,
+    status::ResourceStatus,
+    views,
 };
 use crate::{
     api::Place,
@@ -29,10 +29,10 @@ const KIND: &str = "pool";
 /// Times that a pool is taken away from listeners before it is given up: somebody gives it to new ones all the time.
 const DETACHED_MAX: u32 = 10;
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
-    let shown = |standing: Standing<'_>| -> Vec<Value> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
+    let shown = |standing: ResourceStatus<'_>| -> Vec<Value> {
         let pools = standing.tree.pools.iter();
-        pools.map(|branch| shown::pool(standing, branch, &visit.address)).collect()
+        pools.map(|branch| views::pool(standing, branch, &visit.address)).collect()
     };
     octavia.listed(&visit, "pools", shown).await
 }
@@ -40,13 +40,13 @@ pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result
 /// For a load balancer, or for one of its listeners, which then sends its requests there.
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
     let (listener, balancer) = (fields.said("listener_id")?, fields.said("loadbalancer_id")?);
-    let spec = wanted::pool(&mut fields, true)?;
+    let spec = specs::pool(&mut fields, true)?;
     fields.end()?;
     let (editor, author) = (&octavia.api.editor, caller.author());
     let (project, id) = if let Some(listener) = listener {
@@ -68,7 +68,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Pool, &id).await?;
     octavia.pool(&visit, &place).await
@@ -77,13 +77,13 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let place = octavia.find(&visit, &caller, Kind::Pool, &id).await?;
     let mut fields = Fields::read(KIND, &body)?;
-    let spec = wanted::pool(&mut fields, false)?;
+    let spec = specs::pool(&mut fields, false)?;
     fields.end()?;
     let change = UpdatePool { id: place.id, spec: &spec, expected: Version::ABSENT };
     octavia.api.editor.edit(&place.project, &caller.author(), &change).await?;
@@ -94,7 +94,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let Place { project, id } = octavia.find(&visit, &caller, Kind::Pool, &id).await?;

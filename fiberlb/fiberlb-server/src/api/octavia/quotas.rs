@@ -14,9 +14,9 @@ use super::{
     Octavia,
     fault::Fault,
     fields::Fields,
-    visit::{Answer, Visit},
+    request::{Answer, RequestContext},
 };
-use crate::{holdings::Held, metadata::keys::Kind};
+use crate::{metadata::keys::Kind, quota::QuotaUsage};
 
 const KIND: &str = "quota";
 
@@ -41,24 +41,24 @@ fn of_project(project: &Project) -> Value {
 }
 
 fn usual(kind: Kind) -> u64 {
-    Held::default().of(kind).1
+    QuotaUsage::default().of(kind).1
 }
 
 impl Octavia {
-    async fn quota(&self, visit: &Visit, project: &str) -> Result<Value, Fault> {
+    async fn quota(&self, visit: &RequestContext, project: &str) -> Result<Value, Fault> {
         let project = self.home(visit, &visit.caller(Action::Read)?, project).await?;
         let found = self.api.get_project(visit.request(GetProjectRequest { project })).await?;
         Ok(of_project(found.get_ref()))
     }
 
-    async fn limit(&self, visit: &Visit, limits: LimitProjectRequest) -> Result<Value, Fault> {
+    async fn limit(&self, visit: &RequestContext, limits: LimitProjectRequest) -> Result<Value, Fault> {
         let limited = self.api.limit_project(visit.request(limits)).await?;
         Ok(of_project(limited.get_ref()))
     }
 }
 
 /// That of the project that one has logged in to.
-pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
     let named = visit.query.get("project_id").unwrap_or_default();
     let quota = octavia.quota(&visit, named).await?;
     Ok(Answer(StatusCode::OK, json!({ "quotas": [quota], "quotas_links": [] })))
@@ -67,13 +67,13 @@ pub(super) async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let quota = octavia.quota(&visit, &project).await?;
     Ok(Answer(StatusCode::OK, json!({ KIND: quota })))
 }
 
-pub(super) async fn defaults(visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn defaults(visit: RequestContext) -> Result<Answer, Fault> {
     visit.caller(Action::Read)?;
     let [balancers, listeners, pools, members] =
         [Kind::Balancer, Kind::Listener, Kind::Pool, Kind::Member].map(usual);
@@ -84,7 +84,7 @@ pub(super) async fn defaults(visit: Visit) -> Result<Answer, Fault> {
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let mut fields = Fields::read(KIND, &body)?;
@@ -105,7 +105,7 @@ pub(super) async fn update(
 pub(super) async fn reset(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let mut limits = LimitProjectRequest { project, ..LimitProjectRequest::default() };
     limits.load_balancers_max = Some(usual(Kind::Balancer));

@@ -15,11 +15,10 @@ use super::{
     fault::Fault,
     fields::Fields,
     lists,
+    lookup::created,
     policies::Found,
-    shown,
-    site::created,
-    visit::{Answer, Visit},
-    wanted,
+    request::{Answer, RequestContext},
+    specs, views,
 };
 use crate::editor::{EditError, UpdatePolicy};
 
@@ -31,17 +30,17 @@ fn find(rules: &[PolicyRule], id: &str) -> Result<usize, Fault> {
     rules.iter().position(|rule| rule.id == id).ok_or_else(|| Fault::missing("L7Rule", id))
 }
 
-fn one(found: &Found, index: usize, visit: &Visit) -> Result<Answer, Fault> {
+fn one(found: &Found, index: usize, visit: &RequestContext) -> Result<Answer, Fault> {
     let Found { site, listener, policy } = found;
     let rule = policy.rules.get(index).ok_or_else(|| Fault::missing("L7Rule of policy", &policy.id))?;
-    Ok(lists::one(KIND, shown::rule(site.standing(), listener, policy, rule), &visit.query))
+    Ok(lists::one(KIND, views::rule(site.standing(), listener, policy, rule), &visit.query))
 }
 
 impl Octavia {
     /// Changes the rules of a policy; returns it with what `change` has returned.
     async fn change_rules<T>(
         &self,
-        visit: &Visit,
+        visit: &RequestContext,
         policy: &str,
         change: impl Fn(&mut Vec<PolicyRule>) -> Result<T, Fault>,
     ) -> Result<(Found, T), Fault> {
@@ -68,22 +67,22 @@ impl Octavia {
 pub(super) async fn list(
     State(octavia): State<Octavia>,
     Path(policy): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let listener = octavia.redirecting(&visit, &policy).await?;
     let Found { site, listener, policy } = octavia.policy(&listener, &policy).await?;
-    let shown = policy.rules.iter().map(|rule| shown::rule(site.standing(), &listener, &policy, rule));
+    let shown = policy.rules.iter().map(|rule| views::rule(site.standing(), &listener, &policy, rule));
     lists::list("rules", shown.collect(), &visit.url, &visit.query)
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
     Path(policy): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let add = |rules: &mut Vec<PolicyRule>| {
-        rules.push(wanted::rule(Fields::read(KIND, &body)?, None)?);
+        rules.push(specs::rule(Fields::read(KIND, &body)?, None)?);
         Ok::<_, Fault>(rules.len() - 1)
     };
     let (found, index) = octavia.change_rules(&visit, &policy, add).await?;
@@ -93,7 +92,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path((policy, id)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let listener = octavia.redirecting(&visit, &policy).await?;
     let found = octavia.policy(&listener, &policy).await?;
@@ -104,12 +103,12 @@ pub(super) async fn show(
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path((policy, id)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let replace = |rules: &mut Vec<PolicyRule>| {
         let index = find(rules, &id)?;
-        rules[index] = wanted::rule(Fields::read(KIND, &body)?, Some(rules[index].clone()))?;
+        rules[index] = specs::rule(Fields::read(KIND, &body)?, Some(rules[index].clone()))?;
         Ok::<_, Fault>(index)
     };
     let (found, index) = octavia.change_rules(&visit, &policy, replace).await?;
@@ -119,7 +118,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path((policy, id)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let remove = |rules: &mut Vec<PolicyRule>| {
         let index = find(rules, &id)?;

@@ -23,10 +23,10 @@ use zeroize::Zeroizing;
 
 use super::{
     Octavia, containers,
+    enums::undone,
     fault::Fault,
     fields::Fields,
-    visit::{Answer, Visit},
-    words::undone,
+    request::{Answer, RequestContext},
 };
 use crate::{
     api::Place,
@@ -89,14 +89,17 @@ pub(super) fn referred(field: &str, reference: &str) -> Result<Uuid, Fault> {
 
 impl Octavia {
     /// The certificates of the project of the login.
-    pub(super) async fn certificates(&self, visit: &Visit) -> Result<Vec<Stored<CertificateRecord>>, Fault> {
+    pub(super) async fn certificates(
+        &self,
+        visit: &RequestContext,
+    ) -> Result<Vec<Stored<CertificateRecord>>, Fault> {
         let project = self.home(visit, &visit.caller(Action::Read)?, "").await?;
         Ok(self.api.editor.objects(Kind::Certificate, &project).await?)
     }
 
     pub(super) async fn certificate(
         &self,
-        visit: &Visit,
+        visit: &RequestContext,
         id: &str,
     ) -> Result<Stored<CertificateRecord>, Fault> {
         let Place { project, id } =
@@ -136,7 +139,7 @@ fn shown(stored: &Stored<CertificateRecord>, address: &str) -> Value {
 }
 
 /// A page of a list, as Barbican counts them.
-pub(super) fn page(name: &str, items: Vec<Value>, visit: &Visit) -> Answer {
+pub(super) fn page(name: &str, items: Vec<Value>, visit: &RequestContext) -> Answer {
     let number = |name: &str| visit.query.get(name).and_then(|text| text.parse::<usize>().ok());
     let (offset, limit) = (number("offset").unwrap_or(0), number("limit").unwrap_or(PAGE).min(PAGE_MAX));
     let is_wanted = |item: &Value| visit.query.get("name").is_none_or(|name| item["name"] == name);
@@ -154,14 +157,14 @@ pub(super) fn page(name: &str, items: Vec<Value>, visit: &Visit) -> Answer {
     Answer(StatusCode::OK, document.into())
 }
 
-async fn list(State(octavia): State<Octavia>, visit: Visit) -> Result<Answer, Fault> {
+async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
     let certificates = octavia.certificates(&visit).await?;
     let secrets = certificates.iter().filter(|stored| stored.record.parts.is_empty());
     let secrets = secrets.map(|stored| shown(stored, &visit.address)).collect();
     Ok(page("secrets", secrets, &visit))
 }
 
-async fn create(State(octavia): State<Octavia>, visit: Visit, body: Bytes) -> Result<Answer, Fault> {
+async fn create(State(octavia): State<Octavia>, visit: RequestContext, body: Bytes) -> Result<Answer, Fault> {
     let caller = visit.caller(Action::Write)?;
     let project = octavia.home(&visit, &caller, "").await?;
     let (name, file) = wanted(&body)?;
@@ -189,7 +192,11 @@ fn wanted(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
     Ok((fields.text("name")?.unwrap_or_default(), file))
 }
 
-async fn show(State(octavia): State<Octavia>, Path(id): Path<String>, visit: Visit) -> Result<Answer, Fault> {
+async fn show(
+    State(octavia): State<Octavia>,
+    Path(id): Path<String>,
+    visit: RequestContext,
+) -> Result<Answer, Fault> {
     let stored = octavia.certificate(&visit, &id).await?;
     Ok(Answer(StatusCode::OK, shown(&stored, &visit.address)))
 }
@@ -198,7 +205,7 @@ async fn show(State(octavia): State<Octavia>, Path(id): Path<String>, visit: Vis
 async fn payload(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Response, Fault> {
     let CertificateRecord { chain, sealed_key, crl, .. } = octavia.certificate(&visit, &id).await?.record;
     if !sealed_key.is_empty() {
@@ -212,7 +219,7 @@ async fn payload(
 async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let caller = visit.caller(Action::Write)?;
     let Place { project, id } = octavia.find(&visit, &caller, Kind::Certificate, &id).await?;

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{
     Octavia,
     fault::Fault,
-    visit::{Answer, Visit},
+    request::{Answer, RequestContext},
 };
 use crate::{
     metadata::{keys::Kind, records::ListenerRecord},
@@ -23,7 +23,7 @@ use crate::{
 pub(super) async fn balancer(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
     let site = octavia.site(&place.project, place.id).await?;
@@ -34,7 +34,7 @@ pub(super) async fn balancer(
 pub(super) async fn listener(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Listener, &id).await?;
     octavia.api.editor.object::<ListenerRecord>(Kind::Listener, &place.project, place.id).await?;

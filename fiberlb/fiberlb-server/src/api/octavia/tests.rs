@@ -30,7 +30,7 @@ use crate::{
     metadata::{FlareDbMetadataStore, NAMESPACE},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Octavia's API over stores of its own, without a machine that balances load.
 struct Site {
@@ -49,7 +49,7 @@ impl Site {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let open = async |name: &str, namespace| {
-            let store = EmbeddedStore::open(&folder.path().join(name), namespace, PATIENCE).await;
+            let store = EmbeddedStore::open(&folder.path().join(name), namespace, TIMEOUT).await;
             Arc::new(store.unwrap())
         };
         let people = open("photon", photon_projects::NAMESPACE).await;
@@ -66,7 +66,7 @@ impl Site {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, known).await.unwrap();
+        timeout(TIMEOUT, known).await.unwrap();
         let store = FlareDbMetadataStore::over(open("fiberlb", NAMESPACE).await);
         let machines = Machines::follow(&store, Verdicts::on(&[]));
         let records = Editor::new(store, Vec::new()).sealing_in(Arc::new(examples::vault()));

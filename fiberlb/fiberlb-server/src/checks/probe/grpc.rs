@@ -11,7 +11,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use super::knock::knock;
+use super::tcp_probe::knock;
 
 const PATH: &str = "/grpc.health.v1.Health/Check";
 /// A message without anything in it, which is the question for the server as a whole.

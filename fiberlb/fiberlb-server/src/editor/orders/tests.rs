@@ -13,7 +13,7 @@ use crate::{
     metadata::{FlareDbMetadataStore, NAMESPACE},
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Two processes of a cloud, where one certificate is ordered for `a.example`.
 struct Site {
@@ -35,7 +35,7 @@ fn spec(hosts: &[&str]) -> CertificateSpec {
 impl Site {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, PATIENCE).await.unwrap();
+        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let store = FlareDbMetadataStore::over(Arc::new(store));
         let vault = Arc::new(examples::vault());
         let editor = || Editor::new(store.clone(), Vec::new()).sealing_in(Arc::clone(&vault));

@@ -119,9 +119,9 @@ fn rejections_come_first_then_redirects_then_pools() {
         policy(ActionRecord::Reject, vec![rule(Path, StartsWith, "/admin"), rule(Path, EndsWith, "G")]);
     let reject = policy(ActionRecord::Reject, all());
     let mut records = vec![to_pool(all()), url("https://a/"), url("https://b/"), none, reject];
-    assert_eq!(way(&policies(&records)), Some(Way::Notice(Notice::forbidden())));
+    assert_eq!(way(&policies(&records)), Some(Way::Notice(LocalResponse::forbidden())));
     records[4].is_enabled = false;
-    assert_eq!(way(&policies(&records)), Some(Way::Notice(Notice::redirect(301, "https://a/"))));
+    assert_eq!(way(&policies(&records)), Some(Way::Notice(LocalResponse::redirect(301, "https://a/"))));
     records.drain(1..3);
     assert_eq!(way(&policies(&records)), Some(Way::Pool(POOL)));
     records[0].rules[0].is_enabled = false;
@@ -142,12 +142,15 @@ fn redirects_keep_what_was_asked_for() {
         ("https://a.example/old", format!("https://a.example/old{rest}")),
         ("https://{host}:8443", format!("https://Shop.Example.org:8443{rest}")),
     ] {
-        assert_eq!(prefix(wanted), Notice::redirect(308, &expected));
+        assert_eq!(prefix(wanted), LocalResponse::redirect(308, &expected));
     }
     let url = ActionRecord::RedirectToUrl { url: "https://{host}/new".to_owned(), status: 302 };
-    assert_eq!(to(url.clone()), Notice::redirect(302, "https://Shop.Example.org/new"));
+    assert_eq!(to(url.clone()), LocalResponse::redirect(302, "https://Shop.Example.org/new"));
     let policies = policies(&[policy(url, vec![rule(Path, EqualTo, "/")])]);
-    assert_eq!(policies.way("", "/", [].into_iter(), &NOBODY), Some(Way::Notice(Notice::without_host())));
+    assert_eq!(
+        policies.way("", "/", [].into_iter(), &NOBODY),
+        Some(Way::Notice(LocalResponse::without_host()))
+    );
 }
 
 #[test]

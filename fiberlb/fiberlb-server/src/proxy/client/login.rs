@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use fiberlb_balance::Member;
 use fiberlb_http::Request;
 
-use crate::{plan::Target, proxy::line::Line};
+use crate::{plan::Target, proxy::transport::Transport};
 
 /// The login of one client connection.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct Login {
 struct Idle {
     member: u128,
     target: Target,
-    line: Line,
+    line: Transport,
 }
 
 impl Login {
@@ -49,13 +49,13 @@ impl Login {
     }
 
     /// The client's own connection, if it is to this member and still good.
-    pub(super) fn take(&self, member: &Member<Target>) -> Option<Line> {
+    pub(super) fn take(&self, member: &Member<Target>) -> Option<Transport> {
         let idle = self.idle.take()?;
         (idle.member == member.id && idle.target == member.target && idle.line.is_silent())
             .then_some(idle.line)
     }
 
-    pub(super) fn keep(&self, member: &Member<Target>, line: Line) {
+    pub(super) fn keep(&self, member: &Member<Target>, line: Transport) {
         self.idle.replace(Some(Box::new(Idle { member: member.id, target: member.target.clone(), line })));
     }
 }

@@ -23,13 +23,13 @@ use crate::{
     handling::{Guest, Identity},
     metadata::{handling::Passed, tls::CertificateHeader},
     proxy::{
-        Desk,
-        alarm::Alarm,
-        door::Inside,
+        WorkerContext,
+        connection_limit::ConnectionPermit,
         failure::Failure,
+        frontend::ConnectionGuard,
         http2::{Budget, Served, Trailers, Wire, for_clients},
-        line::Line,
-        room::Place,
+        timer::Timer,
+        transport::Transport,
     },
 };
 
@@ -44,19 +44,19 @@ struct Origin {
     told: Vec<CertificateHeader>,
     identity: Option<Rc<Identity>>,
     guest: Guest,
-    desk: Rc<Desk>,
-    inside: Inside,
+    worker: Rc<WorkerContext>,
+    inside: ConnectionGuard,
     secured_for: Option<Uuid>,
     /// Each request under way has one more of it.
     busy: Rc<()>,
-    _places: Option<[Place; 3]>,
+    _places: Option<[ConnectionPermit; 3]>,
 }
 
 /// How far a connection is.
 struct Streams {
     connection: Connection<Wire, Bytes>,
     budget: Rc<Budget>,
-    alarm: Alarm,
+    alarm: Timer,
     /// The client knows that it has to go.
     is_leaving: bool,
     /// When the connection ends whatever the client does.
@@ -98,7 +98,7 @@ impl Client {
             told,
             identity,
             guest,
-            desk,
+            worker,
             inside,
             secured_for,
             login: _,
@@ -129,7 +129,7 @@ impl Client {
             told,
             identity,
             guest,
-            desk,
+            worker,
             inside,
             secured_for,
             busy,
@@ -141,7 +141,7 @@ impl Client {
                 streams.leave();
             }
             let (served, fault) = Served::new(request, respond, &trailers);
-            let mut client = origin.client(Line::translated(served, &origin.desk.shelf));
+            let mut client = origin.client(Transport::translated(served, &origin.worker.buffers));
             let busy = Rc::clone(&origin.busy);
             drop(spawn_local(async move {
                 client.inside.attend().await;
@@ -162,16 +162,16 @@ impl Client {
 }
 
 /// How long the client may be silent.
-fn patience(inside: &Inside) -> Duration {
+fn patience(inside: &ConnectionGuard) -> Duration {
     inside.door().route().listener.client_data_timeout
 }
 
 impl Origin {
     /// A client that has just this request.
-    fn client(&self, line: Line) -> Client {
+    fn client(&self, line: Transport) -> Client {
         Client {
             line,
-            alarm: Alarm::new(Instant::now() + patience(&self.inside)),
+            alarm: Timer::new(Instant::now() + patience(&self.inside)),
             address: self.address,
             server: self.server,
             forwarded: self.forwarded.clone(),
@@ -179,7 +179,7 @@ impl Origin {
             told: self.told.clone(),
             identity: self.identity.clone(),
             guest: self.guest.beside(),
-            desk: Rc::clone(&self.desk),
+            worker: Rc::clone(&self.worker),
             inside: self.inside.beside(),
             secured_for: self.secured_for,
             login: Login::default(),

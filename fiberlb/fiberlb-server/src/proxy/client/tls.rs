@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{Client, LINGER_TIME};
 use crate::{
     handling::{Identity, forwarded},
-    proxy::{door::Inside, failure::Failure},
+    proxy::{failure::Failure, frontend::ConnectionGuard},
 };
 
 impl Client {
@@ -18,8 +18,8 @@ impl Client {
     pub(super) async fn greet(mut self) -> Option<Self> {
         let route = self.inside.door().route();
         let Some(tls) = &route.listener.tls else { return Some(self) };
-        let desk = Rc::clone(&self.desk);
-        let mut secured = pin!(desk.greetings.secure(self.line, tls.config.as_ref()?, &desk.shelf));
+        let worker = Rc::clone(&self.worker);
+        let mut secured = pin!(worker.handshakes.secure(self.line, tls.config.as_ref()?, &worker.buffers));
         let (since, door, alarm) = (Instant::now(), self.inside.door(), &mut self.alarm);
         let secured = poll_fn(|cx| match (secured.as_mut().poll(cx), door.idle_until(since)) {
             (Poll::Pending, Some(until)) => {
@@ -47,7 +47,7 @@ impl Client {
 
     /// Whether the port has gone to another listener for which what the client sends is not meant: it has seen the certificate of the one
     /// before, or has spoken in the clear where that is not done any more. The same if clients have to prove something else by now.
-    pub(super) fn is_astray(inside: &Inside, secured_for: Option<Uuid>) -> bool {
+    pub(super) fn is_astray(inside: &ConnectionGuard, secured_for: Option<Uuid>) -> bool {
         let listener = &inside.door().route().listener;
         listener.is_tcp || secured_for != listener.tls.as_ref().map(|tls| tls.audience)
     }

@@ -18,7 +18,7 @@ use super::{
     frames::{Frames, Piece, SETTINGS},
     invalid,
 };
-use crate::proxy::{alarm::Alarm, buffer::Buffer, line::Line, stream::Stream};
+use crate::proxy::{buffer::Buffer, stream::Stream, timer::Timer, transport::Transport};
 
 /// What a client says before its first frame, by which it is known.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -39,21 +39,21 @@ pub(in crate::proxy) struct Wire {
     /// They are there if the other side is a client.
     trailers: Option<Rc<Trailers>>,
     /// When nobody waits for the other side any more. It is there from our last word on.
-    ending: Option<(Alarm, Instant)>,
+    ending: Option<(Timer, Instant)>,
 }
 
 impl Wire {
     /// The connection of a client.
-    pub(in crate::proxy) fn of_client(line: Line, budget: &Rc<Budget>, trailers: &Rc<Trailers>) -> Self {
+    pub(in crate::proxy) fn of_client(line: Transport, budget: &Rc<Budget>, trailers: &Rc<Trailers>) -> Self {
         Self::new(line, budget, Some(Rc::clone(trailers)))
     }
 
     /// A connection to a member.
-    pub(super) fn to_member(line: Line, budget: &Rc<Budget>) -> Self {
+    pub(super) fn to_member(line: Transport, budget: &Rc<Budget>) -> Self {
         Self::new(line, budget, None)
     }
 
-    fn new(line: Line, budget: &Rc<Budget>, trailers: Option<Rc<Trailers>>) -> Self {
+    fn new(line: Transport, budget: &Rc<Budget>, trailers: Option<Rc<Trailers>>) -> Self {
         let is_served = trailers.is_some();
         let (stream, begun) = line.into_parts();
         let preface = |is_there: bool| Frames::behind(if is_there { PREFACE.len() } else { 0 });
@@ -155,7 +155,7 @@ impl AsyncWrite for Wire {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
         let until = Instant::now() + LINGER_TIME;
-        let (alarm, until) = this.ending.get_or_insert_with(|| (Alarm::new(until), until));
+        let (alarm, until) = this.ending.get_or_insert_with(|| (Timer::new(until), until));
         let mut ignored = [0; 1_024];
         while this.trailers.is_some() && alarm.poll(*until, cx).is_pending() {
             let mut room = ReadBuf::new(&mut ignored);

@@ -8,7 +8,7 @@ use tokio::{io::Interest, net::UdpSocket, task::coop::consume_budget, time::Inst
 use super::address::Path;
 use crate::{
     plan::Target,
-    proxy::{Desk, Failure, door::Route},
+    proxy::{Failure, WorkerContext, frontend::Route},
 };
 
 #[derive(Debug)]
@@ -29,15 +29,20 @@ impl Flow {
     }
 
     /// Passes back what the member answers. `clients` is the listener's socket.
-    pub(super) async fn answer(self: Rc<Self>, clients: Rc<UdpSocket>, route: Rc<Route>, desk: Rc<Desk>) {
+    pub(super) async fn answer(
+        self: Rc<Self>,
+        clients: Rc<UdpSocket>,
+        route: Rc<Route>,
+        worker: Rc<WorkerContext>,
+    ) {
         // A refusal is an error, with nothing to read.
         while !self.is_over.get()
             && let Ok(ready) = self.socket.ready(Interest::READABLE | Interest::ERROR).await
         {
             // Tokio tries things for one interest at a time.
             let interest = if ready.is_error() { Interest::ERROR } else { Interest::READABLE };
-            match self.pass_back(interest, &clients, &route, &desk) {
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.fail(error, &route, &desk),
+            match self.pass_back(interest, &clients, &route, &worker) {
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.fail(error, &route, &worker),
                 _ => {}
             }
             consume_budget().await;
@@ -49,9 +54,9 @@ impl Flow {
         interest: Interest,
         clients: &UdpSocket,
         route: &Route,
-        desk: &Desk,
+        worker: &WorkerContext,
     ) -> io::Result<()> {
-        let mut batch = desk.batch.borrow_mut();
+        let mut batch = worker.batch.borrow_mut();
         let count = self.socket.try_io(interest, || batch.receive(self.socket.as_fd()))?;
         self.used.set(Instant::now());
         if let Some(pool) = &route.listener.pool {
@@ -62,12 +67,12 @@ impl Flow {
     }
 
     /// The member has refused something.
-    pub(super) fn fail(&self, error: io::Error, route: &Route, desk: &Desk) {
+    pub(super) fn fail(&self, error: io::Error, route: &Route, worker: &WorkerContext) {
         if !self.is_over.replace(true) {
             let failure = Failure::of_member(error);
             route.counters.failed(&failure);
             if failure.is_members() {
-                desk.blame(route, &self.member, &failure);
+                worker.blame(route, &self.member, &failure);
             }
         }
     }

@@ -13,12 +13,12 @@ use http::{HeaderMap, Request, StatusCode};
 use tokio::{net::TcpStream, runtime::Builder, task::JoinSet, time::timeout};
 
 use super::{
+    routing::policy,
     site::{Member, Site},
-    ways::policy,
 };
 use crate::metadata::handling::ActionRecord;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The connection of a client. It ends with this.
 struct Client {
@@ -37,7 +37,7 @@ struct Answer {
 /// Runs one side of a test on its own thread.
 fn run<T>(side: impl Future<Output = T>) -> T {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { timeout(PATIENCE, side).await.unwrap() })
+    runtime.block_on(async { timeout(TIMEOUT, side).await.unwrap() })
 }
 
 impl Client {

@@ -23,7 +23,7 @@ use crate::{
     metadata::tls::{Authentication, CertificateHeader, ClientTlsRecord, HstsRecord, TlsVersion},
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const HOST: &str = "a.example";
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\nX-SSL-Client-CN: eve\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
@@ -51,7 +51,7 @@ fn connect(
         }
     };
     let stream = TcpStream::connect(site.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     StreamOwned::new(ClientConnection::new(Arc::new(config), HOST.try_into().unwrap()).unwrap(), stream)
 }
 

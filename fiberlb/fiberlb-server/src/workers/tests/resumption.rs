@@ -24,7 +24,7 @@ use crate::{
     metadata::tls::Authentication,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const HOST: &str = "a.example";
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
@@ -51,7 +51,7 @@ fn client(
 
 fn connect(site: &Site, config: &Arc<ClientConfig>) -> Client {
     let stream = TcpStream::connect(site.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut session = ClientConnection::new(Arc::clone(config), HOST.try_into().unwrap()).unwrap();
     assert!(session.early_data().is_none(), "anybody could repeat a request that comes so early");
     StreamOwned::new(session, stream)

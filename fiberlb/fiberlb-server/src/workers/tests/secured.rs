@@ -32,7 +32,7 @@ use crate::{
     },
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const HOST: &str = "a.example";
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
@@ -178,7 +178,7 @@ fn http2_is_agreed_on_over_tls() {
     thread::scope(|scope| {
         scope.spawn(|| {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async { timeout(PATIENCE, played).await.unwrap() });
+            runtime.block_on(async { timeout(TIMEOUT, played).await.unwrap() });
         });
         let mut client = site.client();
         client.send(GET);

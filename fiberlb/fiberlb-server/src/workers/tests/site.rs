@@ -10,7 +10,7 @@ use std::{
 };
 
 use metadata_store::Version;
-use photon_records::Wanted as _;
+use photon_records::DesiredState as _;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::{
@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use crate::{
     certificates::{self, Vault},
+    desired_state::{DesiredPool, DesiredState},
     metadata::{
         handling::PersistenceRecord,
         keys::{self, Kind},
@@ -33,16 +34,15 @@ use crate::{
     },
     plan::{Plan, examples},
     reports::{Reports, Seen},
-    wanted::{Wanted, WantedPool},
     workers::Crew,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One listener with one pool, and the threads that serve them.
 pub(super) struct Site {
     pub(super) address: SocketAddr,
-    wanted: Wanted,
+    wanted: DesiredState,
     pool: (Uuid, PoolRecord),
     plan: Arc<Plan>,
     plans: watch::Sender<Arc<Plan>>,
@@ -68,8 +68,8 @@ pub(super) struct Member {
 pub(super) struct Peer(TcpStream);
 
 fn peer(stream: TcpStream) -> Peer {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     stream.set_nodelay(true).unwrap();
     Peer(stream)
 }
@@ -118,7 +118,7 @@ impl Site {
         let address = port.local_addr().unwrap().as_socket().unwrap();
 
         let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = Wanted::default();
+        let mut wanted = DesiredState::default();
         let record = BalancerRecord { address: Some(address.ip()), ..examples::balancer() };
         wanted.balancers.insert(balancer, record);
         let mut listener = examples::listener(balancer, address.port(), Some(pool));
@@ -157,7 +157,7 @@ impl Site {
         let members: BTreeMap<_, _> =
             members.iter().map(|member| (member.address, member.record.clone())).collect();
         let (id, record) = self.pool.clone();
-        self.wanted.pools.insert(id, Arc::new(WantedPool { record: Some(record), members }));
+        self.wanted.pools.insert(id, Arc::new(DesiredPool { record: Some(record), members }));
         self.follow();
     }
 
@@ -205,7 +205,7 @@ impl Site {
     pub(super) fn add_pool(&mut self, members: &[&Member]) -> Uuid {
         let id = Uuid::now_v7();
         let members = members.iter().map(|member| (member.address, member.record.clone())).collect();
-        let pool = WantedPool { record: Some(self.pool.1.clone()), members };
+        let pool = DesiredPool { record: Some(self.pool.1.clone()), members };
         self.wanted.pools.insert(id, Arc::new(pool));
         self.follow();
         id
@@ -236,7 +236,7 @@ impl Site {
     /// Waits until the machine tells this of itself.
     pub(super) fn wait(&mut self, is_so: impl FnMut(&Seen) -> bool) {
         let news = &mut self.news;
-        let told = async { timeout(PATIENCE, news.wait_for(is_so)).await.unwrap().map(drop) };
+        let told = async { timeout(TIMEOUT, news.wait_for(is_so)).await.unwrap().map(drop) };
         self.runtime.block_on(told).unwrap();
     }
 
@@ -265,7 +265,7 @@ impl Site {
     /// A client that sends datagrams.
     pub(super) fn sender(&self) -> UdpSocket {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.connect(self.address).unwrap();
         socket
     }
@@ -287,7 +287,7 @@ impl Member {
     pub(super) fn new() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         // It holds for those that wait for a connection as well.
-        SockRef::from(&listener).set_read_timeout(Some(PATIENCE)).unwrap();
+        SockRef::from(&listener).set_read_timeout(Some(TIMEOUT)).unwrap();
         let address = listener.local_addr().unwrap();
         Self { listener, address, record: examples::member() }
     }
@@ -318,7 +318,7 @@ impl Member {
     /// Where the member gets datagrams.
     pub(super) fn datagrams(&self) -> UdpSocket {
         let socket = UdpSocket::bind(self.address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     }
 

@@ -17,7 +17,7 @@ use rustls::{
 use super::site::{Member, Site};
 use crate::certificates::read_chain;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const HOST: &str = "a.example";
 const GET: &str = "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
@@ -35,7 +35,7 @@ fn clients(certificate: &str, version: &'static SupportedProtocolVersion) -> Arc
 
 fn connect(site: &Site, config: &Arc<ClientConfig>) -> Client {
     let stream = TcpStream::connect(site.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let session = ClientConnection::new(Arc::clone(config), HOST.try_into().unwrap()).unwrap();
     StreamOwned::new(session, stream)
 }
@@ -150,14 +150,14 @@ fn who_speaks_no_tls_reaches_nobody() {
     let mut site = Site::new(&[&member]);
     let _certificate = site.show(HOST);
     let mut client = TcpStream::connect(site.address).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
     client.write_all(GET.as_bytes()).unwrap();
     let mut answer = Vec::new();
     // There may be an alert before the end, which may be a reset.
     drop(client.read_to_end(&mut answer));
     assert!(!answer.starts_with(b"HTTP"));
     // It is counted when the connection has ended.
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !site.metrics().contains("reason=\"client_handshake\"} 1") {
         assert!(Instant::now() < until, "{}", site.metrics());
         thread::yield_now();

@@ -7,7 +7,7 @@ use tokio::{net::UdpSocket, task::spawn_local};
 use super::{Worker, keep};
 use crate::{
     plan::Plan,
-    proxy::{Door, udp},
+    proxy::{Frontend, udp},
     workers::datagrams::BoundUdp,
 };
 
@@ -19,9 +19,9 @@ impl Worker {
             match UdpSocket::from_std(socket) {
                 Ok(socket) => {
                     // There are several sockets if the process before this one had more workers.
-                    let open = || Door::new(address.port(), self.routes.route(listener));
+                    let open = || Frontend::new(address.port(), self.routes.route(listener));
                     let door = self.hatches.entry(address).or_insert_with(open);
-                    let served = udp::serve(socket, Rc::clone(door), door.enter(), Rc::clone(&self.desk));
+                    let served = udp::serve(socket, Rc::clone(door), door.enter(), Rc::clone(&self.worker));
                     drop(spawn_local(served));
                 }
                 Err(error) => {
@@ -29,7 +29,7 @@ impl Worker {
                 }
             }
         }
-        let Self { desk, routes, hatches, closed, .. } = self;
-        hatches.retain(|address, door| keep(door, plan.datagrams.get(address), desk, routes, closed));
+        let Self { worker, routes, hatches, closed, .. } = self;
+        hatches.retain(|address, door| keep(door, plan.datagrams.get(address), worker, routes, closed));
     }
 }

@@ -159,12 +159,12 @@ fn reach(node: &Node, nodes: &[Node]) -> Option<Finding> {
     }
     let mut members = nodes.iter().filter_map(Node::region).flat_map(|region| &region.members).peekable();
     if members.peek().is_some() && !members.any(|member| member.endpoint == node.endpoint) {
-        let found = "no answer, and no member of the cluster".to_owned();
+        let found = "no answer, and not a member of the cluster".to_owned();
         let advice = "take it out of --endpoints, or out of the context: photon context update";
         return Some(node.finding(Level::Warn, "answer", found, advice));
     }
-    let advice = "see that it runs and is reached at this address; if it is lost: flaredb member add a new node, then \
-                  flaredb member remove this one";
+    let advice = "check that it is running and reachable at this address; if it is lost: flaredb member add a new \
+                  node, then flaredb member remove this one";
     Some(node.finding(Level::Bad, "answer", error.clone(), advice))
 }
 
@@ -177,7 +177,7 @@ fn conditions(node: &Node) -> Vec<Finding> {
     }
     let advice = |name: &str| match name {
         "space" => "free or enlarge the disk; writes resume by themselves",
-        "raft" => "see that a majority of the voters runs and that this node reaches them",
+        "raft" => "check that a majority of the voters is running and reachable from this node",
         _ => "see the node's log",
     };
     let missing = status.conditions.iter().filter(|condition| !condition.ok);
@@ -194,7 +194,7 @@ fn lag(node: &Node, nodes: &[Node]) -> Option<Finding> {
     let committed = nodes.iter().filter_map(Node::region).map(|region| region.committed_index).max()?;
     let behind = committed.saturating_sub(region.applied_index);
     let found = format!("{behind} entries behind");
-    let advice = "see its disk and its network; if it never catches up, replace it";
+    let advice = "check its disk and network; if it never catches up, replace it";
     Some(node.finding(level(behind, LAG_WARN, u64::MAX), "lag", found, advice))
 }
 
@@ -232,8 +232,7 @@ fn disk(node: &Node, examined: &ExamineResponse) -> Finding {
 fn data(node: &Node, examined: &ExamineResponse) -> Finding {
     let percent = examined.state_bytes / (DATA_BYTES_MAX / 100);
     let found = format!("{}, supported are {}", Mib(examined.state_bytes), Mib(DATA_BYTES_MAX));
-    let advice = "a new node would need very long to get it all: delete what nobody needs, or give some services a cluster \
-                  of their own";
+    let advice = "a new node would take very long to catch up: delete unused data, or give some services a cluster of their own";
     node.finding(level(percent, USED_WARN, u64::MAX), "data", found, advice)
 }
 
@@ -268,7 +267,7 @@ fn certificate(node: &Node, examined: &ExamineResponse, nodes: &[Node], now_s: u
     let days = examined.certificate_expires_s.saturating_sub(now_s) / DAY_S;
     let found = format!("{identity}, expires in {days} days");
     let (warn_days, renew) = match examined.certificate_renews_by_itself {
-        true => (RENEWAL_WARN_DAYS, "it was not renewed; see the log of photon-join on that machine"),
+        true => (RENEWAL_WARN_DAYS, "it was not renewed; see the log of photon-join on that node"),
         false => (EXPIRY_WARN_DAYS, "issue a new one (photon pki issue) and copy it to the node"),
     };
     if days < warn_days {

@@ -1,7 +1,7 @@
 //! What stands between a record's owner and its data: a TTL, a class and a type, and what others add to them.
 
 use super::{FileError, wrong};
-use crate::present::{field::seconds, parse_type, types, words::Word};
+use crate::present::{field::seconds, lexer::Token, parse_type, types};
 use crate::rtype;
 
 /// A record without its owner.
@@ -9,7 +9,7 @@ use crate::rtype;
 pub(super) struct Head<'w, 'a> {
     pub(super) ttl: Option<u32>,
     pub(super) kind: Kind,
-    pub(super) data: &'w [Word<'a>],
+    pub(super) data: &'w [Token<'a>],
 }
 
 /// What a record is.
@@ -21,7 +21,7 @@ pub(super) enum Kind {
 }
 
 /// TTL and class come in either order, and both may be missing.
-pub(super) fn read<'w, 'a>(line: usize, words: &'w [Word<'a>]) -> Result<Head<'w, 'a>, FileError> {
+pub(super) fn read<'w, 'a>(line: usize, words: &'w [Token<'a>]) -> Result<Head<'w, 'a>, FileError> {
     let (mut ttl, mut has_class) = (None, false);
     for (at, word) in words.iter().enumerate() {
         let own = if ttl.is_none() { time(*word) } else { None };
@@ -43,13 +43,13 @@ pub(super) fn read<'w, 'a>(line: usize, words: &'w [Word<'a>]) -> Result<Head<'w
     ))
 }
 
-fn time(word: Word<'_>) -> Option<u32> {
+fn time(word: Token<'_>) -> Option<u32> {
     word.text.first().filter(|first| first.is_ascii_digit())?;
     seconds(word.text)
 }
 
 /// Whether it is the class IN; `None`: no class.
-fn class(word: Word<'_>) -> Option<bool> {
+fn class(word: Token<'_>) -> Option<bool> {
     match word.text {
         [b'I' | b'i', b'N' | b'n'] => Some(true),
         [b'C' | b'c', b'H' | b'h' | b'S' | b's'] | [b'H' | b'h', b'S' | b's'] => Some(false),
@@ -59,11 +59,11 @@ fn class(word: Word<'_>) -> Option<bool> {
 }
 
 /// When a Windows server last heard of the record's host: `[AGE:3633973]`.
-fn is_age(word: Word<'_>) -> bool {
+fn is_age(word: Token<'_>) -> bool {
     word.text.starts_with(b"[AGE:") && word.text.ends_with(b"]")
 }
 
-fn kind(line: usize, word: Word<'_>) -> Result<Kind, FileError> {
+fn kind(line: usize, word: Token<'_>) -> Result<Kind, FileError> {
     if let Some(rtype) = types::number(word.text).filter(|rtype| rtype::is_data(*rtype)) {
         return Ok(Kind::Type(rtype));
     }

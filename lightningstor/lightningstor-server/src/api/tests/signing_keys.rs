@@ -78,6 +78,6 @@ async fn deleted_key_signs_nothing_more() {
             }
         }
     };
-    assert_eq!(timeout(PATIENCE, refused).await.unwrap(), Code::NotFound);
+    assert_eq!(timeout(TIMEOUT, refused).await.unwrap(), Code::NotFound);
     node.stop().await;
 }

@@ -12,8 +12,8 @@ use crate::{
     sweep::{Retention, Sweeper},
 };
 
-async fn start() -> (Site, Objects, Bucket) {
-    let site = Site::new(1, Code::Copies).await;
+async fn start() -> (TestCluster, Objects, Bucket) {
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     site.settled().await;
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
@@ -51,7 +51,7 @@ async fn complete(objects: &Objects, bucket: &Bucket, id: &str, parts: u16) {
         .unwrap();
 }
 
-async fn sweep(site: &Site) {
+async fn sweep(site: &TestCluster) {
     let sweeper = Sweeper {
         store: site.store.clone(),
         commits: site.commits.clone(),

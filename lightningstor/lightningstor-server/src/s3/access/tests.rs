@@ -6,13 +6,13 @@ use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
 use s3s::path::S3Path;
 
-use super::{Access, Asked, Wanted, actions::Needed};
+use super::{Access, AccessRequest, Asked, actions::Needed};
 use crate::{
     metadata::records::{BucketRecord, PublicAccess},
     objects::ObjectError,
-    placement::Code,
+    placement::ErasureCode,
     s3::identity::Identity,
-    site::Site,
+    test_cluster::TestCluster,
 };
 
 const TAGS: HeaderName = HeaderName::from_static("x-amz-tagging");
@@ -49,7 +49,7 @@ async fn set_public_access(access: &Access, wanted: PublicAccess) {
     access.0.configure(&bucket, |record: &mut BucketRecord| record.public_access = wanted).await.unwrap();
 }
 
-async fn access(site: &Site) -> Access {
+async fn access(site: &TestCluster) -> Access {
     let access = Access(site.objects());
     access.0.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     access
@@ -57,7 +57,7 @@ async fn access(site: &Site) -> Access {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_are_let_in_by_a_policy_and_only_where_nothing_is_blocked() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let access = access(&site).await;
     let (own, other, nobody) =
         (Identity::of_project(DEFAULT_PROJECT), Identity::of_project("other"), Identity::default());
@@ -84,7 +84,7 @@ async fn strangers_are_let_in_by_a_policy_and_only_where_nothing_is_blocked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_that_may_only_read_changes_nothing_whatever_a_policy_allows() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let access = access(&site).await;
     set_public_access(&access, PublicAccess(None)).await;
     set_policy(&access, &PUBLIC.replace("s3:GetObject", "s3:*")).await.unwrap();
@@ -116,7 +116,7 @@ async fn key_that_may_only_read_changes_nothing_whatever_a_policy_allows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn policy_lets_in_another_project_by_its_number() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let access = access(&site).await;
     let (other, nobody) = (Identity::of_project("other"), Identity::default());
     let account = other.owner().unwrap().account.0.clone();
@@ -133,7 +133,7 @@ async fn policy_lets_in_another_project_by_its_number() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn owners_are_kept_from_what_a_policy_denies_but_never_from_the_policy() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let (access, own) = (access(&site).await, Identity::of_project(DEFAULT_PROJECT));
     let closed = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:*",
         "Resource": ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"],
@@ -150,7 +150,7 @@ async fn owners_are_kept_from_what_a_policy_denies_but_never_from_the_policy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tags_in_the_body_of_a_request_are_held_against_the_policy() {
-    let site = Site::new(1, Code::Copies).await;
+    let site = TestCluster::new(1, ErasureCode::Copies).await;
     let access = access(&site).await;
     let closed = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObjectTagging",
         "Resource": "arn:aws:s3:::photos/*", "Condition": {"StringEquals": {"s3:RequestObjectTag/team": "a"}}}}"#;
@@ -166,7 +166,7 @@ async fn tags_in_the_body_of_a_request_are_held_against_the_policy() {
             tags: Some(vec![("team".to_owned(), team.to_owned())]),
             lock: None,
         };
-        let wanted = Wanted { action: "s3:PutObjectTagging", key: Some("a"), version: None };
+        let wanted = AccessRequest { action: "s3:PutObjectTagging", key: Some("a"), version: None };
         assert_eq!(access.check_one(&asked, &bucket, wanted).await.is_ok(), is_allowed, "{team}");
     }
 }

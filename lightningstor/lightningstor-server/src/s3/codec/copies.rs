@@ -25,7 +25,7 @@ use crate::{
     encryption::{ObjectKey, Sealed, Sealer},
     metadata::head::{ChecksumKind, Details, Head, TAGS},
     objects::{Condition, Objects},
-    s3::access::{Asked, Wanted},
+    s3::access::{AccessRequest, Asked},
     tags::Tags,
 };
 
@@ -147,13 +147,13 @@ async fn check_tags(
 ) -> S3Result {
     let (_, key, version) = source(&request.input.copy_source)?;
     let asked = Asked::of(request).with_tags(tags);
-    let written = |action| Wanted { action, key: Some(&request.input.key), version: None };
+    let written = |action| AccessRequest { action, key: Some(&request.input.key), version: None };
     codec.access.check_one(&asked, to, written("s3:PutObject")).await?;
     if tags.is_empty() {
         return Ok(());
     }
     let action = if version.is_some() { "s3:GetObjectVersionTagging" } else { "s3:GetObjectTagging" };
-    codec.access.check_one(&asked, from, Wanted { action, key: Some(key), version }).await?;
+    codec.access.check_one(&asked, from, AccessRequest { action, key: Some(key), version }).await?;
     codec.access.check_one(&asked, to, written("s3:PutObjectTagging")).await
 }
 

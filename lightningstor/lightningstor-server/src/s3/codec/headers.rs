@@ -12,7 +12,7 @@ use s3s::{
     dto::{CopyObjectInput, CreateMultipartUploadInput, PutObjectInput},
 };
 
-use super::{lacking, locks, policies::no_acls};
+use super::{locks, policies::no_acls, unsupported_feature};
 use crate::{
     catalog::Bucket,
     metadata::head::{Details, HeaderField, TAGS},
@@ -80,7 +80,7 @@ macro_rules! check {
             return Err(no_acls());
         }
         let class = $input.storage_class.as_ref().map(|class| class.as_str());
-        lacking(&[
+        unsupported_feature(&[
             ("a storage class", !matches!(class, None | Some("STANDARD"))),
             ("a redirect", $input.website_redirect_location.is_some()),
         ])
@@ -88,7 +88,7 @@ macro_rules! check {
 }
 
 pub(super) fn check_supported(input: &PutObjectInput) -> S3Result {
-    lacking(&[("appending", input.write_offset_bytes.is_some())])?;
+    unsupported_feature(&[("appending", input.write_offset_bytes.is_some())])?;
     check!(input)
 }
 

@@ -14,7 +14,7 @@ use s3s::{
 };
 use uuid::Uuid;
 
-use super::{Answer, Codec, admitted, lacking, nothing, tags, times::timestamp};
+use super::{Answer, Codec, admitted, nothing, tags, times::timestamp, unsupported_feature};
 use crate::{
     clock::DAY_MS,
     lifecycle::{self, Expiry, Filter, Noncurrent, Rule},
@@ -57,7 +57,7 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
         let words = "ID length should not exceed allowed limit of 255";
         return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, words));
     }
-    lacking(&[(
+    unsupported_feature(&[(
         "a transition to another storage class",
         rule.transitions.is_some_and(|list| !list.is_empty())
             || rule.noncurrent_version_transitions.is_some_and(|list| !list.is_empty()),

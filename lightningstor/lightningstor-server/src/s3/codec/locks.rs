@@ -21,7 +21,7 @@ use crate::{
     clock,
     locks::{BucketLock, DAYS_MAX, Lock, Mode, Period, Retention, YEARS_MAX},
     metadata::{head::Head, records::BucketRecord},
-    s3::access::{Asked, SaidOfLock, Wanted},
+    s3::access::{AccessRequest, Asked, SaidOfLock},
 };
 
 const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
@@ -76,9 +76,9 @@ pub(super) fn of_headers(headers: &HeaderMap) -> S3Result<Option<Lock>> {
 }
 
 /// What the headers of an answer tell of an object's lock.
-pub(super) type Told = (Option<ObjectLockMode>, Option<Timestamp>, Option<ObjectLockLegalHoldStatus>);
+pub(super) type LockHeaders = (Option<ObjectLockMode>, Option<Timestamp>, Option<ObjectLockLegalHoldStatus>);
 
-pub(super) fn told(head: &Head) -> Told {
+pub(super) fn told(head: &Head) -> LockHeaders {
     let Some(lock) = head.details.lock else { return (None, None, None) };
     let until = (lock.until_unix_ms > 0).then(|| exactly(lock.until_unix_ms));
     let mode = until.is_some().then(|| ObjectLockMode::from(shown_mode(lock.mode()).as_str().to_owned()));
@@ -97,7 +97,7 @@ pub(super) async fn bypasses(codec: &Codec, asked: &Asked<'_>, bucket: &Bucket, 
     if !asked.headers.get(BYPASS).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")) {
         return Ok(false);
     }
-    let wanted = Wanted { action: "s3:BypassGovernanceRetention", key: Some(key), version: None };
+    let wanted = AccessRequest { action: "s3:BypassGovernanceRetention", key: Some(key), version: None };
     codec.access.check_one(asked, bucket, wanted).await?;
     Ok(true)
 }
@@ -205,7 +205,7 @@ pub(super) async fn put_object_retention(
         legal_hold: None,
     });
     let (asked, version) = (Asked::of(&request).with_lock(said), input.version_id.as_deref());
-    let wanted = Wanted { action: "s3:PutObjectRetention", key: Some(&input.key), version };
+    let wanted = AccessRequest { action: "s3:PutObjectRetention", key: Some(&input.key), version };
     codec.access.check_one(&asked, &bucket, wanted).await?;
     needs_locks(&bucket)?;
     let bypasses = bypasses(codec, &asked, &bucket, &input.key).await?;
@@ -243,7 +243,7 @@ pub(super) async fn put_object_legal_hold(
     let status = status.map(ObjectLockLegalHoldStatus::as_str);
     let said = SaidOfLock { legal_hold: status.map(str::to_owned), ..SaidOfLock::default() };
     let version = input.version_id.as_deref();
-    let wanted = Wanted { action: "s3:PutObjectLegalHold", key: Some(&input.key), version };
+    let wanted = AccessRequest { action: "s3:PutObjectLegalHold", key: Some(&input.key), version };
     codec.access.check_one(&Asked::of(&request).with_lock(said), &bucket, wanted).await?;
     needs_locks(&bucket)?;
     let is_held = match status {

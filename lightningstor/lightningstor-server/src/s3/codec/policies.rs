@@ -18,7 +18,7 @@ use s3s::{
     },
 };
 
-use super::{Answer, Codec, admitted, lacking, nothing, unset, versions};
+use super::{Answer, Codec, admitted, nothing, unset, unsupported_feature, versions};
 use crate::metadata::records::{BucketRecord, PublicAccess, PublicAccessBlock};
 
 pub(super) async fn get_bucket_policy(
@@ -142,7 +142,7 @@ pub(super) async fn put_bucket_ownership_controls(
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     };
     let is_enforced = rule.object_ownership.as_str() == ObjectOwnership::BUCKET_OWNER_ENFORCED;
-    lacking(&[("ownership other than BucketOwnerEnforced", !is_enforced)])?;
+    unsupported_feature(&[("ownership other than BucketOwnerEnforced", !is_enforced)])?;
     hide_ownership(codec, &request, false).await?;
     Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
 }

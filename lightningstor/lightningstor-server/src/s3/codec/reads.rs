@@ -33,7 +33,7 @@ use crate::{
     catalog::Bucket,
     lifecycle::{self, Item, Rule},
     metadata::head::{Head, Listed, TAGS},
-    s3::access::{Asked, Wanted},
+    s3::access::{AccessRequest, Asked},
     tags::Tags,
 };
 
@@ -288,7 +288,7 @@ pub(super) async fn get_object_attributes(
     let (bucket, head) = wanted(codec, &request, key, version).await?;
     // To know of an object is a part of reading it.
     let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
-    let read = Wanted { action, key: Some(key), version };
+    let read = AccessRequest { action, key: Some(key), version };
     codec.access.check_one(&Asked::of(&request), &bucket, read).await?;
     codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
     // The codec takes a header for one name. Clients write several into it.

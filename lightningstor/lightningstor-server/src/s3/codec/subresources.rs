@@ -8,7 +8,7 @@ use http::Method;
 use lightningstor_sigv4::decode_value;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use super::lacking;
+use super::unsupported_feature;
 
 /// Parameters that choose another request, if all that belongs to them is there.
 const CHOOSING: [&str; 6] =
@@ -41,7 +41,7 @@ pub(super) fn refuse_subresource<T>(request: &S3Request<T>, own: &[&str]) -> S3R
         if CHOOSING.contains(&name.as_str()) {
             return Err(misplaced(&name));
         }
-        lacking(&[(name.as_str(), value.is_empty() && !is_read)])?;
+        unsupported_feature(&[(name.as_str(), value.is_empty() && !is_read)])?;
     }
     Ok(())
 }
@@ -60,7 +60,7 @@ pub(super) fn refuse_other_list<T>(request: &S3Request<T>) -> S3Result {
         if OF_SUBRESOURCES.contains(&name.as_str()) {
             return Err(misplaced(&name));
         }
-        lacking(&[(name.as_str(), value.is_empty() && UNKNOWN.contains(&name.as_str()))])?;
+        unsupported_feature(&[(name.as_str(), value.is_empty() && UNKNOWN.contains(&name.as_str()))])?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use s3s::{
 use super::{Answer, Codec, admitted, nothing, versions};
 use crate::{
     metadata::records::BucketRecord,
-    s3::access::{Asked, Wanted},
+    s3::access::{AccessRequest, Asked},
     tags::{self, TagError, Tags},
 };
 
@@ -63,7 +63,7 @@ pub(super) async fn put_object_tagging(
     let tags = given(request.input.tagging.tag_set.clone(), tags::OF_OBJECT_MAX)?;
     let action = if version.is_some() { "s3:PutObjectVersionTagging" } else { "s3:PutObjectTagging" };
     let asked = Asked::of(&request).with_tags(&tags);
-    codec.access.check_one(&asked, &bucket, Wanted { action, key: Some(key), version }).await?;
+    codec.access.check_one(&asked, &bucket, AccessRequest { action, key: Some(key), version }).await?;
     let listed = codec.objects.set_tags(&bucket, key, versions::wanted(version)?, &tags).await?;
     Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::shown(&bucket, &listed) }))
 }

@@ -12,7 +12,7 @@ use s3s::{
     },
 };
 
-use super::{Answer, Codec, lacking};
+use super::{Answer, Codec, unsupported_feature};
 
 /// Writes a method of the codec's trait, as `async_trait` would, that answers for each bucket the same.
 macro_rules! unset {
@@ -45,7 +45,10 @@ pub(super) async fn put_bucket_logging(
     _codec: &Codec,
     request: S3Request<PutBucketLoggingInput>,
 ) -> Answer<PutBucketLoggingOutput> {
-    lacking(&[("logging of requests", request.input.bucket_logging_status.logging_enabled.is_some())])?;
+    unsupported_feature(&[(
+        "logging of requests",
+        request.input.bucket_logging_status.logging_enabled.is_some(),
+    )])?;
     Ok(S3Response::new(PutBucketLoggingOutput {}))
 }
 
@@ -54,7 +57,7 @@ pub(super) async fn put_bucket_notification_configuration(
     request: S3Request<PutBucketNotificationConfigurationInput>,
 ) -> Answer<PutBucketNotificationConfigurationOutput> {
     let is_any = request.input.notification_configuration != NotificationConfiguration::default();
-    lacking(&[("a notification", is_any)])?;
+    unsupported_feature(&[("a notification", is_any)])?;
     Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
 }
 
@@ -63,7 +66,7 @@ pub(super) async fn put_bucket_request_payment(
     request: S3Request<PutBucketRequestPaymentInput>,
 ) -> Answer<PutBucketRequestPaymentOutput> {
     let payer = request.input.request_payment_configuration.payer;
-    lacking(&[("payment by others than the owner", payer.as_str() != Payer::BUCKET_OWNER)])?;
+    unsupported_feature(&[("payment by others than the owner", payer.as_str() != Payer::BUCKET_OWNER)])?;
     Ok(S3Response::new(PutBucketRequestPaymentOutput {}))
 }
 

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     clock,
     metadata::{head::ChecksumKind, records::UploadRecord},
-    objects::{Begun, PART_NUMBER_MAX, Upload, WantedObject, WantedPart},
+    objects::{PART_NUMBER_MAX, PendingUpload, Upload, WantedObject, WantedPart},
     s3::{Address, form::show_type, hosts::root},
 };
 
@@ -228,7 +228,7 @@ pub(super) async fn list_multipart_uploads(
     let input = request.input;
     let encoding = Encoding::of(input.encoding_type.as_ref())?;
     let id = input.upload_id_marker.as_ref().and_then(|id| id.parse().ok());
-    let wanted = Begun {
+    let wanted = PendingUpload {
         prefix: input.prefix.unwrap_or_default(),
         delimiter: some(input.delimiter),
         behind: some(input.key_marker.clone()).map(|key| (key, id)),

@@ -117,7 +117,7 @@ pub(super) async fn put_bucket_versioning(
 }
 
 fn configuration(wanted: &VersioningConfiguration) -> S3Result<Versioning> {
-    super::lacking(&[(
+    super::unsupported_feature(&[(
         "MFA delete",
         wanted.mfa_delete.as_ref().is_some_and(|mfa| mfa.as_str() == "Enabled"),
     )])?;
@@ -151,7 +151,7 @@ pub(super) async fn delete(
         let version = marker.map(|marker| marker.to_string());
         return Ok(Removed { is_marker: version.is_some(), version, is_gone: false });
     };
-    super::lacking(&[("a condition for a version", *condition != Condition::None)])?;
+    super::unsupported_feature(&[("a condition for a version", *condition != Condition::None)])?;
     let deleted = objects.delete_version(&bucket, key, version, bypasses).await?;
     let is_marker = deleted.is_some_and(|deleted| deleted.is_marker);
     Ok(Removed { version: Some(version.to_string()), is_marker, is_gone: true })

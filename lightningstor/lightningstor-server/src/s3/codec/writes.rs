@@ -12,13 +12,13 @@ use s3s::{
 };
 
 use super::{
-    Answer, Codec, admitted, checksums::Checksums, condition, encryption, headers, incoming::Incoming,
-    lacking, locks, outcome, reads, refuse_subresource, versions,
+    Answer, Codec, admitted, checksums::Checksums, condition, encryption, headers, incoming::Incoming, locks,
+    outcome, reads, refuse_subresource, unsupported_feature, versions,
 };
 use crate::{
     catalog::Bucket,
     objects::Condition,
-    s3::access::{Asked, Wanted},
+    s3::access::{AccessRequest, Asked},
 };
 
 /// Deletes of one request that are under way together.
@@ -64,7 +64,7 @@ pub(super) async fn delete_object(
 ) -> Answer<DeleteObjectOutput> {
     refuse_subresource(&request, &["versionId"])?;
     let input = &request.input;
-    lacking(&[
+    unsupported_feature(&[
         ("x-amz-if-match-size", input.if_match_size.is_some()),
         ("x-amz-if-match-last-modified-time", input.if_match_last_modified_time.is_some()),
     ])?;
@@ -127,11 +127,11 @@ async fn delete_one(
     let action = if version.is_some() { "s3:DeleteObjectVersion" } else { "s3:DeleteObject" };
     let removed = async {
         check_key(&key)?;
-        lacking(&[
+        unsupported_feature(&[
             ("Size", object.size.is_some()),
             ("LastModifiedTime", object.last_modified_time.is_some()),
         ])?;
-        codec.access.check_one(asked, &bucket, Wanted { action, key: Some(&key), version }).await?;
+        codec.access.check_one(asked, &bucket, AccessRequest { action, key: Some(&key), version }).await?;
         let bypasses = locks::bypasses(codec, asked, &bucket, &key).await?;
         let condition = condition.unwrap_or_default();
         versions::delete(&codec.objects, bucket.clone(), &key, version, &condition, bypasses).await

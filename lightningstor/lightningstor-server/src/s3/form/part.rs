@@ -1,7 +1,7 @@
 //! What headers say of a form and of its parts (RFC 7578 §4), in all the ways in which browsers and libraries write it. Pure.
 
 use super::error::FormError;
-use crate::s3::stripped::decoded;
+use crate::s3::normalize::decoded;
 
 /// Of a boundary (RFC 2046 §5.1.1).
 const BOUNDARY_BYTES_MAX: usize = 70;

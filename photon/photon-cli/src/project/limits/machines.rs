@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use clap::Args;
 use plasmavmc_proto::v1::Project;
 
-use crate::vm::given::{self, GIB};
+use crate::vm::parse::{self, GIB};
 
 /// What is counted, as it is called there and here.
 const KINDS: [(&str, &str); 11] = [
@@ -32,13 +32,13 @@ pub(super) struct OfMachines {
     #[arg(long, value_name = "NUMBER", group = "limits")]
     cpus: Option<u64>,
     /// Maximum total instance memory, e.g. 64G.
-    #[arg(long, value_name = "SIZE", value_parser = given::memory, group = "limits")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::memory, group = "limits")]
     memory: Option<u32>,
     /// Maximum number of volumes.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     volumes: Option<u64>,
     /// Maximum total volume size, e.g. 10T.
-    #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "limits")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk, group = "limits")]
     volume_space: Option<u64>,
     /// Maximum number of snapshots.
     #[arg(long, value_name = "NUMBER", group = "limits")]
@@ -47,7 +47,7 @@ pub(super) struct OfMachines {
     #[arg(long, value_name = "NUMBER", group = "limits")]
     images: Option<u64>,
     /// Maximum total image size, e.g. 500G.
-    #[arg(long, value_name = "SIZE", value_parser = given::disk, group = "limits")]
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk, group = "limits")]
     image_space: Option<u64>,
     /// Maximum number of SSH keys (`photon vm key`).
     #[arg(long, value_name = "NUMBER", group = "limits")]

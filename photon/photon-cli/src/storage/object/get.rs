@@ -21,7 +21,7 @@ use super::{
 use crate::{
     connect::LightningStor,
     outcome::report,
-    storage::{failed, own::Cloud, progress::Progress},
+    storage::{failed, local_cloud::Cloud, progress::Progress},
 };
 
 const OBJECTS_AT_ONCE: usize = 8;

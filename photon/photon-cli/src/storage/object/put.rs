@@ -21,7 +21,7 @@ use crate::{
     outcome::report,
     storage::{
         failed,
-        own::Cloud,
+        local_cloud::Cloud,
         progress::Progress,
         upload::{PART_BYTES, Piece, in_one, in_parts, part_bytes, ranges},
     },

@@ -7,14 +7,14 @@ use plasmavmc_proto::v1::{AttachedVolume, Instance, NetworkInterface};
 use serde::Serialize;
 
 use crate::{
-    dns::told::utc,
+    dns::display::utc,
     service::{called, names::Names},
     vm::{
         backup::ScheduleRow,
-        facts::{Fact, facts, tags},
-        given::{MIB, shown},
+        convert,
+        details::{Detail, facts, tags},
         hardware::HardwareRow,
-        typed,
+        parse::{MIB, shown},
     },
 };
 
@@ -138,14 +138,14 @@ impl InstanceRow {
     }
 
     /// Everything that people may want to know. `volumes` and `groups` say what these are called; `project` is as it was given.
-    pub(in crate::vm) fn facts(&self, volumes: &Names, groups: &Names, project: &str) -> Vec<Fact> {
+    pub(in crate::vm) fn facts(&self, volumes: &Names, groups: &Names, project: &str) -> Vec<Detail> {
         let since = match self.state_since_unix_ms {
             0 => self.state(),
             since => format!("{} since {} (UTC)", self.state(), utc(since)),
         };
         let next = match self.state {
-            "OFF" => typed::WORDS.command(project, &["start", &self.called()]),
-            "FAILED" => typed::WORDS.command(project, &["log", &self.called()]),
+            "OFF" => convert::WORDS.command(project, &["start", &self.called()]),
+            "FAILED" => convert::WORDS.command(project, &["log", &self.called()]),
             "UNKNOWN" => "photon vm machine list".to_owned(),
             _ => String::new(),
         };

@@ -7,11 +7,11 @@ use plasmavmc_proto::v1::Volume;
 use serde::Serialize;
 
 use crate::{
-    dns::told::utc,
+    dns::display::utc,
     service::{called, names::Names},
     vm::{
-        facts::{Fact, facts, tags},
-        given::shown,
+        details::{Detail, facts, tags},
+        parse::shown,
     },
 };
 
@@ -59,7 +59,7 @@ impl VolumeRow {
     }
 
     /// Everything that people may want to know.
-    pub(super) fn facts(&self) -> Vec<Fact> {
+    pub(super) fn facts(&self) -> Vec<Detail> {
         facts([
             ("volume", called(&self.name, &self.id)),
             ("size", shown(self.size_bytes)),

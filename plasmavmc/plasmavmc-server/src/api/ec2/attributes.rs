@@ -7,8 +7,8 @@ use super::{
     Call,
     fault::{Code, Fault},
     ids,
+    instance_view::InstanceView,
     instances::ROOT_DEVICE,
-    known::Known,
     types,
     xml::Xml,
 };
@@ -89,7 +89,7 @@ pub(super) async fn modify_interface(mut call: Call) -> Result<Xml, Fault> {
         return Err(call.form.missing("SecurityGroupId"));
     }
     call.begin(Action::Write)?;
-    let is_own = Known::all(&call)
+    let is_own = InstanceView::all(&call)
         .await?
         .iter()
         .flat_map(|known| &known.instance.interfaces)

@@ -8,8 +8,8 @@ use tonic::Status;
 use super::xml::Xml;
 use crate::{
     editor::EditError,
-    holdings::{Quota, Withheld},
     metadata::keys::Kind,
+    quota::{Quota, QuotaError},
 };
 
 /// Why a request is not carried out, and words about it.
@@ -131,7 +131,7 @@ fn known(error: &EditError) -> Option<Code> {
         | EditError::NotAttached { .. }
         | EditError::NotReady { .. } => Code::IncorrectState,
         EditError::Apart { .. } => Code::VolumeApart,
-        EditError::Withheld(Withheld::TooMany { kind, .. }) => exceeded(*kind),
+        EditError::Withheld(QuotaError::TooMany { kind, .. }) => exceeded(*kind),
         EditError::Withheld(_) => Code::NotPermitted,
         EditError::NoRoom(_) | EditError::Alone => Code::InsufficientCapacity,
         EditError::Changed { .. } | EditError::Contended | EditError::Busy => Code::Unavailable,

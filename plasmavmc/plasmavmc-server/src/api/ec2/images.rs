@@ -12,7 +12,7 @@ use super::{
     fault::{Code, Fault},
     ids,
     instances::ROOT_DEVICE,
-    lists::{Resource, Single, Wanted, if_there},
+    lists::{Resource, Selection, Single, if_there},
     tags,
     volumes::gib,
     xml::Xml,
@@ -72,7 +72,7 @@ impl Single for Image {
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "ImageId")?;
+    let wanted = Selection::read(&mut call.form, "ImageId")?;
     let (owners, users) = (call.form.texts("Owner")?, call.form.texts("ExecutableBy")?);
     // There are no such images.
     call.form.flag("IncludeDeprecated")?;

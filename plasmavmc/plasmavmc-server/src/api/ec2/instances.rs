@@ -7,8 +7,8 @@ use super::{
     Call,
     fault::Fault,
     ids,
-    known::{Condition, Known, addresses},
-    lists::Wanted,
+    instance_view::{Condition, InstanceView, addresses},
+    lists::Selection,
     networks, tags,
     xml::Xml,
 };
@@ -16,7 +16,7 @@ use super::{
 /// What guests call their disks. EC2's clients ask for that.
 pub(super) const ROOT_DEVICE: &str = "/dev/vda";
 
-impl Known {
+impl InstanceView {
     /// All that is told of it.
     fn shown(&self) -> Xml {
         let (instance, condition) = (&self.instance, self.condition());
@@ -114,19 +114,19 @@ fn interface((index, nic): (usize, &NetworkInterface)) -> Xml {
 }
 
 /// Instances that were asked for at once.
-pub(super) fn reservation(instances: &[Known], account: &str) -> Xml {
+pub(super) fn reservation(instances: &[InstanceView], account: &str) -> Xml {
     let first = instances.first().map(|first| ids::shown(ids::RESERVATION, &first.instance.id));
     Xml::default()
         .text("reservationId", first.unwrap_or_default())
         .text("ownerId", account)
         .list("groupSet", [])
-        .list("instancesSet", instances.iter().map(Known::shown))
+        .list("instancesSet", instances.iter().map(InstanceView::shown))
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "InstanceId")?;
+    let wanted = Selection::read(&mut call.form, "InstanceId")?;
     call.begin(Action::Read)?;
-    let (mut found, next) = wanted.of(wanted.candidates::<Known>(&call).await?)?;
+    let (mut found, next) = wanted.of(wanted.candidates::<InstanceView>(&call).await?)?;
     if let Err(status) = networks::add_groups(&call, &mut found).await {
         tracing::warn!(why = status.message(), "instances are described without their security groups");
     }
@@ -137,10 +137,10 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
 
 /// Those that run, unless all are asked for.
 pub(super) async fn status(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "InstanceId")?;
+    let wanted = Selection::read(&mut call.form, "InstanceId")?;
     let are_all = call.form.flag("IncludeAllInstances")?;
     call.begin(Action::Read)?;
-    let (mut found, next) = wanted.of(wanted.candidates::<Known>(&call).await?)?;
+    let (mut found, next) = wanted.of(wanted.candidates::<InstanceView>(&call).await?)?;
     found.retain(|known| are_all || known.condition() == Condition::RUNNING);
     let statuses = found.iter().map(|known| {
         let (machine, instance) = health(known);
@@ -155,7 +155,7 @@ pub(super) async fn status(mut call: Call) -> Result<Xml, Fault> {
 }
 
 /// How the machine of an instance is, and the instance itself.
-fn health(known: &Known) -> (&'static str, &'static str) {
+fn health(known: &InstanceView) -> (&'static str, &'static str) {
     match (known.instance.state(), known.condition()) {
         (State::Unknown, _) => ("impaired", "insufficient-data"),
         (State::Failed, _) => ("ok", "impaired"),

@@ -12,7 +12,7 @@ use super::{
     Call,
     fault::{Code, Fault},
     ids,
-    lists::{Resource, Wanted},
+    lists::{Resource, Selection},
     tags,
     xml::Xml,
 };
@@ -71,7 +71,7 @@ fn shown(pair: &KeyPair) -> Xml {
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "KeyPairId")?.and(call.form.texts("KeyName")?);
+    let wanted = Selection::read(&mut call.form, "KeyPairId")?.and(call.form.texts("KeyName")?);
     let has_keys = call.form.flag("IncludePublicKey")?;
     call.begin(Action::Read)?;
     let (found, _) = wanted.of(KeyPair::all(&call).await?)?;
@@ -89,8 +89,8 @@ pub(super) async fn import(mut call: Call) -> Result<Xml, Fault> {
     let name = call.form.needed("KeyName")?;
     let key = STANDARD.decode(call.form.needed("PublicKeyMaterial")?);
     let key = key.ok().and_then(|key| String::from_utf8(key).ok());
-    let public_key =
-        key.ok_or_else(|| Fault::new(Code::InvalidKeyFormat, "PublicKeyMaterial is no Base64 of a text"))?;
+    let public_key = key
+        .ok_or_else(|| Fault::new(Code::InvalidKeyFormat, "PublicKeyMaterial is not Base64-encoded text"))?;
     let tags = tags::specified(&mut call.form, "key-pair")?;
     call.begin(Action::Write)?;
     Ok(shown(&take(&call, name, public_key, tags).await?))
@@ -119,7 +119,7 @@ pub(super) async fn create(mut call: Call) -> Result<Xml, Fault> {
     let tags = tags::specified(&mut call.form, "key-pair")?;
     call.begin(Action::Write)?;
     let made = open_ssh::KeyPair::new(&rand::random(), &name);
-    let made = made.ok_or_else(|| Fault::new(Code::InternalError, "No key could be made"))?;
+    let made = made.ok_or_else(|| Fault::new(Code::InternalError, "Key generation failed"))?;
     let taken = take(&call, name, made.public, tags).await?;
     Ok(shown(&taken).text("keyMaterial", made.private))
 }

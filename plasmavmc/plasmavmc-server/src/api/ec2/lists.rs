@@ -70,7 +70,7 @@ pub(super) fn if_there<T>(answered: Result<Response<T>, Status>) -> Result<Optio
 pub(super) struct Filters(Vec<(String, Vec<String>)>);
 
 /// What a client wants to have described.
-pub(super) struct Wanted {
+pub(super) struct Selection {
     /// Ids and names; none: all.
     named: Vec<String>,
     filters: Filters,
@@ -109,7 +109,7 @@ impl Filters {
     }
 }
 
-impl Wanted {
+impl Selection {
     /// `ids` is the list that ids are in.
     pub(super) fn read(form: &mut Form, ids: &str) -> Result<Self, Fault> {
         let most = form.number::<usize>("MaxResults")?.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX);
@@ -213,7 +213,7 @@ mod tests {
     /// The names of volumes on a page, and where the next one begins.
     fn asked(query: &str) -> Result<(String, String), String> {
         let all = vec![volume(3, "c", "shop"), volume(1, "a", "shop"), volume(2, "b", "lab")];
-        let found = Wanted::read(&mut Form::read(query, "").unwrap(), "VolumeId").unwrap().of(all);
+        let found = Selection::read(&mut Form::read(query, "").unwrap(), "VolumeId").unwrap().of(all);
         let (found, next) = found.map_err(|fault| fault.to_string())?;
         Ok((found.iter().map(|volume| volume.name.as_str()).collect(), next))
     }

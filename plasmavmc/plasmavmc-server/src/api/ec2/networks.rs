@@ -9,10 +9,11 @@ use super::{
     Call,
     fault::{Code, Fault},
     ids,
-    known::Known,
-    lists::{Filters, Resource, Wanted},
-    places, tags,
+    instance_view::InstanceView,
+    lists::{Filters, Resource, Selection},
+    tags,
     xml::Xml,
+    zones,
 };
 
 #[derive(Default)]
@@ -118,7 +119,7 @@ impl Resource for SecurityGroup {
 }
 
 pub(super) async fn subnets(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "SubnetId")?;
+    let wanted = Selection::read(&mut call.form, "SubnetId")?;
     call.begin(Action::Read)?;
     let (found, next) = wanted.of(Subnet::all(&call).await?)?;
     let shown = found.iter().map(|subnet| {
@@ -127,7 +128,7 @@ pub(super) async fn subnets(mut call: Call) -> Result<Xml, Fault> {
             .text("vpcId", &subnet.vpc)
             .text("state", "available")
             .said("cidrBlock", &subnet.cidr)
-            .text("availabilityZone", places::called(""))
+            .text("availabilityZone", zones::called(""))
             .text("defaultForAz", subnet.name() == "default")
             .text("mapPublicIpOnLaunch", false)
             .list("tagSet", tags::shown(&subnet.tags))
@@ -136,7 +137,7 @@ pub(super) async fn subnets(mut call: Call) -> Result<Xml, Fault> {
 }
 
 pub(super) async fn security_groups(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "GroupId")?.and(call.form.texts("GroupName")?);
+    let wanted = Selection::read(&mut call.form, "GroupId")?.and(call.form.texts("GroupName")?);
     call.begin(Action::Read)?;
     let (found, next) = wanted.of(SecurityGroup::all(&call).await?)?;
     let shown = found.iter().map(|group| {
@@ -176,7 +177,7 @@ pub(super) async fn vpcs(mut call: Call) -> Result<Xml, Fault> {
 }
 
 /// Adds the security groups of their first interfaces to instances.
-pub(super) async fn add_groups(call: &Call, instances: &mut [Known]) -> Result<(), Status> {
+pub(super) async fn add_groups(call: &Call, instances: &mut [InstanceView]) -> Result<(), Status> {
     if instances.iter().all(|known| known.instance.interfaces.is_empty()) {
         return Ok(());
     }

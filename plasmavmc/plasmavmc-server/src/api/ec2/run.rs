@@ -1,6 +1,6 @@
 //! New instances.
 
-mod order;
+mod launch_spec;
 
 use std::sync::Arc;
 
@@ -13,20 +13,20 @@ use plasmavmc_proto::v1::{
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 
-use self::order::Order;
+use self::launch_spec::LaunchSpec;
 use super::{
     Call,
     call::by,
     fault::{Code, Fault},
+    instance_view::InstanceView,
     instances::reservation,
-    known::Known,
-    places::Zones,
     xml::Xml,
+    zones::Zones,
 };
 use crate::api::Api;
 
 pub(super) async fn run(mut call: Call) -> Result<Xml, Fault> {
-    let mut order = Order::read(&mut call.form)?;
+    let mut order = LaunchSpec::read(&mut call.form)?;
     call.begin(Action::Write)?;
     let zones = Zones::read(&call).await?;
     order.request.zone = zones.named(&order.request.zone)?;
@@ -34,11 +34,11 @@ pub(super) async fn run(mut call: Call) -> Result<Xml, Fault> {
     // Also if whoever calls gives up meanwhile, all are there or none.
     let creation = async move { Ok::<_, Status>(order.create(&api, &principal).await) };
     let made = call.api().errands.run("instances of EC2's", creation.boxed()).await??;
-    let made: Vec<_> = made.into_iter().map(|instance| Known::new(instance, &zones)).collect();
+    let made: Vec<_> = made.into_iter().map(|instance| InstanceView::new(instance, &zones)).collect();
     Ok(reservation(&made, &call.account(call.project())))
 }
 
-impl Order {
+impl LaunchSpec {
     /// Creates as many instances as there may be. If that is less than there have to be, none stays.
     async fn create(&self, api: &Api, principal: &Arc<Principal>) -> Result<Vec<Instance>, Fault> {
         let mut made = Vec::new();
@@ -85,7 +85,7 @@ async fn create(
     match instance.state() {
         // An earlier request with the same token has made it, and was not carried out as a whole.
         State::Deleting => {
-            let words = "What this client token has made is being deleted; try again";
+            let words = "The instance of this client token is being deleted; try again";
             Err(Fault::new(Code::Unavailable, words))
         }
         _ => Ok(instance),
@@ -96,7 +96,11 @@ async fn undo(api: &Api, principal: &Arc<Principal>, made: &[Instance]) {
     for Instance { id, .. } in made {
         let request = DeleteInstanceRequest { instance: id.clone(), ..DeleteInstanceRequest::default() };
         if let Err(status) = api.delete_instance(by(principal, request)).await {
-            tracing::warn!(instance = id, why = status.message(), "an instance is left that nobody has got");
+            tracing::warn!(
+                instance = id,
+                why = status.message(),
+                "could not remove an instance after a failed launch"
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use super::{
     fault::{Code, Fault},
     form::Form,
     ids,
-    known::Known,
+    instance_view::InstanceView,
     lists::{Filters, Resource},
     xml::Xml,
 };
@@ -117,7 +117,7 @@ async fn amend(call: &Call, named: &str, change: impl Fn(&mut Map) + Send + Sync
             changed => return Ok(changed?),
         }
     }
-    Err(Fault::new(Code::Unavailable, "Others have changed the same, again and again; try again"))
+    Err(Fault::new(Code::Unavailable, "Too many concurrent changes to the same resource; try again"))
 }
 
 async fn of_instance(
@@ -154,7 +154,7 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
     call.form.text("MaxResults");
     call.form.text("NextToken");
     call.begin(Action::Read)?;
-    let mut all = of(&Known::all(&call).await?);
+    let mut all = of(&InstanceView::all(&call).await?);
     all.extend(of(&Volume::all(&call).await?));
     all.extend(of(&Image::all(&call).await?));
     let values = |(kind, id, key, value): &Tag, filter: &str| {

@@ -16,12 +16,12 @@ use super::{
     Call,
     fault::{Code, Fault},
     ids,
+    instance_view::InstanceView,
     instances::device,
-    known::Known,
-    lists::{Resource, Single, Wanted, if_there, those},
-    places::Zones,
+    lists::{Resource, Selection, Single, if_there, those},
     tags,
     xml::Xml,
+    zones::Zones,
 };
 use crate::hardware::UEFI_VARIABLES_BYTES;
 
@@ -94,12 +94,12 @@ fn status(volume: &Volume) -> &'static str {
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let mut wanted = Wanted::read(&mut call.form, "VolumeId")?;
+    let mut wanted = Selection::read(&mut call.form, "VolumeId")?;
     let devices = wanted.take_filter("attachment.device");
     call.begin(Action::Read)?;
     let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
     let owners = found.iter().map(|volume| volume.instance_id.clone()).filter(|id| !id.is_empty());
-    let instances: Vec<Known> = those(&call, owners.collect()).await?;
+    let instances: Vec<InstanceView> = those(&call, owners.collect()).await?;
     let zones = Zones::read(&call).await?;
     let has_device = |volume: &&Volume| {
         let mut disks = instances.iter().flat_map(|known| known.instance.volumes.iter().enumerate());
@@ -135,7 +135,7 @@ fn shown(volume: &Volume, zones: &Zones) -> Xml {
 }
 
 /// What a volume is to its instance.
-fn attachment(volume: &Volume, owner: &Known) -> Xml {
+fn attachment(volume: &Volume, owner: &InstanceView) -> Xml {
     let mut disks = owner.instance.volumes.iter().enumerate();
     let Some((index, disk)) = disks.find(|(_, disk)| disk.volume_id == volume.id) else {
         return attached(
@@ -223,7 +223,7 @@ pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
 
 /// A modification is one commit, so the last one is always complete.
 pub(super) async fn modifications(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Wanted::read(&mut call.form, "VolumeId")?;
+    let wanted = Selection::read(&mut call.form, "VolumeId")?;
     call.begin(Action::Read)?;
     let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
     Ok(Xml::default().list("volumeModificationSet", found.iter().map(modification)).said("nextToken", &next))
@@ -269,7 +269,7 @@ pub(super) async fn detach(mut call: Call) -> Result<Xml, Fault> {
     let volume = find(&call, &volume).await?;
     let instance = match named.as_str() {
         "" if volume.instance_id.is_empty() => {
-            return Err(Fault::new(Code::IncorrectState, "No instance has the volume"));
+            return Err(Fault::new(Code::IncorrectState, "The volume is not attached to an instance"));
         }
         "" => volume.instance_id.clone(),
         named => ids::named(ids::INSTANCE, named),

@@ -16,7 +16,7 @@ async fn calls_go_to_the_machine_of_the_instance_and_no_further() {
     let run = v1::RunProgramRequest { instance: id, words, ..Default::default() };
 
     // The machine's process is said to be this one, which drives no machine.
-    let elsewhere = (Code::Unavailable, "this is not machine host-1; try again".to_owned());
+    let elsewhere = (Code::Unavailable, "this is not node host-1; try again".to_owned());
     assert_eq!(refused(consoles.read_console(by(viewer, read.clone())).await), elsewhere);
     let opened = consoles.open_console(by(eve, futures::stream::iter([open]))).await;
     assert_eq!(refused(opened), elsewhere);
@@ -30,10 +30,10 @@ async fn calls_go_to_the_machine_of_the_instance_and_no_further() {
     let gone = vec![Write::Delete { key: keys::host(MACHINE) }];
     node.store.commit(Commit { writes: gone, ..Commit::default() }).await.unwrap();
     let away = async {
-        while !refused(consoles.read_console(by(viewer, read.clone())).await).1.contains("is away") {
+        while !refused(consoles.read_console(by(viewer, read.clone())).await).1.contains("is down") {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, away).await.unwrap();
+    timeout(TIMEOUT, away).await.unwrap();
     node.stop().await;
 }

@@ -1,6 +1,6 @@
 //! EC2's API: who may do what, and how instances live there. The port is not opened; the requests are as clients sign them.
 
-mod life;
+mod lifecycle;
 mod rights;
 
 use axum::{

@@ -73,7 +73,10 @@ async fn what_a_machine_was_to_delete_goes_with_it() {
     let mut machines = v1::machines_client::MachinesClient::new(node.channel.clone());
     let remove = || by(&node.admin, v1::RemoveMachineRequest { machine: MACHINE.to_owned() });
     let (code, why) = refused(machines.remove_machine(remove()).await);
-    assert!(code == Code::FailedPrecondition && why.contains("has 1 instance, to be deleted first"), "{why}");
+    assert!(
+        code == Code::FailedPrecondition && why.contains("has 1 instance, which must be deleted first"),
+        "{why}"
+    );
     let request = v1::DeleteInstanceRequest { instance: made.instance_id, ..Default::default() };
     node.instances().delete_instance(by(eve, request)).await.unwrap();
     machines.remove_machine(remove()).await.unwrap();
@@ -120,7 +123,7 @@ async fn nobody_knows_what_instances_do_whose_machine_is_away() {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, known).await.unwrap()
+        timeout(TIMEOUT, known).await.unwrap()
     };
     state(State::Running).await;
     let gone = vec![Write::Delete { key: keys::machine(MACHINE) }];

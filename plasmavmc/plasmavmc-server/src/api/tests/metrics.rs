@@ -1,9 +1,8 @@
 //! What a process shows, beside the dashboard and the alerts.
 
-use super::*;
+use photon_testkit::monitoring;
 
-#[path = "../../../../../common/photon-runtime/tests/support/monitoring.rs"]
-mod monitoring;
+use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_and_alerts_fit_the_metrics() {

@@ -28,12 +28,12 @@ use crate::{
     api::ec2::Ec2,
     editor::{Author, Change, Editor},
     hosts::Hosts,
-    keeper::figures::Figures,
     metadata::{
         FlareDbMetadataStore,
         records::{GuestRecord, HostRecord, MachineRecord},
     },
     networks::tests::prismnet::{PrismNet, serve},
+    reconciler::metrics::InstanceMetrics,
     reports::Reports,
     server,
 };
@@ -75,7 +75,7 @@ impl Service for WithMembers {
         let ec2 = config.ec2.as_ref().map(|ec2| Ec2::start(&api, ec2, &context)).transpose()?;
         fs::create_dir_all(&config.data_dir)?;
         // As if it drove the machine.
-        let figures = Figures {
+        let figures = InstanceMetrics {
             machine: MACHINE.into(),
             data_dir: config.data_dir.clone(),
             reports: Reports::default(),
@@ -125,7 +125,7 @@ impl Node {
         let endpoint = format!("http://{}", process.grpc_address());
         let channel = Channel::from_shared(endpoint.clone()).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
-        timeout(PATIENCE, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
+        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
         let node = Self { process, channel, admin, store, ec2, prismnet, _serving: serving, _folder: folder };
         node.machine(endpoint).await;
         node
@@ -159,7 +159,7 @@ impl Node {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, known).await.unwrap();
+        timeout(TIMEOUT, known).await.unwrap();
     }
 
     /// The machine says what it makes of an instance.

@@ -11,12 +11,12 @@ async fn cancelled_creation_deletes_the_instance() {
     assert_eq!(news.message().await.unwrap().unwrap().state(), OperationState::Running);
     let deletion = node.cancel(eve, &begun.id).await.unwrap();
     assert_eq!((deletion.kind.as_str(), deletion.instance.unwrap().state()), ("delete", State::Deleting));
-    node.tell(&begun.instance_id, (0, GuestState::Off), "what it had is being deleted").await;
+    node.tell(&begun.instance_id, (0, GuestState::Off), "its resources are being deleted").await;
     let last = news.message().await.unwrap().unwrap();
     assert_eq!(last.state(), OperationState::Superseded);
-    assert_eq!(last.error, "something newer is wanted of the instance: delete");
+    assert_eq!(last.error, "superseded by a newer change to the instance: delete");
     let (code, why) = refused(node.cancel(eve, &deletion.id).await);
-    assert!(code == Code::FailedPrecondition && why.ends_with("what is being deleted does not come back"));
+    assert!(code == Code::FailedPrecondition && why.ends_with("a deletion cannot be undone"));
     node.stop().await;
 }
 

@@ -31,7 +31,7 @@ async fn no_two_that_are_to_be_apart_meet() {
             (Ok(made), Err(refused)) | (Err(refused), Ok(made)) => (made, refused),
             both => panic!("{both:?} in round {round}"),
         };
-        assert_eq!(refused.to_string(), "2 machines have an instance of the group already");
+        assert_eq!(refused.to_string(), "2 nodes have an instance of the group already");
         assert_ne!(made.record.machine, record.machine);
         let found: Stored<GroupRecord> = one.get(Kind::Group, "shop", id).await.unwrap();
         let members = [(first, record.machine.clone()), (made.instance, made.record.machine)];
@@ -55,5 +55,5 @@ async fn those_that_are_to_be_together_meet() {
         assert_eq!(launched(&editor, "shop", &within("near")).await.1.machine, first.machine);
     }
     let refused = unlaunched(&editor, "shop", &within("near")).await;
-    assert!(refused.starts_with("2 machines are not where the group is; "), "{refused}");
+    assert!(refused.starts_with("2 nodes are not where the group is; "), "{refused}");
 }

@@ -66,7 +66,7 @@ async fn refusal_says_why_and_leaves_nothing() {
             "host-1 has too few processors: 3 are wanted, 2 are free",
         ),
         (CreateInstanceRequest { disk_bytes: 5 * GIB, ..new() }, "host-1 has too little room on disk"),
-        (CreateInstanceRequest { machine: "host-2".to_owned(), ..new() }, r#"there is no machine "host-2""#),
+        (CreateInstanceRequest { machine: "host-2".to_owned(), ..new() }, r#"there is no node "host-2""#),
         (CreateInstanceRequest { source: None, ..new() }, "image: nothing is not accepted"),
     ] {
         let refused = unlaunched(&editor, "shop", &request).await;
@@ -172,7 +172,7 @@ async fn instance_gives_back_what_no_guest_has() {
     let (id, _) = launched(&editor, "shop", &CreateInstanceRequest { cpus: 3, ..of("debian") }).await;
     let request = UpdateInstanceRequest { cpus: Some(1), ..UpdateInstanceRequest::default() };
     let less = UpdateInstance { id, request: &request };
-    let runs = "the instance has what it is to give back; stop it first, and start it again afterwards";
+    let runs = "a running instance cannot shrink; stop it first, and start it again afterwards";
     cloud.guest("host-1", id, (1, GuestState::Running)).await;
     assert_eq!(refusal(&editor, "shop", &less).await, runs);
     edit(&editor, "shop", &SetPower { id, order: PowerOrder::Stop { patience_s: 3_600 } }).await.unwrap();

@@ -35,7 +35,7 @@ async fn many_who_fight_for_little_room_get_all_of_it_and_no_more() {
             match answer {
                 Ok(Created { instance, .. }) => made.push((project, instance)),
                 Err(EditError::NoRoom(why)) => {
-                    assert!(why.to_string().starts_with("3 machines have "), "{why}")
+                    assert!(why.to_string().starts_with("3 nodes have "), "{why}")
                 }
                 Err(error) => panic!("{project}: {error}"),
             }
@@ -101,7 +101,7 @@ async fn nobody_new_comes_to_a_cordoned_machine() {
         destroy(&other, "shop", id).await;
     }
     let unknown = CordonMachine { machine: "host-2".to_owned(), is_cancelled: false };
-    assert_eq!(refusal(&one, "", &unknown).await, r#"there is no machine "host-2""#);
+    assert_eq!(refusal(&one, "", &unknown).await, r#"there is no node "host-2""#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,7 +113,10 @@ async fn machine_is_forgotten_when_it_has_no_instances() {
     let put = PutVolume { id: record.disks[0].volume, machine: "host-1".to_owned() };
     edit(&editor, "shop", &put).await.unwrap();
     let remove = RemoveMachine { machine: "host-1".to_owned() };
-    assert_eq!(refusal(&editor, "", &remove).await, "machine host-1 has 1 instance, to be deleted first");
+    assert_eq!(
+        refusal(&editor, "", &remove).await,
+        "node host-1 has 1 instance, which must be deleted first"
+    );
     destroy(&editor, "shop", id).await;
     assert_eq!(cloud.deletions().await, [keys::deletion("host-1", put.id)]);
     // It has said this of an instance that is elsewhere by now.
@@ -121,12 +124,12 @@ async fn machine_is_forgotten_when_it_has_no_instances() {
     assert!(edit(&editor, "", &remove).await.unwrap());
     let left = cloud.records().await.into_iter().find(|(key, _)| key.contains("host-1"));
     assert_eq!(left, None);
-    assert_eq!(refusal(&editor, "", &remove).await, r#"there is no machine "host-1""#);
-    assert_eq!(unlaunched(&editor, "shop", &of("debian")).await, "there is no machine");
+    assert_eq!(refusal(&editor, "", &remove).await, r#"there is no node "host-1""#);
+    assert_eq!(unlaunched(&editor, "shop", &of("debian")).await, "there is no node");
     let until = async || {
         while !editor.hosts.all().await.unwrap().is_empty() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, until()).await.unwrap();
+    timeout(TIMEOUT, until()).await.unwrap();
 }

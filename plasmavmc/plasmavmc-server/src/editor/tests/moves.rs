@@ -38,7 +38,7 @@ async fn room_of_a_disk_without_data_is_given_back_wherever_it_was_taken() {
         assert_eq!(cloud.reserved(machine).await.volumes, [(root, 3)].into(), "{machine}");
     }
     let attached = refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await;
-    assert!(attached.starts_with("the instance is on its way to another machine"), "{attached}");
+    assert!(attached.starts_with("the instance is moving to another node"), "{attached}");
     assert_eq!(refusal(&editor, "shop", &DetachVolume { id, volume: root }).await, attached);
     destroy(&editor, "shop", id).await;
     for machine in ["host-1", "host-2", "host-3"] {
@@ -74,8 +74,8 @@ struct Interrupted<'a> {
 impl Change for Interrupted<'_> {
     type Made = InstanceRecord;
 
-    async fn decide(&self, draft: &mut Draft<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let moving = go(self.id, "host-2").decide(draft).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
+        let moving = go(self.id, "host-2").decide(transaction).await?;
         let request = CreateSnapshotRequest::default();
         edit(self.other, "shop", &CreateSnapshot { instance: self.id, request: &request }).await?;
         Ok(moving)

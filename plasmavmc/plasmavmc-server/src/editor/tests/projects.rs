@@ -33,7 +33,10 @@ async fn project_is_closed_when_it_has_nothing() {
     let create = CreateGroup { request: &request };
     edit(&editor, "shop", &create).await.unwrap();
     let close = |is_trial| CloseProject { is_trial };
-    assert_eq!(refusal(&editor, "shop", &close(true)).await, "the project has 1 image, to be deleted first");
+    assert_eq!(
+        refusal(&editor, "shop", &close(true)).await,
+        "the project has 1 image, which must be deleted first"
+    );
     edit(&editor, "shop", &DeleteImage { id, expected: Version::ABSENT }).await.unwrap();
     for is_trial in [true, false, false] {
         assert!(edit(&editor, "shop", &close(is_trial)).await.unwrap());

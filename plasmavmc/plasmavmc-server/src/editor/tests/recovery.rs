@@ -115,7 +115,7 @@ async fn copies_are_at_one_other_machine_which_is_in_another_zone_if_there_is_on
     cloud.copy(&editor, &record, &[]).await;
     let volume = record.disks[0].volume;
     let place = |near| PlaceCopy { id: volume, machine: "host-1", near };
-    assert_eq!(refusal(&editor, "shop", &place(None)).await, "there is no other machine");
+    assert_eq!(refusal(&editor, "shop", &place(None)).await, "there is no other node");
     let capacity = Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 };
     for (name, zone) in [("host-2", ""), ("host-3", "b")] {
         let host = HostRecord { capacity, zone: zone.to_owned(), ..HostRecord::default() };

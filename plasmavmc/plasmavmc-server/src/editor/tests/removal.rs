@@ -6,7 +6,7 @@ use plasmavmc_proto::v1::{
 };
 
 use super::*;
-use crate::{holdings::Quota, metadata::records::VolumeRecord};
+use crate::{metadata::records::VolumeRecord, quota::Quota};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_left_of_an_instance_but_what_was_there_before() {
@@ -38,7 +38,7 @@ async fn nothing_is_left_of_an_instance_but_what_was_there_before() {
     cloud.guest(&record.machine, id, (1, GuestState::Running)).await;
 
     let refused = refusal(&editor, "shop", &ForgetInstance { id }).await;
-    assert!(refused.starts_with("the instance is wanted"), "{refused}");
+    assert!(refused.starts_with("the instance has not been deleted"), "{refused}");
     edit(&editor, "shop", &DeleteInstance { id, expected: Version::ABSENT }).await.unwrap();
     for _ in 0..2 {
         edit(&editor, "shop", &ForgetInstance { id }).await.unwrap();

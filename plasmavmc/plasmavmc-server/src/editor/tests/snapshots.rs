@@ -22,7 +22,7 @@ async fn snapshot_is_used_when_it_was_taken() {
     assert_eq!((made.state, made.volumes), (SnapshotState::Wanted, [record.disks[0].volume].into()));
     assert_eq!(refusal(&editor, "shop", &create).await, r#"the project has a snapshot "monday" already"#);
     let restore = RestoreSnapshot { id: instance, snapshot: id };
-    assert!(refusal(&editor, "shop", &restore).await.ends_with("is not there to be used"));
+    assert!(refusal(&editor, "shop", &restore).await.ends_with("is not available"));
     for outcome in [Ok(()), Err("too late".to_owned())] {
         edit(&editor, "shop", &EndSnapshot { id, outcome }).await.unwrap();
         assert_eq!(state(&editor, id).await, Some(SnapshotState::Ready));
@@ -36,7 +36,7 @@ async fn snapshot_is_used_when_it_was_taken() {
     let (volume, _) = edit(&editor, "shop", &CreateVolume { request: &request }).await.unwrap();
     edit(&editor, "shop", &AttachVolume { device: String::new(), id: instance, volume }).await.unwrap();
     let refused = refusal(&editor, "shop", &restore).await;
-    assert!(refused.starts_with(&format!("the snapshot has nothing of volume {volume}")), "{refused}");
+    assert!(refused.starts_with(&format!("the snapshot does not include volume {volume}")), "{refused}");
 
     for _ in 0..2 {
         edit(&editor, "shop", &DeleteSnapshot { id, expected: Version::ABSENT }).await.unwrap();
@@ -61,7 +61,7 @@ async fn snapshot_that_has_failed_says_why() {
     let outcome = Err("the disk is full".to_owned());
     edit(&editor, "shop", &EndSnapshot { id, outcome }).await.unwrap();
     let refused = refusal(&editor, "shop", &RestoreSnapshot { id: instance, snapshot: id }).await;
-    assert!(refused.ends_with("is not there to be used: the disk is full"), "{refused}");
+    assert!(refused.ends_with("is not available: the disk is full"), "{refused}");
     let (other, _) = launched(&editor, "shop", &of("debian")).await;
     let refused = refusal(&editor, "shop", &RestoreSnapshot { id: other, snapshot: id }).await;
     assert!(refused.starts_with("there is no snapshot "), "{refused}");

@@ -47,7 +47,7 @@ async fn instance_goes_where_the_data_of_its_volumes_is() {
         volumes: vec!["host-2".to_owned()],
         ..CreateInstanceRequest::default()
     };
-    let apart = format!("the data of volume {} is at machine host-2", volumes[1]);
+    let apart = format!("the data of volume {} is at node host-2", volumes[1]);
     assert!(unlaunched(&editor, "shop", &both).await.starts_with(&apart));
     let request = CreateInstanceRequest { volumes: vec!["host-2".to_owned()], ..at("host-1") };
     assert!(unlaunched(&editor, "shop", &request).await.starts_with(&apart));
@@ -72,7 +72,7 @@ async fn volume_comes_and_goes_with_its_room() {
         attached
     );
     let refused = refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume: large }).await;
-    assert_eq!(refused, "host-1 has too little room on disk: 7 GiB are wanted, 5 are free");
+    assert_eq!(refused, "host-1 has too little disk space: 7 GiB are wanted, 5 are free");
     let delete = DeleteVolume { id: data, expected: Version::ABSENT };
     assert!(refusal(&editor, "shop", &delete).await.contains("is in use by instance"));
     let refused = refusal(&editor, "shop", &DetachVolume { id, volume: root }).await;
@@ -120,12 +120,12 @@ async fn volume_grows_where_it_is() {
     let to =
         |size_bytes| UpdateVolumeRequest { size_bytes: Some(size_bytes), ..UpdateVolumeRequest::default() };
     let refused = refusal(&editor, "shop", &UpdateVolume { id: volume, request: &to(9 * GIB) }).await;
-    assert_eq!(refused, "host-1 has too little room on disk: 7 GiB are wanted, 6 are free");
+    assert_eq!(refused, "host-1 has too little disk space: 7 GiB are wanted, 6 are free");
     let grown: VolumeRecord =
         edit(&editor, "shop", &UpdateVolume { id: volume, request: &to(8 * GIB) }).await.unwrap();
     assert_eq!(grown.size_bytes, 8 * GIB);
     let instance: Stored<InstanceRecord> = editor.get(Kind::Instance, "shop", id).await.unwrap();
     assert_eq!((instance.record.generation, instance.record.change.as_str()), (2, "grow"));
     assert_eq!(cloud.reserved("host-1").await.volumes[&volume], 8);
-    assert_eq!(editor.held("shop").await.unwrap().of(crate::holdings::Quota::VolumeGib).0, 8);
+    assert_eq!(editor.held("shop").await.unwrap().of(crate::quota::Quota::VolumeGib).0, 8);
 }

@@ -10,15 +10,15 @@ use super::*;
 async fn process_that_takes_nobody_has_not_ended() {
     let place = TempDir::new().unwrap();
     let folder = Folder::make(place.path().join("guest")).unwrap();
-    assert!(matches!(meet(&folder).await, Err(Trouble::Ended)));
+    assert!(matches!(meet(&folder).await, Err(HypervisorError::Ended)));
     let socket = folder.listen(MONITOR).unwrap();
     // As many as QEMU lets wait.
     listen(&socket, Backlog::new(1).unwrap()).unwrap();
     for _ in 0..4 {
-        assert!(matches!(meet(&folder).await, Err(Trouble::Silent(_))));
+        assert!(matches!(meet(&folder).await, Err(HypervisorError::Silent(_))));
     }
     drop(socket);
-    assert!(matches!(meet(&folder).await, Err(Trouble::Ended)));
+    assert!(matches!(meet(&folder).await, Err(HypervisorError::Ended)));
 }
 
 #[tokio::test]

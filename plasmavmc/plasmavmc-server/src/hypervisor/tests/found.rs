@@ -30,7 +30,7 @@ async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
         time::pause();
         for _ in 0..4 {
             let found = site.hypervisor.adopt(order.id).await;
-            assert!(matches!(found, Err(Trouble::Silent(_))), "{found:?}");
+            assert!(matches!(found, Err(HypervisorError::Silent(_))), "{found:?}");
         }
         time::resume();
         if wants_end {
@@ -52,7 +52,7 @@ async fn guest_of_a_newer_program_runs_on() {
     let file = site.folder(order.id).file("order.json");
     let known = fs::read(&file).unwrap();
     fs::write(&file, r#"{ "order": "of another kind" }"#).unwrap();
-    assert!(matches!(site.hypervisor.adopt(order.id).await, Err(Trouble::Foreign)));
+    assert!(matches!(site.hypervisor.adopt(order.id).await, Err(HypervisorError::Foreign)));
     // Its own program is back.
     fs::write(&file, known).unwrap();
     assert!(site.hypervisor.adopt(order.id).await.unwrap().is_some());
@@ -63,11 +63,11 @@ async fn guest_that_needs_no_lease_any_more_does_not_end_with_it() {
     let site = Site::new().await;
     let until = since_boot().unwrap() + Duration::from_secs(3_600);
     site.hypervisor.lease(until).await.unwrap();
-    let order = || Order { is_leased: true, ..examples::order() };
+    let order = || GuestSpec { is_leased: true, ..examples::order() };
     let leased = site.hypervisor.start(&order()).await.unwrap();
     let released = site.hypervisor.start(&order()).await.unwrap();
     released.release().unwrap();
     site.hypervisor.end_leased().await.unwrap();
-    assert_eq!(leased.ended().await, Ending::Killed);
+    assert_eq!(leased.ended().await, GuestExit::Killed);
     assert_eq!(released.activity().await.unwrap(), Activity::Running);
 }

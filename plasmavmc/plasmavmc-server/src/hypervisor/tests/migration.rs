@@ -6,7 +6,8 @@ use crate::hardware::Hardware;
 #[tokio::test]
 async fn neither_end_of_a_migration_runs_before_it_is_decided() {
     let (from, to) = (Site::new().await, Site::new().await);
-    let order = Order { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::order() };
+    let order =
+        GuestSpec { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::order() };
     let source = from.hypervisor.start(&order).await.unwrap();
     for is_committed in [false, true] {
         let mut layout = source.layout().await.unwrap();
@@ -18,7 +19,7 @@ async fn neither_end_of_a_migration_runs_before_it_is_decided() {
         assert_eq!(source.migration_progress().await.unwrap(), None);
         source.mark_departing().unwrap();
         for guest in [&source, &target] {
-            assert!(matches!(guest.resume().await, Err(Trouble::Elsewhere)));
+            assert!(matches!(guest.resume().await, Err(HypervisorError::Elsewhere)));
         }
         if is_committed {
             target.activate().await.unwrap();

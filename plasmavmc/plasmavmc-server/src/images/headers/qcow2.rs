@@ -29,7 +29,7 @@ impl Qcow2 {
     pub(crate) fn read(head: &[u8], file_bytes: u64) -> Result<Self, Refusal> {
         let version = big(head, 4);
         if !head.starts_with(b"QFI\xfb") || !(2..=3).contains(&version) {
-            return Err(Refusal::Damaged("it is no qcow2 of version 2 or 3".to_owned()));
+            return Err(Refusal::Damaged("it is not qcow2 version 2 or 3".to_owned()));
         }
         let features = if version == 2 { 0 } else { long(head, 72) };
         if features & DATA_ELSEWHERE != 0 {
@@ -71,7 +71,7 @@ fn check_tables(head: &[u8], file_bytes: u64) -> Result<(), Refusal> {
     let (cluster_bits, snapshots) = (big(head, 20), big(head, 60));
     let damaged = |what: &str| Err(Refusal::Damaged(what.to_owned()));
     if !CLUSTER_BITS.contains(&cluster_bits) {
-        return damaged("its clusters have an absurd size");
+        return damaged("its clusters have an invalid size");
     }
     if snapshots > SNAPSHOTS_MAX {
         return damaged("it has more snapshots than there can be");
@@ -79,14 +79,14 @@ fn check_tables(head: &[u8], file_bytes: u64) -> Result<(), Refusal> {
     let entries = u64::from(big(head, 36)) * 8;
     let counts = u64::from(big(head, 56)) << cluster_bits;
     if entries > ENTRIES_BYTES_MAX || counts > COUNTS_BYTES_MAX {
-        return damaged("its tables have an absurd size");
+        return damaged("its tables have an invalid size");
     }
     let is_inside = |at: u64, bytes: u64| at.checked_add(bytes).is_some_and(|end| end <= file_bytes);
     let snapshots_at = if snapshots == 0 { 0 } else { long(head, 64) };
     if is_inside(long(head, 40), entries) && is_inside(long(head, 48), counts) && is_inside(snapshots_at, 0) {
         return Ok(());
     }
-    damaged("its tables are behind its end")
+    damaged("its tables lie beyond its end")
 }
 
 fn long(head: &[u8], at: usize) -> u64 {

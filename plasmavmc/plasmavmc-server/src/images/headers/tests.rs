@@ -42,8 +42,8 @@ fn qcow2_that_lies_is_refused() {
     let name: &[Field<'_>] =
         &[(8, &120_u64.to_be_bytes()), (16, &11_u32.to_be_bytes()), (120, b"/etc/shadow")];
     let damaged = |words: &str| Refusal::Damaged(words.to_owned());
-    let absurd = || damaged("its tables have an absurd size");
-    let behind = || damaged("its tables are behind its end");
+    let absurd = || damaged("its tables have an invalid size");
+    let behind = || damaged("its tables lie beyond its end");
     let lies: [(&[Field<'_>], Refusal); 15] = [
         (name, backed),
         // A name that is nowhere is one all the same.
@@ -58,9 +58,9 @@ fn qcow2_that_lies_is_refused() {
         (&[(48, &[0xff; 8])], behind()),
         (&[(63, &[1]), (64, &[1])], behind()),
         (&[(60, &[1])], damaged("it has more snapshots than there can be")),
-        (&[(23, &[31])], damaged("its clusters have an absurd size")),
+        (&[(23, &[31])], damaged("its clusters have an invalid size")),
         (&[(24, &[1])], Refusal::Size((1 << 56) + (1 << 20))),
-        (&[(7, &[9])], damaged("it is no qcow2 of version 2 or 3")),
+        (&[(7, &[9])], damaged("it is not qcow2 version 2 or 3")),
     ];
     for (changes, expected) in lies {
         assert_eq!(looked_at(&qcow2(changes), None), Err(expected), "{changes:?}");

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, mem, time::Duration};
 use metadata_store::Version;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use crate::leases::{Duty, Sightings, Tenure, WRITE_EVERY};
+use crate::leases::{LeaseAction, LeaseHolder, Observations, WRITE_EVERY};
 
 pub(super) const MACHINES: usize = 3;
 const TICK: Duration = Duration::from_millis(100);
@@ -53,8 +53,8 @@ struct Machine {
     cut_until: Duration,
     /// It is stopped, or there is none.
     process_until: Duration,
-    tenure: Tenure,
-    sightings: Sightings,
+    tenure: LeaseHolder,
+    sightings: Observations,
     /// When it does the next thing for its lease.
     next_at: Duration,
     writing: Vec<Write>,
@@ -141,7 +141,7 @@ impl World {
             Fault::ProcessIsStopped if machine.guard_stopped_at.is_none() => machine.process_until = until,
             Fault::ProcessIsKilled if machine.guard_stopped_at.is_none() => {
                 machine.process_until = until;
-                (machine.tenure, machine.sightings) = (Tenure::default(), Sightings::default());
+                (machine.tenure, machine.sightings) = (LeaseHolder::default(), Observations::default());
                 machine.writing.iter_mut().for_each(|write| write.is_given_up = true);
             }
             Fault::GuardIsStopped if machine.runs && has_process => machine.guard_stopped_at = Some(now),
@@ -218,16 +218,16 @@ impl World {
             return;
         }
         match machine.tenure.next() {
-            Duty::Look if hears => {
+            LeaseAction::Look if hears => {
                 let (version, owner) = self.store.lease(index);
                 machine.tenure.found(version, owner == Some(index));
             }
-            Duty::Look => {}
-            Duty::EndGuests => {
+            LeaseAction::Look => {}
+            LeaseAction::EndGuests => {
                 machine.runs = false;
                 machine.tenure.ended_guests();
             }
-            Duty::Write(expected) => {
+            LeaseAction::Write(expected) => {
                 let is_calm = now >= self.calm_from;
                 let slow = |dice: &mut StdRng| match dice.random_range(0..20) {
                     0 if !is_calm => Duration::from_millis(dice.random_range(0..12_000)),

@@ -108,7 +108,7 @@ impl ports_server::Ports for PrismNet {
         let mut ports = self.ports.lock().unwrap();
         let name = spec.name.unwrap_or_default();
         if ports.values().any(|port| port.name == name) {
-            return Err(Status::already_exists("the project has such a port already"));
+            return Err(Status::already_exists("the project already has such a port"));
         }
         let port = Port {
             id: Uuid::now_v7().to_string(),

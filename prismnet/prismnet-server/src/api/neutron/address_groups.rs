@@ -16,9 +16,9 @@ use super::{
     Neutron,
     fault::Fault,
     fields::Fields,
+    request::RequestContext,
     resource::{Call, Page, Resource, id_of},
-    shown::{Common, common},
-    visit::Visit,
+    views::{Common, common},
 };
 
 const ADDRESSES: &str = "addresses";
@@ -101,7 +101,7 @@ fn told(body: &[u8]) -> Result<Vec<String>, Fault> {
 pub(super) async fn add(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
@@ -113,7 +113,7 @@ pub(super) async fn add(
 pub(super) async fn remove(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;

@@ -11,7 +11,7 @@ use photon_projects::{
 use photon_runtime::Action;
 use serde_json::{Value, json};
 
-use super::{ALL, fault::Fault, filters, visit::Visit};
+use super::{ALL, fault::Fault, filters, request::RequestContext};
 use crate::api::Caller;
 
 const VERSION: &str = "v2.0";
@@ -21,42 +21,42 @@ const UPDATED: &str = "2026-12-23T00:00:00Z";
 /// The extensions that are there, by their aliases, and what they are about. Clients and tests do more where they find one, so nothing may
 /// stand here that is not all there.
 const EXTENSIONS: [(&str, &str); 38] = [
-    ("address-group", "Groups of addresses that rules name"),
+    ("address-group", "Address groups for security group rules"),
     ("agent", "The machines"),
-    ("allowed-address-pairs", "Addresses that a port may send from besides its own"),
+    ("allowed-address-pairs", "Additional source addresses of a port"),
     ("availability_zone", "Zones of machines"),
-    ("binding", "Where ports are plugged in"),
-    ("dns-integration", "Names of ports, and zones of networks"),
-    ("empty-string-filtering", "Lists of what has an empty field"),
+    ("binding", "Port bindings"),
+    ("dns-integration", "DNS names of ports and DNS domains of networks"),
+    ("empty-string-filtering", "Filtering by empty fields"),
     ("ext-gw-mode", "Routers with and without source NAT"),
-    ("external-net", "Networks that lead outside"),
+    ("external-net", "External networks"),
     ("extraroute", "Routes of routers"),
-    ("extraroute-atomic", "Routes that come and go one by one"),
-    ("filter-validation", "Filters that are not known are refused"),
-    ("ip-substring-filtering", "Lists of ports by parts of their addresses"),
-    ("net-mtu", "The largest packets of a network"),
-    ("net-mtu-writable", "Networks whose largest packets are told"),
+    ("extraroute-atomic", "Adding and removing single routes"),
+    ("filter-validation", "Unknown filters are rejected"),
+    ("ip-substring-filtering", "Filtering ports by address substring"),
+    ("net-mtu", "Network MTU"),
+    ("net-mtu-writable", "Setting the MTU of a network"),
     ("network_availability_zone", "Zones of networks"),
     ("pagination", "Lists in pages"),
-    ("port-security", "Ports that only send from their own addresses"),
-    ("port-security-groups-filtering", "Lists of ports by their security groups"),
+    ("port-security", "Port security against address spoofing"),
+    ("port-security-groups-filtering", "Filtering ports by security group"),
     ("project-id", "Projects are called project_id"),
-    ("provider", "What networks are to the machines"),
-    ("quota-check-limit", "Limits that are refused where more is there already"),
-    ("quota_details", "How much projects have"),
-    ("quotas", "How much projects may have"),
-    ("revision-if-match", "Changes of one revision alone"),
+    ("provider", "Provider network attributes"),
+    ("quota-check-limit", "Quotas below current usage are rejected"),
+    ("quota_details", "Quota usage of projects"),
+    ("quotas", "Project quotas"),
+    ("revision-if-match", "Updates conditional on a revision"),
     ("router", "Routers and floating IPs"),
     ("router_availability_zone", "Zones of routers"),
-    ("security-group", "Who may send what to whom"),
-    ("security-groups-normalized-cidr", "Addresses in rules as they count"),
-    ("security-groups-remote-address-group", "Rules about groups of addresses"),
-    ("sorting", "Lists in an order"),
+    ("security-group", "Security groups"),
+    ("security-groups-normalized-cidr", "Normalized CIDRs in rules"),
+    ("security-groups-remote-address-group", "Rules that refer to address groups"),
+    ("sorting", "Sorting of lists"),
     ("standard-attr-description", "Descriptions"),
     ("standard-attr-revisions", "Numbers of revisions"),
     ("standard-attr-tag", "Tags"),
-    ("standard-attr-timestamp", "When things were created and changed"),
-    ("subnet-external-network", "Subnets say whether they lead outside"),
+    ("standard-attr-timestamp", "Creation and update timestamps"),
+    ("subnet-external-network", "Subnets show whether their network is external"),
     // What tests of Neutron's call the tags of networks.
     ("tag", "Tags of networks"),
     ("tag-ports-during-bulk-creation", "Ports that are created with tags"),
@@ -82,13 +82,13 @@ fn extension((alias, description): (&str, &str)) -> Value {
     json!({ "alias": alias, "name": alias, "description": description, "updated": UPDATED, "links": [] })
 }
 
-pub(super) async fn extensions(visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn extensions(visit: RequestContext) -> Result<Answer, Fault> {
     Caller::admit(&visit.request(()), Action::Read)?;
     let extensions = EXTENSIONS.map(extension).to_vec();
     filters::list("extensions", extensions, &extension(("", "")), (&visit.url, &visit.query))
 }
 
-pub(super) async fn one_extension(Path(alias): Path<String>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn one_extension(Path(alias): Path<String>, visit: RequestContext) -> Result<Answer, Fault> {
     Caller::admit(&visit.request(()), Action::Read)?;
     let found = EXTENSIONS.into_iter().find(|(own, _)| *own == alias);
     let found = found.ok_or_else(|| Fault::missing("HTTPNotFound", &format!("Extension {alias}")))?;

@@ -13,8 +13,8 @@ use tonic::{Code, Status};
 
 use crate::{
     editor::EditError,
-    holdings::{Withheld, resource},
     metadata::keys::Kind,
+    quota::{QuotaError, resource},
 };
 
 const INVALID: &str = "InvalidInput";
@@ -42,7 +42,7 @@ impl Fault {
 
     /// Others were first, again and again.
     pub(super) fn contended() -> Self {
-        let words = "Others have changed the same, again and again; try again.";
+        let words = "Too many concurrent changes to the same resource; try again.";
         Self(StatusCode::CONFLICT, CONFLICT, words.to_owned())
     }
 
@@ -83,7 +83,7 @@ fn known(error: &EditError) -> Option<Known> {
         EditError::Changed { .. } => {
             (StatusCode::PRECONDITION_FAILED, "RevisionNumberConstraintFailed", None)
         }
-        EditError::Withheld(Withheld::TooMany { kind, .. }) => {
+        EditError::Withheld(QuotaError::TooMany { kind, .. }) => {
             (conflict, OVER_QUOTA, Some(exceeded(resource(*kind))))
         }
         EditError::Withheld(_) => (conflict, CONFLICT, None),

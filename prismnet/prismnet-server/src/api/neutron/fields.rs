@@ -99,7 +99,7 @@ pub(super) fn wanted(
         return Ok((vec![Fields::new(one, whole.take(one).unwrap_or_default())?], false));
     };
     let Value::Array(list) = list else {
-        return Err(Fault::value(all, &list.to_string(), "It has to be a list."));
+        return Err(Fault::value(all, &list.to_string(), "It must be a list."));
     };
     let object = |mut object: Value| {
         let inner = object.get_mut(one).filter(|inner| inner.is_object()).map(Value::take);

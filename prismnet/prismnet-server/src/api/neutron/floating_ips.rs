@@ -12,7 +12,7 @@ use super::{
     fault::Fault,
     fields::Fields,
     resource::{Call, Page, Resource},
-    shown::{ACTIVE, Common, DOWN, common, said},
+    views::{ACTIVE, Common, DOWN, common, said},
 };
 
 /// Reads what a client wants of a floating IP.

@@ -15,7 +15,7 @@ use super::{
     fields::Fields,
     resource::{Call, Page, Resource, whole},
     rules,
-    shown::{Common, common},
+    views::{Common, common},
 };
 use crate::api::Caller;
 

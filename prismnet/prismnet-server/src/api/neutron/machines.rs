@@ -14,7 +14,7 @@ use prismnet_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::{Neutron, fault::Fault, filters, shown::ZONE, visit::Visit};
+use super::{Neutron, fault::Fault, filters, request::RequestContext, views::ZONE};
 use crate::{api::Caller, status::MachineRecords};
 
 /// An agent is called as its machine, which has no other id.
@@ -42,7 +42,7 @@ fn shown(machine: &Machine, living: &MachineRecords) -> Value {
 
 impl Neutron {
     /// For operators. To others, there are none.
-    async fn agents(&self, visit: &Visit) -> Result<Vec<Value>, Fault> {
+    async fn agents(&self, visit: &RequestContext) -> Result<Vec<Value>, Fault> {
         if !visit.is_operator() {
             Caller::admit(&visit.request(()), Action::Read)?;
             return Ok(Vec::new());
@@ -53,7 +53,7 @@ impl Neutron {
     }
 }
 
-pub(super) async fn list(State(neutron): State<Neutron>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list(State(neutron): State<Neutron>, visit: RequestContext) -> Result<Answer, Fault> {
     let example = shown(&Machine::default(), &MachineRecords::new());
     filters::list("agents", neutron.agents(&visit).await?, &example, (&visit.url, &visit.query))
 }
@@ -61,7 +61,7 @@ pub(super) async fn list(State(neutron): State<Neutron>, visit: Visit) -> Result
 pub(super) async fn show(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let found = neutron.agents(&visit).await?.into_iter().find(|agent| agent["id"] == id.as_str());
     let found = found.ok_or_else(|| Fault::missing("AgentNotFound", &format!("Agent {id}")))?;
@@ -72,14 +72,14 @@ pub(super) async fn show(
 pub(super) async fn delete(
     State(neutron): State<Neutron>,
     Path(name): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     neutron.api.remove_machine(visit.request(RemoveMachineRequest { name })).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// All machines are in one zone, for networks as for routers.
-pub(super) async fn zones(visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn zones(visit: RequestContext) -> Result<Answer, Fault> {
     Caller::admit(&visit.request(()), Action::Read)?;
     let zone = |resource: &str| json!({ "name": ZONE, "resource": resource, "state": "available" });
     let zones = ["network", "router"].map(zone).to_vec();

@@ -11,7 +11,7 @@ use super::{
     fault::Fault,
     fields::Fields,
     resource::{Call, Page, Resource},
-    shown::{Common, ZONE, common, said},
+    views::{Common, ZONE, common, said},
 };
 use crate::metadata::owners;
 
@@ -30,7 +30,13 @@ fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
     match kind.as_deref() {
         None | Some(FLAT | VLAN) => {}
         Some(OWN) if number.is_none_or(|number| number == 0) => {}
-        Some(OWN) => return Err(Fault::value(NUMBER, "", "PrismNET gives its own networks their numbers.")),
+        Some(OWN) => {
+            return Err(Fault::value(
+                NUMBER,
+                "",
+                "PrismNET assigns the segmentation ids of its overlay networks.",
+            ));
+        }
         Some(other) => {
             return Err(Fault::value(KIND, other, &format!("It has to be {OWN}, {FLAT} or {VLAN}.")));
         }

@@ -14,12 +14,12 @@ use super::{
     fields::Fields,
     names,
     resource::{Call, Page, Resource},
-    shown::{ACTIVE, Common, DOWN, common, note},
     subnets::NetworksById,
+    views::{ACTIVE, Common, DOWN, common, note},
 };
 use crate::{
     metadata::owners,
-    status::{MachineRecords, Standing, Subject},
+    status::{MachineRecords, PortHealth, Subject},
 };
 
 const ADDRESSES: &str = "fixed_ips";
@@ -29,7 +29,7 @@ const PROFILE: &str = "binding:profile";
 
 /// What ports are shown with.
 #[derive(Debug, Default)]
-pub(super) struct Around {
+pub(super) struct PortContext {
     networks: NetworksById,
     machines: MachineRecords,
 }
@@ -135,9 +135,9 @@ fn status(port: &Port, network: Option<&Network>, machines: &MachineRecords) -> 
             || owners::ALL.contains(&port.device_owner.as_str()),
     };
     match subject.standing(machines) {
-        Standing::Down => DOWN,
-        Standing::Behind => "BUILD",
-        Standing::Well => ACTIVE,
+        PortHealth::Down => DOWN,
+        PortHealth::Behind => "BUILD",
+        PortHealth::Well => ACTIVE,
     }
 }
 
@@ -154,13 +154,13 @@ impl Resource for Port {
     const ONE: &'static str = "port";
     const ALL: &'static str = "ports";
     const MISSING: &'static str = "PortNotFound";
-    type Around = Around;
+    type Around = PortContext;
 
     fn common(&self) -> Common<'_> {
         common!(self)
     }
 
-    fn own(&self, Around { networks, machines }: &Around, is_operator: bool) -> Value {
+    fn own(&self, PortContext { networks, machines }: &PortContext, is_operator: bool) -> Value {
         let network = networks.get(&self.network_id);
         let address = |fixed: &FixedIp| json!({ "subnet_id": fixed.subnet_id, "ip_address": fixed.address });
         let pair = |pair: &AllowedAddress| {
@@ -196,9 +196,9 @@ impl Resource for Port {
         own
     }
 
-    async fn around(call: &Call<'_>, items: &[Self]) -> Result<Around, Fault> {
+    async fn around(call: &Call<'_>, items: &[Self]) -> Result<PortContext, Fault> {
         let networks = call.networks(items.iter().map(|port| port.network_id.as_str()).collect()).await?;
-        Ok(Around { networks, machines: call.api.machines.living().await? })
+        Ok(PortContext { networks, machines: call.api.machines.living().await? })
     }
 
     async fn page(call: &Call<'_>, page_token: String) -> Result<Page<Self>, Fault> {

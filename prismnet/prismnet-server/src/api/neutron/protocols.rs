@@ -3,7 +3,7 @@
 use prismnet_proto::v1::{Note, Notes, Rule};
 use serde_json::{Value, json};
 
-use super::{fault::Fault, shown::note};
+use super::{fault::Fault, views::note};
 
 /// A protocol that has two names is shown by the first one.
 const NAMES: [(&str, u32); 25] = [

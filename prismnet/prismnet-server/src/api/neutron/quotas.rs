@@ -11,17 +11,17 @@ use prismnet_proto::v1::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{Neutron, fault::Fault, fields::Fields, visit::Visit};
+use super::{Neutron, fault::Fault, fields::Fields, request::RequestContext};
 use crate::{
-    holdings::{Held, resource},
     metadata::keys::Kind,
+    quota::{QuotaUsage, resource},
 };
 
 const KIND: &str = "quota";
 
 /// How much a new project may have of a kind.
 fn usual(kind: Kind) -> u64 {
-    Held::default().of(kind).1
+    QuotaUsage::default().of(kind).1
 }
 
 fn limits(project: &Project) -> Map<String, Value> {
@@ -33,7 +33,7 @@ fn answer(quota: Map<String, Value>) -> Answer {
 }
 
 impl Neutron {
-    async fn project(&self, visit: &Visit, project: &str) -> Result<Project, Fault> {
+    async fn project(&self, visit: &RequestContext, project: &str) -> Result<Project, Fault> {
         let named = if project.is_empty() { visit.project() } else { project };
         let request = GetProjectRequest { project: named.to_owned() };
         Ok(self.api.get_project(visit.request(request)).await?.into_inner())
@@ -41,7 +41,7 @@ impl Neutron {
 }
 
 /// That of the project that one has logged in to.
-pub(super) async fn list(State(neutron): State<Neutron>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list(State(neutron): State<Neutron>, visit: RequestContext) -> Result<Answer, Fault> {
     let named = visit.query.get("project_id").or_else(|| visit.query.get("tenant_id")).unwrap_or_default();
     let project = neutron.project(&visit, named).await?;
     let mut quota = limits(&project);
@@ -54,7 +54,7 @@ pub(super) async fn list(State(neutron): State<Neutron>, visit: Visit) -> Result
 pub(super) async fn show(
     State(neutron): State<Neutron>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     Ok(answer(limits(&neutron.project(&visit, &project).await?)))
 }
@@ -63,7 +63,7 @@ pub(super) async fn show(
 pub(super) async fn default(
     State(neutron): State<Neutron>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     neutron.project(&visit, &project).await?;
     let usual = Kind::ALL.map(|kind| (resource(kind).to_owned(), shown_limit(usual(kind)).into()));
@@ -74,7 +74,7 @@ pub(super) async fn default(
 pub(super) async fn details(
     State(neutron): State<Neutron>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let project = neutron.project(&visit, &project).await?;
     let details = project.quotas.into_iter().map(|quota| {
@@ -87,7 +87,7 @@ pub(super) async fn details(
 pub(super) async fn update(
     State(neutron): State<Neutron>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let mut fields = Fields::read(KIND, &body)?;
@@ -122,7 +122,7 @@ fn ensure_enough(project: &Project, limits: &[Limit]) -> Result<(), Fault> {
 pub(super) async fn reset(
     State(neutron): State<Neutron>,
     Path(project): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let limit = |kind| Limit { resource: resource(kind).to_owned(), limit: usual(kind) };
     let request = LimitProjectRequest { project, limits: Kind::ALL.map(limit).to_vec() };

@@ -14,8 +14,8 @@ use super::{
     fault::Fault,
     fields::{self, Fields},
     filters,
-    shown::Common,
-    visit::Visit,
+    request::RequestContext,
+    views::Common,
 };
 use crate::api::Api;
 
@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: u32 = 20;
 #[derive(Debug)]
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
-    pub(super) visit: &'a Visit,
+    pub(super) visit: &'a RequestContext,
     /// The version that is to be changed; 0: whichever there is.
     pub(super) expected: u64,
 }
@@ -75,7 +75,7 @@ pub(super) trait Resource: Default + Send + Sync + 'static {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(neutron: &'a Neutron, visit: &'a Visit) -> Result<Self, Fault> {
+    pub(super) fn new(neutron: &'a Neutron, visit: &'a RequestContext) -> Result<Self, Fault> {
         Ok(Self { api: &neutron.api, visit, expected: visit.expected()? })
     }
 
@@ -139,7 +139,10 @@ pub(super) fn id_of<R: Resource>(text: &str) -> Result<String, Fault> {
     Uuid::try_parse(text).map(|id| id.to_string()).map_err(missing)
 }
 
-pub(super) async fn list<R: Resource>(State(neutron): State<Neutron>, visit: Visit) -> Result<Answer, Fault> {
+pub(super) async fn list<R: Resource>(
+    State(neutron): State<Neutron>,
+    visit: RequestContext,
+) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
     let items = call.shown(&call.all::<R>().await?).await?;
     let example = whole(&R::default(), &R::Around::default(), true);
@@ -149,7 +152,7 @@ pub(super) async fn list<R: Resource>(State(neutron): State<Neutron>, visit: Vis
 /// Of several at once, all are created or none: those before one that is refused are deleted again.
 pub(super) async fn create<R: Resource>(
     State(neutron): State<Neutron>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
@@ -184,7 +187,7 @@ async fn create_one<R: Resource>(call: &Call<'_>, mut fields: Fields) -> Result<
 pub(super) async fn show<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
     call.answer(call.find::<R>(&id).await?).await
@@ -193,7 +196,7 @@ pub(super) async fn show<R: Resource>(
 pub(super) async fn update<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
@@ -204,7 +207,7 @@ pub(super) async fn update<R: Resource>(
 pub(super) async fn delete<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let call = Call::new(&neutron, &visit)?;
     R::delete(&call, id_of::<R>(&id)?).await?;

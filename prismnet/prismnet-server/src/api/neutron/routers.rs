@@ -20,8 +20,8 @@ use super::{
     fault::Fault,
     fields::Fields,
     resource::{Call, Page, Resource},
-    shown::{Common, ZONE, common, routes},
     subnets::wanted_routes,
+    views::{Common, ZONE, common, routes},
 };
 
 const OUTSIDE: &str = "external_gateway_info";

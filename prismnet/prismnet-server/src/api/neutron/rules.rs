@@ -12,7 +12,7 @@ use super::{
     fields::Fields,
     protocols::{self, PROTOCOL},
     resource::{Call, Page, Resource},
-    shown::{Common, common, note, said},
+    views::{Common, common, note, said},
 };
 
 const FIRST_PORT: &str = "port_range_min";
@@ -164,7 +164,7 @@ impl Resource for Rule {
     }
 
     async fn update(_call: &Call<'_>, _id: String, _fields: Fields) -> Result<Self, Fault> {
-        Err(Fault::invalid("Rules are not changed: create another one, and delete this one."))
+        Err(Fault::invalid("Rules are immutable: create another one, and delete this one."))
     }
 
     async fn delete(call: &Call<'_>, id: String) -> Result<(), Fault> {

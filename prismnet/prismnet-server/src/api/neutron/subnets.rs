@@ -15,7 +15,7 @@ use super::{
     fields::Fields,
     ports,
     resource::{Call, Page, Resource},
-    shown::{Common, common, routes, said},
+    views::{Common, common, routes, said},
 };
 
 const ANNOUNCED: &str = "ipv6_ra_mode";

@@ -12,9 +12,9 @@ use super::{
     Neutron,
     fault::Fault,
     fields::Fields,
+    request::RequestContext,
     resource::{Call, Resource},
-    shown,
-    visit::Visit,
+    views,
 };
 
 const TAGS: &str = "tags";
@@ -22,7 +22,7 @@ const TAGS: &str = "tags";
 impl Call<'_> {
     async fn tags<R: Resource>(&self, id: &str) -> Result<Vec<String>, Fault> {
         let found = self.find::<R>(id).await?;
-        Ok(shown::tags(found.common().notes).to_vec())
+        Ok(views::tags(found.common().notes).to_vec())
     }
 
     /// Has something have what `change` makes of its tags; returns them.
@@ -32,12 +32,12 @@ impl Call<'_> {
         change: impl Fn(&mut Vec<String>) + Send + Sync,
     ) -> Result<Vec<String>, Fault> {
         let retagged = |found: &R| {
-            let mut tags = shown::tags(found.common().notes).to_vec();
+            let mut tags = views::tags(found.common().notes).to_vec();
             change(&mut tags);
             json!({ TAGS: tags })
         };
         let updated = self.amend::<R>(id, retagged).await?;
-        Ok(shown::tags(updated.common().notes).to_vec())
+        Ok(views::tags(updated.common().notes).to_vec())
     }
 }
 
@@ -52,7 +52,7 @@ fn answer(tags: &[String]) -> Answer {
 pub(super) async fn list<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<Answer, Fault> {
     Ok(answer(&Call::new(&neutron, &visit)?.tags::<R>(&id).await?))
 }
@@ -60,7 +60,7 @@ pub(super) async fn list<R: Resource>(
 pub(super) async fn replace<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let wanted = Fields::whole(TAGS, &body)?.texts(TAGS)?.unwrap_or_default();
@@ -71,7 +71,7 @@ pub(super) async fn replace<R: Resource>(
 pub(super) async fn clear<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     Call::new(&neutron, &visit)?.retag::<R>(&id, Vec::clear).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -80,7 +80,7 @@ pub(super) async fn clear<R: Resource>(
 pub(super) async fn show<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let tags = Call::new(&neutron, &visit)?.tags::<R>(&id).await?;
     if tags.contains(&tag) { Ok(StatusCode::NO_CONTENT) } else { Err(missing(&tag)) }
@@ -89,7 +89,7 @@ pub(super) async fn show<R: Resource>(
 pub(super) async fn add<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let add = |tags: &mut Vec<String>| {
         if !tags.contains(&tag) {
@@ -103,7 +103,7 @@ pub(super) async fn add<R: Resource>(
 pub(super) async fn remove<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: Visit,
+    visit: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let call = Call::new(&neutron, &visit)?;
     if !call.tags::<R>(&id).await?.contains(&tag) {

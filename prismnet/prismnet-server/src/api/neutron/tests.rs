@@ -23,11 +23,11 @@ use tower::ServiceExt as _;
 use super::{Neutron, OFFERS};
 use crate::{
     api::{Api, Peers},
-    editor::{Editor, Known},
+    editor::{AddressCache, Editor},
     metadata::{FlareDbMetadataStore, NAMESPACE, keys},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Neutron's API over stores of its own, without a machine.
 struct Site {
@@ -45,7 +45,7 @@ impl Site {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let open = async |name: &str, namespace| {
-            let store = EmbeddedStore::open(&folder.path().join(name), namespace, PATIENCE).await;
+            let store = EmbeddedStore::open(&folder.path().join(name), namespace, TIMEOUT).await;
             Arc::new(store.unwrap())
         };
         let people = open("photon", photon_projects::NAMESPACE).await;
@@ -62,10 +62,10 @@ impl Site {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, known).await.unwrap();
+        timeout(TIMEOUT, known).await.unwrap();
         let store = FlareDbMetadataStore::over(open("prismnet", NAMESPACE).await);
         let machines = Machines::follow(&store, keys::MACHINES, Arc::new(|_: &str| false));
-        let records = Editor::new(store.clone(), Known::follow(&store));
+        let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
             dns: photon_addresses::dns::Publisher::default(),
             tunnels: Arc::default(),

@@ -30,7 +30,7 @@ async fn people_are_told_of_their_own_ports() {
         let told = explanations.why(by(token, ask(from, to))).await.unwrap().into_inner();
         assert_eq!(told.outcome(), v1::Outcome::Stopped);
         // No machine is there to plug it in.
-        assert!(told.message.ends_with("port web-1 is plugged in nowhere"), "{told:?}");
+        assert!(told.message.ends_with("port web-1 is not plugged in"), "{told:?}");
         assert_eq!(told.remedy, ["plug", "web-1", "--namespace", "NAMESPACE"]);
     }
     for port in &ports {

@@ -64,7 +64,7 @@ async fn many_who_fight_for_a_small_subnet_get_each_address_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn subnet_is_full_when_the_store_says_so() {
     let cloud = Cloud::new().await;
-    let ignorant = Editor::new(cloud.store.clone(), Known::default());
+    let ignorant = Editor::new(cloud.store.clone(), AddressCache::default());
     let (id, _) = network(&ignorant, "shop", &NetworkSpec::default(), &["10.0.0.0/29"]).await;
     let mut ports = Vec::new();
     for _ in 0..5 {
@@ -91,9 +91,9 @@ async fn addresses_that_others_give_and_take_back_become_known() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, until(false)).await.unwrap();
+    timeout(TIMEOUT, until(false)).await.unwrap();
     edit(&one, "shop", &DeletePort { id: port, expected: Version::ABSENT }).await.unwrap();
-    timeout(PATIENCE, until(true)).await.unwrap();
+    timeout(TIMEOUT, until(true)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +132,7 @@ async fn address_that_is_wished_for_is_granted_or_refused_with_the_reason() {
     let spec = wish("10.0.0.5");
     let create = CreatePort { network: id, spec: &spec, binding: None };
     let (first, _) = edit(&editor, "shop", &create).await.unwrap();
-    assert_eq!(refusal(&editor, "shop", &create).await, "somebody in the network has 10.0.0.5 already");
+    assert_eq!(refusal(&editor, "shop", &create).await, "10.0.0.5 is already in use in the network");
     for (wrong, reason) in
         [("10.0.0.255", "accepted: 10.0.0.1 to 10.0.0.254"), ("10.0.1.5", "accepted: one of 10.0.0.0/24")]
     {
@@ -166,7 +166,7 @@ async fn gateway_is_a_port_of_the_networks_own_project() {
     let update = |spec| UpdateSubnet { id: subnets[0].0, spec, expected: Version::ABSENT };
     assert_eq!(
         refusal(&editor, "office", &update(&taken)).await,
-        "somebody in the network has 10.0.0.9 already"
+        "10.0.0.9 is already in use in the network"
     );
     edit(&editor, "office", &update(&free)).await.unwrap();
     let create = CreateRouter { spec: &RouterSpec::default(), subnets: &[subnets[0].0.to_string()] };

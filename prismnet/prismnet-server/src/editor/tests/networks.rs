@@ -59,11 +59,11 @@ async fn refusal_says_why_and_changes_nothing() {
     let inside = subnet("10.0.0.128/25");
     assert_eq!(
         refusal(&editor, "shop", &CreateSubnet { network: id, spec: &inside }).await,
-        "10.0.0.128/25 has addresses in common with 10.0.0.0/24, which is there already"
+        "10.0.0.128/25 overlaps 10.0.0.0/24, which already exists"
     );
     let twice = [subnet("10.1.0.0/24"), subnet("10.1.0.0/16")];
     let create = CreateNetwork { spec: &NetworkSpec::default(), subnets: &twice };
-    assert!(refusal(&editor, "shop", &create).await.starts_with("10.1.0.0/16 has addresses in common"));
+    assert!(refusal(&editor, "shop", &create).await.starts_with("10.1.0.0/16 overlaps"));
     let outdated = UpdateNetwork { id, spec: &NetworkSpec::default(), expected: Version(u64::MAX) };
     assert!(refusal(&editor, "shop", &outdated).await.starts_with("expected_version: "));
     assert!(
@@ -226,7 +226,7 @@ async fn project_is_limited_and_closed() {
     let create = CreateNetwork { spec: &NetworkSpec::default(), subnets: &[] };
     assert!(refusal(&editor, "shop", &create).await.starts_with("the project may have 1 network, and has 1"));
     let close = |is_trial| CloseProject { is_trial };
-    assert!(refusal(&editor, "shop", &close(true)).await.ends_with("1 network, to be deleted first"));
+    assert!(refusal(&editor, "shop", &close(true)).await.ends_with("1 network, which must be deleted first"));
     edit(&editor, "shop", &DeleteNetwork { id, expected: Version::ABSENT }).await.unwrap();
     edit(&editor, "shop", &close(true)).await.unwrap();
     let (id, _) = network(&editor, "shop", &NetworkSpec::default(), &[]).await;

@@ -92,7 +92,7 @@ async fn router_connects_what_has_no_addresses_in_common() {
     edit(&editor, "shop", &connect(subnet)).await.unwrap();
     for (subnet, _) in &same {
         let refused = refusal(&editor, "shop", &connect(*subnet)).await;
-        assert!(refused.contains("has addresses in common with"), "{refused}");
+        assert!(refused.contains("overlaps"), "{refused}");
     }
     assert_eq!(
         refusal(&editor, "shop", &connect(subnet)).await,
@@ -110,7 +110,7 @@ async fn router_connects_what_has_no_addresses_in_common() {
     assert!(refused.starts_with("routes[0].next_hop: 10.1.0.5"), "{refused}");
     edit(&editor, "shop", &update(&right)).await.unwrap();
     let refused = refusal(&editor, "shop", &DisconnectSubnet { router, subnet }).await;
-    assert_eq!(refused, "the subnet is in use by route 10.9.0.0/16; take that from the router first");
+    assert_eq!(refused, "the subnet is in use by route 10.9.0.0/16; remove that from the router first");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use dhcproto::Decodable as _;
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use super::*;
-use crate::services::examples::{Town, damaged};
+use crate::services::examples::{Fixture, damaged};
 
 const NONE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
@@ -25,7 +25,7 @@ fn ask(guest: &Guest, kind: MessageType, client: Ipv4Addr, options: &[DhcpOption
 
 #[test]
 fn guest_is_offered_its_own_address_and_all_that_goes_with_it() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.subnet(0, |subnet| {
         let route = ("10.9.0.0/16".parse().unwrap(), "10.0.0.9".parse().unwrap());
         subnet.routes = vec![RouteRecord { destination: route.0, next_hop: route.1 }];
@@ -62,7 +62,7 @@ fn guest_is_offered_its_own_address_and_all_that_goes_with_it() {
 
 #[test]
 fn request_is_acknowledged_for_the_ports_own_address_alone() {
-    let guest = Town::new().guest();
+    let guest = Fixture::new().guest();
     let own: Ipv4Addr = "10.0.0.5".parse().unwrap();
     let other: Ipv4Addr = "10.0.0.6".parse().unwrap();
     let kind = |client, options: &[DhcpOption]| {
@@ -87,7 +87,7 @@ fn request_is_acknowledged_for_the_ports_own_address_alone() {
 
 #[test]
 fn client_that_has_an_address_or_is_in_a_hurry_is_told_the_rest_at_once() {
-    let guest = Town::new().guest();
+    let guest = Fixture::new().guest();
     let own: Ipv4Addr = "10.0.0.5".parse().unwrap();
     let told = ask(&guest, MessageType::Inform, own, &[]).unwrap();
     assert!(told.opts().has_msg_type(MessageType::Ack) && told.yiaddr().is_unspecified());
@@ -99,7 +99,7 @@ fn client_that_has_an_address_or_is_in_a_hurry_is_told_the_rest_at_once() {
 
 #[test]
 fn nobody_is_answered_where_dhcp_is_off_or_for_somebody_else() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     let mut stranger = question(MessageType::Discover, NONE, &[]);
     assert!(answer(&town.guest(), &stranger).is_some());
     stranger[33] ^= 1;
@@ -112,7 +112,7 @@ fn nobody_is_answered_where_dhcp_is_off_or_for_somebody_else() {
 
 #[test]
 fn neighbour_serves_where_there_is_no_router() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.subnet(0, |subnet| {
         subnet.gateway = None;
         subnet.dns_servers = ["fd00::53", "192.0.2.53"].map(|server| server.parse().unwrap()).to_vec();
@@ -130,7 +130,7 @@ fn neighbour_serves_where_there_is_no_router() {
 
 #[test]
 fn answer_is_as_short_as_the_client_wants_it() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.subnet(0, |subnet| {
         let route = |net: u8| RouteRecord {
             destination: format!("10.{net}.0.0/32").parse().unwrap(),
@@ -150,7 +150,7 @@ fn answer_is_as_short_as_the_client_wants_it() {
 
 #[test]
 fn damaged_messages_do_no_harm() {
-    let (guest, mut random) = (Town::new().guest(), StdRng::seed_from_u64(2131));
+    let (guest, mut random) = (Fixture::new().guest(), StdRng::seed_from_u64(2131));
     let options = [
         DhcpOption::RequestedIpAddress("10.0.0.5".parse().unwrap()),
         DhcpOption::ParameterRequestList(vec![1.into(), 121.into(), 249.into()]),

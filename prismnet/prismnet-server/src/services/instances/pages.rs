@@ -6,7 +6,7 @@ use bytes::Bytes;
 use plasmavmc_proto::v1::{self, Ec2Guest};
 use serde_json::{Value, json};
 
-use crate::services::{book::Guest, identity::Pages};
+use crate::services::{directory::Guest, identity::Pages};
 
 /// See "Instance metadata categories" in the guide to EC2.
 pub(in crate::services) fn pages(guest: &Guest, instance: &v1::Guest) -> Pages {

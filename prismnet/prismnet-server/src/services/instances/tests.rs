@@ -13,7 +13,7 @@ use tonic::{
 };
 
 use super::*;
-use crate::services::examples::{Town, instance};
+use crate::services::examples::{Fixture, instance};
 
 #[derive(Debug, Default)]
 struct PlasmaVmc {
@@ -39,7 +39,7 @@ fn at(listener: &TcpListener) -> Instances {
 }
 
 fn guest(device_id: &str) -> Arc<Guest> {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.port(|port| port.device_id = device_id.to_owned());
     town.guest()
 }
@@ -52,16 +52,16 @@ async fn what_is_said_of_an_instance_is_kept_for_a_moment() {
     let serve = Server::builder().add_service(GuestsServer::from_arc(Arc::clone(&server)));
     let mut serving = JoinSet::new();
     serving.spawn(async move { serve.serve_with_incoming(TcpIncoming::from(listener)).await.unwrap() });
-    assert!(matches!(instances.of(&guest("")).await, Told::Nothing));
+    assert!(matches!(instances.of(&guest("")).await, InstanceLookup::Nothing));
     assert_eq!(server.asked.load(Ordering::Relaxed), 0);
     let web = guest("1");
     // The machine may be busy.
-    while !matches!(instances.of(&web).await, Told::Instance(_)) {
+    while !matches!(instances.of(&web).await, InstanceLookup::Instance(_)) {
         instances.kept().clear();
     }
     let asked = server.asked.load(Ordering::Relaxed);
-    instances.kept().insert(web.port, (Instant::now(), Told::Silence));
-    assert!(matches!(instances.of(&web).await, Told::Silence));
+    instances.kept().insert(web.port, (Instant::now(), InstanceLookup::Silence));
+    assert!(matches!(instances.of(&web).await, InstanceLookup::Silence));
     assert_eq!(server.asked.load(Ordering::Relaxed), asked);
 }
 
@@ -71,5 +71,5 @@ async fn who_does_not_answer_keeps_no_guest_waiting() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let instances = at(&listener);
     let said = timeout(Duration::from_secs(30), instances.of(&guest("1"))).await;
-    assert!(matches!(said, Ok(Told::Silence)));
+    assert!(matches!(said, Ok(InstanceLookup::Silence)));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::services::examples::{Town, instance};
+use crate::services::examples::{Fixture, instance};
 
 const NOW: u64 = 1_000_000;
 
@@ -14,7 +14,7 @@ fn ask(guest: &Guest, method: &str, path: &str, headers: &[(&'static str, &str)]
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    Metadata::new([7; 32]).answer((guest, &Told::Nothing), &request.body(()).unwrap(), NOW)
+    Metadata::new([7; 32]).answer((guest, &InstanceLookup::Nothing), &request.body(()).unwrap(), NOW)
 }
 
 fn get(guest: &Guest, path: &str) -> String {
@@ -28,14 +28,14 @@ fn text(page: &Response<Bytes>) -> String {
 }
 
 /// What a guest gets of which PlasmaVMC has said this.
-fn look(guest: &Guest, told: &Told, path: &str) -> (StatusCode, String) {
+fn look(guest: &Guest, told: &InstanceLookup, path: &str) -> (StatusCode, String) {
     let page = Metadata::new([7; 32]).answer((guest, told), &Request::get(path).body(()).unwrap(), NOW);
     (page.status(), text(&page))
 }
 
 #[test]
 fn guest_finds_itself_where_ec2_has_it() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.port(|port| (port.dns_name, port.device_id) = ("web".to_owned(), "vm-1".to_owned()));
     let guest = town.guest();
     for (path, text) in [
@@ -59,7 +59,7 @@ fn guest_finds_itself_where_ec2_has_it() {
 
 #[test]
 fn guest_finds_itself_where_openstack_has_it() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.subnet(1, |subnet| subnet.has_dhcp = false);
     let guest = town.guest();
     assert_eq!(get(&guest, "/openstack"), "latest");
@@ -79,7 +79,7 @@ fn guest_finds_itself_where_openstack_has_it() {
 
 #[test]
 fn token_that_is_shown_has_to_be_good() {
-    let guest = Town::new().guest();
+    let guest = Fixture::new().guest();
     let path = "/latest/api/token";
     let given = ask(&guest, "PUT", path, &[(TOKEN_LIFE, "60")]);
     assert_eq!((given.status(), &given.headers()[TOKEN_LIFE]), (StatusCode::OK, &HeaderValue::from(60_u64)));
@@ -96,7 +96,7 @@ fn token_that_is_shown_has_to_be_good() {
 /// As cloud-init 22.4 reads both trees.
 #[test]
 fn instance_finds_what_it_was_given() {
-    let (guest, told) = (Town::new().guest(), Told::Instance(Arc::new(instance())));
+    let (guest, told) = (Fixture::new().guest(), InstanceLookup::Instance(Arc::new(instance())));
     let get = |path: &str| {
         let (status, text) = look(&guest, &told, path);
         assert_eq!(status, StatusCode::OK, "{path}");
@@ -130,8 +130,8 @@ fn instance_finds_what_it_was_given() {
 
 #[test]
 fn guest_comes_again_for_what_nobody_knows_now() {
-    let guest = Town::new().guest();
-    let status = |path: &str| look(&guest, &Told::Silence, path).0;
+    let guest = Fixture::new().guest();
+    let status = |path: &str| look(&guest, &InstanceLookup::Silence, path).0;
     for path in ["/", "/latest/meta-data/mac", "/latest/meta-data/network/", "/openstack"] {
         assert_eq!(status(path), StatusCode::OK, "{path}");
     }

@@ -7,7 +7,7 @@ use domain::{
     },
     rdata::AllRecordData,
 };
-use photon_records::Wanted as _;
+use photon_records::DesiredState as _;
 use prismnet_fabric::Vni;
 use rand::{SeedableRng as _, rngs::StdRng};
 use uuid::Uuid;
@@ -19,7 +19,7 @@ use crate::{
         records::{NetworkRecord, PortRecord},
     },
     plan::examples::{self, Cloud},
-    services::examples::{Town, damaged, guest},
+    services::examples::{Fixture, damaged, guest},
 };
 
 fn question(name: &str, rtype: Rtype) -> Vec<u8> {
@@ -41,7 +41,7 @@ fn read(reply: &[u8]) -> (Rcode, String) {
 }
 
 /// What a port gets; `None`: somebody outside is asked.
-fn ask(book: &Book, port: Uuid, name: &str, rtype: Rtype) -> Option<(Rcode, String)> {
+fn ask(book: &GuestDirectory, port: Uuid, name: &str, rtype: Rtype) -> Option<(Rcode, String)> {
     match answer(book, &guest(book, port), &question(name, rtype)).unwrap() {
         Fate::Answered(reply) => Some(read(&reply)),
         Fate::Open => None,
@@ -58,7 +58,7 @@ fn nobody() -> Option<(Rcode, String)> {
 
 #[test]
 fn port_has_a_name_for_as_long_as_it_is_there() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     town.port(|port| port.dns_name = "web".to_owned());
     let neighbor = town.cloud.port((town.network, town.subnets[0]), "10.0.0.6", "host-2");
     let book = town.book();
@@ -93,7 +93,7 @@ fn shop(cloud: &mut Cloud, vni: Vni, cidr: &str, address: &str) -> ((Uuid, Uuid)
 
 #[test]
 fn names_are_seen_as_far_as_routers_lead() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     let cloud = &mut town.cloud;
     let (first, port) = shop(cloud, 2, "10.2.0.0/24", "10.2.0.5");
     let (second, neighbor) = shop(cloud, 3, "10.3.0.0/24", "10.3.0.5");
@@ -126,7 +126,7 @@ fn answer_that_is_too_long_for_a_datagram_says_so() {
 
 #[test]
 fn what_is_no_question_is_refused_or_ignored() {
-    let mut town = Town::new();
+    let mut town = Fixture::new();
     let book = town.book();
     let guest = guest(&book, town.port);
     let code = |query: &[u8]| match answer(&book, &guest, query)? {

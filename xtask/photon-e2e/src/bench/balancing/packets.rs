@@ -29,8 +29,8 @@ use nix::{
 
 use self::sink::{End, Sink};
 use crate::{
-    apart::Apart,
     bench::{Options, Row, Side},
+    isolated::Isolated,
     process::output,
     wait::wait_for,
 };
@@ -66,7 +66,7 @@ struct Network {
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let (mut rows, rounds) = (Vec::new(), options.rounds);
     for (name, form) in FORMS.into_iter().filter(|(name, _)| name.contains(&options.filter)) {
-        let (ours, theirs) = Apart::start(move || compare(form, rounds)).outcome().await?;
+        let (ours, theirs) = Isolated::start(move || compare(form, rounds)).outcome().await?;
         rows.push(Row::of(name, "nft", FLOWS.into(), &ours, &theirs));
     }
     Ok(rows)

@@ -15,13 +15,13 @@ use anyhow::{Context as _, Result};
 
 use self::{ovn::Ovn, prismnet::Prismnet};
 use crate::{
-    apart::Apart,
     bench::{
         Options, Row, Side,
         load::{histogram, side},
         workload::usage,
     },
-    scenarios::networks::site::MACHINES,
+    isolated::Isolated,
+    scenarios::networks::testbed::MACHINES,
 };
 
 /// Changes of a round that follow each other. The slowest of them stands for the 99th percentile.
@@ -86,7 +86,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     }
     let folder = tempfile::tempdir()?;
     let (place, rounds) = (folder.path().to_owned(), options.rounds);
-    Apart::start(move || compare(place, wanted, rounds)).outcome().await
+    Isolated::start(move || compare(place, wanted, rounds)).outcome().await
 }
 
 async fn compare(

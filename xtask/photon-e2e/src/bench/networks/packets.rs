@@ -15,9 +15,9 @@ use self::{
     traffic::{connections, datagrams},
 };
 use crate::{
-    apart::Apart,
     bench::{Options, Row, Side},
-    scenarios::networks::site::Site,
+    isolated::Isolated,
+    scenarios::networks::testbed::Testbed,
 };
 
 const DATAGRAMS: &str = "udp packet of 64 bytes";
@@ -38,11 +38,11 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let folder = tempfile::tempdir()?;
     let (place, filter) = (folder.path().to_owned(), options.filter.clone());
     let times = (options.rounds, options.seconds);
-    Apart::start(move || compare(place, filter, times)).outcome().await
+    Isolated::start(move || compare(place, filter, times)).outcome().await
 }
 
 async fn compare(folder: PathBuf, filter: String, times: (u32, u64)) -> Result<Vec<Row>> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     let [one_rule, many_rules] = ours(&mut site).await?;
     let peers = peers(&mut site.network)?;
     let beside: Vec<_> = iter::once(&one_rule).chain(&peers).collect();

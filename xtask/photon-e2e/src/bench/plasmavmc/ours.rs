@@ -13,10 +13,10 @@ use crate::{
     cloud::Layout,
     process::Process,
     scenarios::instances::{
-        alone::Alone,
         api::Api,
         clones::{TEMPLATE, until_ready},
         guest::{ARGUMENTS, MEMORY_MIB, READY},
+        single_node::SingleNode,
     },
 };
 
@@ -28,7 +28,7 @@ const NODE: &str = "cpus = 200\n";
 #[derive(Debug)]
 pub(super) struct Plasmavmc {
     pub(super) api: Api,
-    alone: Alone,
+    alone: SingleNode,
 }
 
 impl Plasmavmc {
@@ -38,7 +38,7 @@ impl Plasmavmc {
     /// When something does not start.
     pub(super) async fn begin(parts: &Parts) -> Result<Self> {
         let layout = Layout { host_node: NODE, ..Layout::default() };
-        let alone = Alone::start(&parts.folder.join("plasmavmc"), layout).await?;
+        let alone = SingleNode::start(&parts.folder.join("plasmavmc"), layout).await?;
         let spec = ImageSpec {
             name: IMAGE.to_owned(),
             format: ImageFormat::Kernel.into(),

@@ -20,7 +20,7 @@ use crate::{
     ports,
     process::{Process, output},
     s3::Key,
-    wait::Patience,
+    wait::Timeout,
 };
 
 const PROGRAMS: [&str; 6] = ["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "radosgw", "radosgw-admin"];
@@ -94,7 +94,7 @@ impl Radosgw {
         let key = ["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY];
         self.run("radosgw-admin", &[&user[..], &key].concat())?;
         self.serve("radosgw", &["-n", "client.admin"])?;
-        let patience = Patience::new("radosgw to listen", LISTENS_AFTER_AT_MOST);
+        let patience = Timeout::new("radosgw to listen", LISTENS_AFTER_AT_MOST);
         while TcpStream::connect(("127.0.0.1", self.port)).await.is_err() {
             let gateway = self.processes.last_mut().context("radosgw was not started")?;
             if let Some(status) = gateway.ended()? {

@@ -11,13 +11,13 @@ use flaredb_client::{Error, RdbClient};
 use futures::StreamExt as _;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
-use super::{Flaredb, STRONG, feed::Responses};
+use super::{Flaredb, STRONG, watch_stream::Responses};
 use crate::faults::{
     check::{Event, Revision, watch::Watched},
     cluster::{Cluster, SLOTS},
     history::Recorder,
     load::{
-        NODE_PATIENCE, PACE, PATIENCE, STRONG_CLIENTS, Shared, WATCHERS, strong,
+        NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
         watchers::{PAIRS, Watcher},
     },
     subject,
@@ -36,7 +36,7 @@ pub(in crate::faults) struct Load {
 
 /// What is left when the clients have stopped.
 #[derive(Debug)]
-pub(super) struct Harvest {
+pub(super) struct Observations {
     /// What the watches delivered.
     pub(super) watched: Vec<Watched>,
     /// The whole history of the Strong namespace.
@@ -47,16 +47,16 @@ impl subject::Load<Flaredb> for Load {
     fn start(cluster: &Cluster<Flaredb>, seed: u64) -> Result<Self> {
         let all: Vec<usize> = (0..SLOTS).collect();
         let nodes =
-            || all.iter().map(|&slot| cluster.client(&[slot], NODE_PATIENCE)).collect::<Result<Vec<_>>>();
+            || all.iter().map(|&slot| cluster.client(&[slot], NODE_TIMEOUT)).collect::<Result<Vec<_>>>();
         let shared = Arc::new(Shared::new(cluster.members(), PACE));
         let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
         let readers = Arc::new(nodes()?);
         for number in 0..STRONG_CLIENTS {
-            let requests = requests::Routed::new(cluster.client(&all, PATIENCE)?, Arc::clone(&readers));
+            let requests = requests::Routed::new(cluster.client(&all, TIMEOUT)?, Arc::clone(&readers));
             clients.spawn(strong::run(Arc::clone(&shared), requests, number, seed));
         }
         for number in 0..EVENTUAL_CLIENTS {
-            let router = cluster.client(&all, PATIENCE)?;
+            let router = cluster.client(&all, TIMEOUT)?;
             clients.spawn(eventual::run(Arc::clone(&shared), router, nodes()?, number, seed));
         }
         for number in 0..WATCHERS {
@@ -102,13 +102,13 @@ impl Load {
     ///
     /// # Errors
     /// When a client panicked, or the history cannot be read back.
-    pub(super) async fn stop(&mut self, cluster: &Cluster<Flaredb>) -> Result<Harvest> {
+    pub(super) async fn stop(&mut self, cluster: &Cluster<Flaredb>) -> Result<Observations> {
         self.shared.stop(&mut self.clients).await?;
         let client = cluster.admin()?;
         let last = client.get(STRONG, "end").await.context("the last revision is not told")?.revision;
         let log = history(&client, last).await?;
         let watched = self.shared.end(last, &mut self.watchers).await?;
-        Ok(Harvest { watched, log })
+        Ok(Observations { watched, log })
     }
 }
 

@@ -16,11 +16,11 @@ use tokio::task::JoinSet;
 
 use super::{Flaredb, STRONG};
 use crate::{
+    bulk_load::{BulkLoad, commit, put},
     faults::{
         cluster::{Cluster, Disks, url},
         subject::Subject as _,
     },
-    filling::{Filling, commit, put},
     wait::wait_for,
 };
 
@@ -42,7 +42,7 @@ pub(in crate::faults) async fn play(folder: &Path, records: u64, say: &mut dyn F
     Flaredb::furnish(&cluster).await?;
     let client = cluster.client(&cluster.members(), TIMEOUT)?;
     let started = Instant::now();
-    let filling = Filling { namespace: STRONG, numbers: 0..records, value_bytes: VALUE_BYTES, batch: BATCH };
+    let filling = BulkLoad { namespace: STRONG, numbers: 0..records, value_bytes: VALUE_BYTES, batch: BATCH };
     filling.write(&client).await?;
     let mib = (records * u64::try_from(VALUE_BYTES)?) >> 20;
     say(&format!("{mib} MiB were written in {} s; {}", started.elapsed().as_secs(), memory(&cluster)?));

@@ -15,7 +15,7 @@ use crate::faults::{
 /// How long a change of the members may take.
 pub(in crate::faults) const CHANGED_AT_MOST: Duration = Duration::from_secs(30);
 const READS: u32 = 12;
-const READ_PATIENCE: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Subject> Arena<S> {
     pub(super) async fn membership(&mut self) -> Result<Proof> {
@@ -35,10 +35,10 @@ impl<S: Subject> Arena<S> {
         let refusal = to_the_learner(self, slot, id).await?;
         S::promote(&self.cluster, id).await?;
         let (go, when) = watch::channel(false);
-        self.load.read_at(&self.cluster, victim, (READS, READ_PATIENCE), &when).await?;
+        self.load.read_at(&self.cluster, victim, (READS, READ_TIMEOUT), &when).await?;
         S::remove(&self.cluster, old_id).await?;
         go.send_replace(true);
-        self.last(READ_PATIENCE).await;
+        self.last(READ_TIMEOUT).await;
         self.cluster.vacate(victim)?;
         self.load.members_are(self.cluster.members());
         let voters = S::voters(&self.cluster).await?;

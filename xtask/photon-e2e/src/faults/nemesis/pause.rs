@@ -14,7 +14,7 @@ const SLEEP_MS: u64 = 4_500;
 const SLEEP_MS_MAX: u64 = 7_500;
 /// Reads that wait in the sleeper's sockets when it wakes, all sent after a new leader's writes.
 const READS: u32 = 24;
-const READ_PATIENCE: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// Until the reads have been sent.
 const SENT_AFTER: Duration = Duration::from_millis(150);
 
@@ -23,7 +23,7 @@ impl<S: Subject> Arena<S> {
         let (leader, term) = self.cluster.leader().await?;
         let length = self.length(SLEEP_MS, SLEEP_MS_MAX);
         let (go, when) = watch::channel(false);
-        self.load.read_at(&self.cluster, leader, (READS, READ_PATIENCE), &when).await?;
+        self.load.read_at(&self.cluster, leader, (READS, READ_TIMEOUT), &when).await?;
         self.cluster.freeze(leader).await?;
         let since = self.now_ms();
         let outcome = self.while_it_sleeps(leader, since, length, &go).await;

@@ -7,14 +7,14 @@ use rand::rngs::StdRng;
 use tonic::{Code, Status};
 
 use super::{
+    backend::Home,
     balancers,
     dns::{FlashDns, Zone},
     forms::{Form, Writer},
-    home::Home,
     hosts, nets,
     objects::{self, Bucket},
     program::Program,
-    things::{Api, Things, of_clients},
+    resources::{Api, ResourceWorkload, of_clients},
 };
 use crate::faults::{
     check::{Revision, dated::dated},
@@ -27,9 +27,9 @@ use crate::faults::{
 pub(super) enum Access {
     Dns(Zone),
     Objects(Bucket),
-    Balancers(Things<balancers::Server>),
-    Nets(Things<nets::Server>),
-    Hosts(Things<hosts::Server>),
+    Balancers(ResourceWorkload<balancers::Server>),
+    Nets(ResourceWorkload<nets::Server>),
+    Hosts(ResourceWorkload<hosts::Server>),
 }
 
 /// Whether what was asked for has certainly not happened. What the connection says instead of the server may be anything.

@@ -15,10 +15,10 @@ use tonic::Status;
 use self::api::COMMON;
 pub(super) use self::api::Server;
 use super::{
+    backend::Home,
     forms::Form,
-    home::Home,
     program::{Program, apis, serving},
-    things::{Things, answered, is_there},
+    resources::{ResourceWorkload, answered, is_there},
 };
 
 /// Where the processes answer: the control API, and `/readyz` one above it.
@@ -28,12 +28,16 @@ const PORTS: &[u16] = &[7_600, 7_610];
 ///
 /// # Errors
 /// When one is not built, or is not ready in time; with its last words.
-pub(super) async fn start(home: &Home, form: Form, folder: &Path) -> Result<(Vec<Program>, Things<Server>)> {
+pub(super) async fn start(
+    home: &Home,
+    form: Form,
+    folder: &Path,
+) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
     let programs = serving(home, form, PORTS, folder, |_port| Vec::new()).await?;
     let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
     let made = answered(async || create_common(&servers[0]).await).await;
     made.context("the load balancer of all listeners cannot be made")?;
-    Ok((programs, Things::new(servers)))
+    Ok((programs, ResourceWorkload::new(servers)))
 }
 
 /// The load balancer of all listeners, and the pool of all members.

@@ -14,19 +14,19 @@ use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
     access::is_refused,
+    backend::{Home, STARTED_AT_MOST},
     forms::{Form, ZONE, name_of},
-    home::{Home, STARTED_AT_MOST},
     program::{Program, address, configuration},
 };
 use crate::{
-    dns::{Asker, Asking, Query},
+    dns::{Asking, DnsClient, Query},
     faults::{
         check::Violations,
         history::{Did, Outcome},
-        load::{PATIENCE, Shared, strong::Requests},
+        load::{Shared, TIMEOUT, strong::Requests},
         verdict::Records,
     },
-    wait::Patience,
+    wait::Timeout,
 };
 
 const API_PORT: u16 = 7500;
@@ -67,7 +67,7 @@ impl FlashDns {
         let (channel, token) = self.channel()?;
         let mut zones = ZonesClient::with_interceptor(channel, token);
         let request = CreateZoneRequest { name: ZONE.to_owned(), ..CreateZoneRequest::default() };
-        let patience = Patience::new("FlashDNS to have a zone", STARTED_AT_MOST);
+        let patience = Timeout::new("FlashDNS to have a zone", STARTED_AT_MOST);
         while let Err(status) = zones.create_zone(request.clone()).await {
             if status.code() == Code::AlreadyExists {
                 break;
@@ -80,7 +80,7 @@ impl FlashDns {
 
     fn channel(&self) -> Result<(Channel, BearerToken)> {
         let endpoint = self.credentials.endpoint(&format!("https://{}", address(API_PORT)))?;
-        Ok((endpoint.timeout(PATIENCE).connect_lazy(), self.credentials.bearer()))
+        Ok((endpoint.timeout(TIMEOUT).connect_lazy(), self.credentials.bearer()))
     }
 
     /// One of its clients.
@@ -98,7 +98,7 @@ impl FlashDns {
 /// # Errors
 /// When a question has no answer.
 pub(super) fn answers<'a>(keys: impl IntoIterator<Item = &'a str>) -> Result<Vec<(String, Vec<u8>)>> {
-    let mut asker = Asker::new(DNS_PORT, PATIENCE)?;
+    let mut asker = DnsClient::new(DNS_PORT, TIMEOUT)?;
     keys.into_iter().map(|key| Ok((key.to_owned(), asker.ask(&Query::new(&name_of(key), TXT))?))).collect()
 }
 

@@ -17,10 +17,10 @@ use tonic::Status;
 pub(super) use self::api::Server;
 use self::api::{DISK_BYTES, DISKS};
 use super::{
+    backend::Home,
     forms::Form,
-    home::Home,
     program::{Program, apis, serving},
-    things::{Things, answered, is_there},
+    resources::{ResourceWorkload, answered, is_there},
 };
 use crate::wait::wait_for;
 
@@ -34,7 +34,11 @@ const KNOWN_AT_MOST: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// When one is not built, or is not ready in time; with its last words.
-pub(super) async fn start(home: &Home, form: Form, folder: &Path) -> Result<(Vec<Program>, Things<Server>)> {
+pub(super) async fn start(
+    home: &Home,
+    form: Form,
+    folder: &Path,
+) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
     let own = |port: u16| {
         // Not on the disk that is broken, as little as other services' data.
         let mut own = vec![("data_dir", json!(folder.join(format!("plasmavmc-{port}"))))];
@@ -52,7 +56,7 @@ pub(super) async fn start(home: &Home, form: Form, folder: &Path) -> Result<(Vec
         let known = async || server.has_machine().await.then_some(());
         wait_for("the machine to take instances", KNOWN_AT_MOST, known).await?;
     }
-    Ok((programs, Things::new(servers)))
+    Ok((programs, ResourceWorkload::new(servers)))
 }
 
 async fn create_disk(server: &Server, number: u64) -> Result<(), Status> {

@@ -18,7 +18,7 @@ use crate::{
         check::Violations,
         history::{Did, Outcome},
         load::{
-            PATIENCE, Shared,
+            Shared, TIMEOUT,
             strong::{self, Requests, noted},
         },
         verdict::Records,
@@ -169,7 +169,7 @@ async fn answer(server: &Key, asked: &Asked<'_>) -> Result<Answer, Outcome> {
 }
 
 async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(PATIENCE, work).await.context("there was no answer in time")?
+    timeout(TIMEOUT, work).await.context("there was no answer in time")?
 }
 
 /// The first 16 digits of the hash that an ETag is.

@@ -16,14 +16,14 @@ use serde_json::{Value, json};
 use tonic::transport::Channel;
 
 use super::{
+    backend::{Home, STARTED_AT_MOST},
     forms::Form,
-    home::{Home, STARTED_AT_MOST},
 };
 use crate::{
     cloud::{binary, is_ready},
-    faults::{cluster::CLUSTER, load::PATIENCE},
+    faults::{cluster::CLUSTER, load::TIMEOUT},
     process::Process,
-    wait::Patience,
+    wait::Timeout,
 };
 
 /// Settings that only one service has.
@@ -115,7 +115,7 @@ pub(super) fn address(port: u16) -> String {
 pub(super) fn apis(home: &Home, ports: &[u16]) -> Result<Vec<(Channel, BearerToken)>> {
     let credentials = home.plan.credentials()?;
     let api = |port: &u16| {
-        let endpoint = credentials.endpoint(&format!("https://{}", address(*port)))?.timeout(PATIENCE);
+        let endpoint = credentials.endpoint(&format!("https://{}", address(*port)))?.timeout(TIMEOUT);
         Ok::<_, anyhow::Error>((endpoint.connect_lazy(), credentials.bearer()))
     };
     ports.iter().map(api).collect()
@@ -163,7 +163,7 @@ pub(super) async fn serving(
         let words = vec![binary.clone(), "--config".to_owned(), config.display().to_string()];
         programs.push(Program::start(words, &folder.join(format!("{name}-{port}.log")))?);
     }
-    let patience = Patience::new(&waited_for, STARTED_AT_MOST);
+    let patience = Timeout::new(&waited_for, STARTED_AT_MOST);
     for (program, port) in programs.iter_mut().zip(ports) {
         while !is_ready(port + 1).await {
             program.lives()?;

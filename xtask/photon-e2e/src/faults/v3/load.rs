@@ -16,14 +16,14 @@ use chainfire_proto::KeyRange;
 use photon_runtime::errors::chain;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
-use super::{Program, V3, client, client_of_all, feed::Responses};
+use super::{Program, V3, client, client_of_all, watch_stream::Responses};
 use crate::{
     faults::{
         check::{Revision, lease::Lease, watch::Watched},
         cluster::{Cluster, SLOTS},
         history::{LEASED, Outcome, Recorder},
         load::{
-            NODE_PATIENCE, PACE, PATIENCE, STRONG_CLIENTS, Shared, WATCHERS, strong,
+            NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
             watchers::{Feed as _, PAIRS, Watcher},
         },
         subject,
@@ -47,7 +47,7 @@ pub(in crate::faults) struct Load {
 
 /// What is left when the clients have stopped.
 #[derive(Debug)]
-pub(super) struct Harvest {
+pub(super) struct Observations {
     /// What the watches delivered.
     pub(super) watched: Vec<Watched>,
     /// The whole history.
@@ -61,17 +61,17 @@ pub(super) struct Harvest {
 impl<P: Program> subject::Load<V3<P>> for Load {
     fn start(cluster: &Cluster<V3<P>>, seed: u64) -> Result<Self> {
         let nodes: Vec<Client> =
-            (0..SLOTS).map(|slot| client(&[P::url(slot)], NODE_PATIENCE)).collect::<Result<_>>()?;
+            (0..SLOTS).map(|slot| client(&[P::url(slot)], NODE_TIMEOUT)).collect::<Result<_>>()?;
         let (nodes, shared) = (Arc::new(nodes), Arc::new(Shared::new(cluster.members(), PACE)));
         let leases = Arc::<Mutex<Vec<Lease>>>::default();
         let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
         for number in 0..STRONG_CLIENTS {
-            let requests = requests::Routed::new(client_of_all::<P>(PATIENCE)?, Arc::clone(&nodes));
+            let requests = requests::Routed::new(client_of_all::<P>(TIMEOUT)?, Arc::clone(&nodes));
             clients.spawn(strong::run(Arc::clone(&shared), requests, number, seed));
         }
         clients.spawn(ranges::run(Arc::clone(&shared), Arc::clone(&nodes), seed));
         for number in 0..LEASE_CLIENTS {
-            let router = client_of_all::<P>(PATIENCE)?;
+            let router = client_of_all::<P>(TIMEOUT)?;
             clients.spawn(leases::run(Arc::clone(&shared), router, Arc::clone(&leases), number, seed));
         }
         for number in 0..WATCHERS {
@@ -118,9 +118,9 @@ impl Load {
     ///
     /// # Errors
     /// When a client panicked, or the history cannot be read back.
-    pub(super) async fn stop<P: Program>(&mut self, cluster: &Cluster<V3<P>>) -> Result<Harvest> {
+    pub(super) async fn stop<P: Program>(&mut self, cluster: &Cluster<V3<P>>) -> Result<Observations> {
         self.shared.stop(&mut self.clients).await?;
-        let client = client_of_all::<P>(PATIENCE)?;
+        let client = client_of_all::<P>(TIMEOUT)?;
         if let Err(error) = until_no_lease_is_held(&client).await {
             // The check of the leases tells which.
             tracing::warn!("{error:#}");
@@ -131,7 +131,7 @@ impl Load {
         let log = history(cluster, last).await?;
         let watched = self.shared.end(last, &mut self.watchers).await?;
         let leases = std::mem::take(&mut *self.leases.lock().unwrap_or_else(PoisonError::into_inner));
-        Ok(Harvest { watched, log, leases, ended_ms })
+        Ok(Observations { watched, log, leases, ended_ms })
     }
 }
 

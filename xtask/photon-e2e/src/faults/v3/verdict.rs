@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use chainfire_client::PageRequest;
 use chainfire_proto::etcdserverpb::{HashKvRequest, maintenance_client::MaintenanceClient};
 
-use super::{Program, V3, channel, client_of_all, feed::number, load::Harvest};
+use super::{Program, V3, channel, client_of_all, load::Observations, watch_stream::number};
 use crate::{
     faults::{
         check::{Revision, Violations, lease, mvcc, watch::Watched},
@@ -66,7 +66,7 @@ fn of_clients(log: &[Revision]) -> Vec<Revision> {
     own
 }
 
-fn judge_leases(verdict: &mut Verdict, harvest: &Harvest, broken_ms: Vec<(u64, u64)>) {
+fn judge_leases(verdict: &mut Verdict, harvest: &Observations, broken_ms: Vec<(u64, u64)>) {
     let leases = &harvest.leases;
     let deleted_ms = deletions(&harvest.watched);
     let seen = lease::Seen { deleted_ms, broken_ms, ended_ms: harvest.ended_ms };

@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use super::{Run, members, say, tls::curl};
 use crate::{
-    apart::Apart,
     cloud::{Backend, Cloud, Layout},
+    isolated::Isolated,
     ports,
     process::{Process, output},
     wait::wait_for,
@@ -76,7 +76,7 @@ impl Ca {
 pub(in crate::scenarios) async fn certificate_comes_from_a_ca_and_is_renewed_under_its_clients(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || order(run.folder)).outcome().await
+    Isolated::start(move || order(run.folder)).outcome().await
 }
 
 async fn order(folder: PathBuf) -> Result<()> {

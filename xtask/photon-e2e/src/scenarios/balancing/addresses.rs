@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use super::{Member, NAME, Run, clients::answer, say};
 use crate::{
-    apart::Apart,
     budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
+    isolated::Isolated,
     ports,
     process::{Process, output},
     s3::Connection,
@@ -52,7 +52,7 @@ struct Machine {
 pub(in crate::scenarios) async fn address_of_a_dead_machine_is_served_within_a_second(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || lose_machines(run.folder)).outcome().await
+    Isolated::start(move || lose_machines(run.folder)).outcome().await
 }
 
 async fn lose_machines(folder: PathBuf) -> Result<()> {
@@ -148,7 +148,7 @@ async fn until_served() -> Result<Duration> {
 
 /// Sees to it that no client notices that the last machine has returned.
 async fn stays(network: &Network, machines: &[Machine]) -> Result<()> {
-    let returned = machines.last().context("there is no machine")?;
+    let returned = machines.last().context("there is no node")?;
     let starts = || fs::read_to_string(&returned.log).unwrap_or_default().matches(ON_ITS_OWN).count();
     let is_back = async || (starts() > 1).then_some(());
     wait_for("the machine to return", STARTED_AT_MOST, is_back).await?;

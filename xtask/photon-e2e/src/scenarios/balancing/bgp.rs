@@ -16,10 +16,10 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::{Run, say};
 use crate::{
-    apart::Apart,
     budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
+    isolated::Isolated,
     process::{Process, output},
     wait::wait_for,
 };
@@ -54,7 +54,7 @@ struct Site {
 }
 
 pub(in crate::scenarios) async fn routers_spread_clients_over_machines(run: Run) -> Result<()> {
-    Apart::start(move || spread(run.folder)).outcome().await
+    Isolated::start(move || spread(run.folder)).outcome().await
 }
 
 async fn spread(folder: PathBuf) -> Result<()> {

@@ -9,8 +9,8 @@ use super::{
     Member,
 };
 use crate::{
-    apart::Apart,
     cloud::{Backend, Cloud, Layout},
+    isolated::Isolated,
     process::output,
 };
 
@@ -22,7 +22,7 @@ const SERVERS: [(&str, &str); 3] =
 
 /// From the first load balancer to its end.
 pub(in crate::scenarios) async fn guide_to_load_balancers_works_as_it_is_typed(run: Run) -> Result<()> {
-    Apart::start(move || type_apart(run.folder)).outcome().await
+    Isolated::start(move || type_apart(run.folder)).outcome().await
 }
 
 async fn type_apart(folder: PathBuf) -> Result<()> {

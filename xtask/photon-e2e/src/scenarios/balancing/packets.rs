@@ -19,10 +19,10 @@ use tokio::time::timeout;
 
 use super::{Member, NAME, Run, clients::answer, say};
 use crate::{
-    apart::Apart,
     budget,
     cloud::{Cloud, Layout, binary},
     faults::network::{End, Network, address},
+    isolated::Isolated,
     ports,
     process::{Process, output},
     s3::Connection,
@@ -39,7 +39,7 @@ const NEW_CLIENTS: usize = 200;
 const IN_PLACE: &str = "packets are balanced in the kernel";
 
 pub(in crate::scenarios) async fn kernel_balances_packets_without_the_process(run: Run) -> Result<()> {
-    Apart::start(move || balance(run.folder)).outcome().await
+    Isolated::start(move || balance(run.folder)).outcome().await
 }
 
 async fn balance(folder: PathBuf) -> Result<()> {

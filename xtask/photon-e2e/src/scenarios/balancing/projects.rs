@@ -48,7 +48,7 @@ pub(in crate::scenarios) async fn load_balancers_belong_to_their_project(run: Ru
 
     let delete = ["project", "delete", "shop"];
     let in_use = cloud.photon(&delete).err().context("a project with a load balancer was deleted")?;
-    ensure!(format!("{in_use:#}").contains("1 load balancer, to be deleted first"), "{in_use:#}");
+    ensure!(format!("{in_use:#}").contains("1 load balancer, which must be deleted first"), "{in_use:#}");
     refused(&["delete", NAME], "--cascade")?;
     photon(&["delete", NAME, "--cascade"])?;
     cloud.photon(&delete).map(drop)

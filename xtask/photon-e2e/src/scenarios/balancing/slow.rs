@@ -18,8 +18,8 @@ use tokio::{
 
 use super::{Clients, NAME, Run, create, members, say};
 use crate::{
-    apart::Apart,
     cloud::{Backend, Cloud, Layout},
+    isolated::Isolated,
     process::{Process, forget_resident_bytes_max, resident_bytes_max},
     wait::wait_for,
 };
@@ -91,7 +91,7 @@ async fn play(folder: &Path, (name, option, stays): (&str, &str, bool), url: &st
 pub(in crate::scenarios) async fn slow_clients_take_little_memory_and_nothing_from_others(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || slow_down(run.folder)).outcome().await
+    Isolated::start(move || slow_down(run.folder)).outcome().await
 }
 
 async fn slow_down(folder: PathBuf) -> Result<()> {

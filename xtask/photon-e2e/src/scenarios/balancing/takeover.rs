@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Clients, NAME, Run, create, lasting::Lasting, members, say};
+use super::{Clients, NAME, Run, create, long_lived::LongLivedClients, members, say};
 use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
@@ -105,8 +105,8 @@ pub(in crate::scenarios) fn takeovers(log: &Path) -> usize {
 }
 
 /// Through a load balancer of its own.
-async fn begin_what_lasts(cloud: &Cloud) -> Result<Lasting> {
-    let (mut lasting, port) = (Lasting::new().await?, ports::free(1)?[0]);
+async fn begin_what_lasts(cloud: &Cloud) -> Result<LongLivedClients> {
+    let (mut lasting, port) = (LongLivedClients::new().await?, ports::free(1)?[0]);
     let (listen, member) = (port.to_string(), lasting.member.clone());
     cloud
         .photon(&["lb", "create", "lasting", "--listen", &listen, "--member", &member, "--check", "none"])?;

@@ -14,7 +14,7 @@ use tokio::{sync::Mutex, task::JoinSet};
 use super::NAMESPACE;
 use crate::{
     cloud::{Cloud, Layout},
-    wait::Patience,
+    wait::Timeout,
 };
 
 /// Revisions that history keeps for certain.
@@ -96,7 +96,7 @@ impl Harness for Cluster {
 
     async fn compact(&self, up_to: Version) -> Result<(), Cause> {
         self.write_on().await.context("history was not written on")?;
-        let patience = Patience::new("history to be forgotten", COMPACTED_AT_MOST);
+        let patience = Timeout::new("history to be forgotten", COMPACTED_AT_MOST);
         while self.oldest().await? <= up_to.0 {
             patience.look_again().await?;
         }

@@ -30,7 +30,7 @@ use crate::{
     cloud::{binary, is_ready},
     ports,
     process::output,
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 /// The machines, by the ids of their nodes.
@@ -119,7 +119,7 @@ impl Clusters {
         self.running.extend(starting.iter().map(|process| process.name.clone()).zip(started));
         for process in &starting {
             self.runs_its_image(process, images).await?;
-            let patience = Patience::new("it to be ready", READY_AT_MOST);
+            let patience = Timeout::new("it to be ready", READY_AT_MOST);
             while !is_ready(process.admin_port).await {
                 if let Err(late) = patience.look_again().await {
                     return Err(late.context(self.last_words(&process.name).await));

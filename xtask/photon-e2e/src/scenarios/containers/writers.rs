@@ -17,7 +17,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::wait::Patience;
+use crate::wait::Timeout;
 
 /// One write in each store in so long, which leaves the cores to containers that start.
 const PACE: Duration = Duration::from_millis(10);
@@ -67,7 +67,7 @@ impl Writers {
     pub(super) async fn run_on(&mut self) -> Result<()> {
         let counts = || self.progress.iter().map(|(_, progress)| progress.borrow().acknowledged);
         let wanted: Vec<_> = counts().map(|count| count + WRITES).collect();
-        let patience = Patience::new("more acknowledged writes", PROGRESS_AT_MOST);
+        let patience = Timeout::new("more acknowledged writes", PROGRESS_AT_MOST);
         while counts().zip(&wanted).any(|(count, wanted)| count < *wanted) {
             if let Some(ended) = self.tasks.try_join_next() {
                 bail!("a writer ended: {:?}", ended?.err());

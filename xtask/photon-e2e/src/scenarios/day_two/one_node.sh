@@ -5,7 +5,7 @@
 
 export PHOTON_CONFIG=$PWD/n1.toml
 serve n1 9000
-refused 'no address of this machine' photon up --data n1 --address 10.0.0.1
+refused 'not an address of this node' photon up --data n1 --address 10.0.0.1
 refused '127.0.0.1:9000 is taken' photon up --data n1
 [[ ! -e n1 ]]
 start n1 "$PHOTON" up --data n1 --port s3=9001,dns=53

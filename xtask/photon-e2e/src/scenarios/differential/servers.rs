@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use super::zones::Zone;
 use crate::{
     cloud::{Backend, Cloud, Layout},
-    dns::{Asker, Query},
+    dns::{DnsClient, Query},
     ports,
     process::Process,
     wait::wait_for,
@@ -50,7 +50,7 @@ fn file_name(zone: &Zone) -> String {
 }
 
 fn serves_all(port: u16, zones: &[Zone]) -> Option<()> {
-    let mut asker = Asker::new(port, Duration::from_millis(200)).ok()?;
+    let mut asker = DnsClient::new(port, Duration::from_millis(200)).ok()?;
     zones
         .iter()
         .all(|zone| asker.ask(&Query::new(&zone.name, SOA)).is_ok_and(|answer| answer[7] == 1))

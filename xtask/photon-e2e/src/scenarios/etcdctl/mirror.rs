@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::Ctl;
-use crate::wait::Patience;
+use crate::wait::Timeout;
 
 const MIRRORED_AT_MOST: Duration = Duration::from_secs(30);
 
@@ -35,7 +35,7 @@ async fn mirrored(from: &Ctl, to: &Ctl, prefix: &str) -> Result<()> {
 /// Waits until both hold the same keys and values.
 async fn same(from: &Ctl, to: &Ctl, prefix: &str) -> Result<()> {
     let wanted = from.run(&["get", prefix, "--prefix"])?;
-    let patience = Patience::new("the mirror to hold the same keys", MIRRORED_AT_MOST);
+    let patience = Timeout::new("the mirror to hold the same keys", MIRRORED_AT_MOST);
     while to.run(&["get", prefix, "--prefix"])? != wanted {
         patience.look_again().await?;
     }

@@ -10,13 +10,13 @@ use plasmavmc_proto::v1::{
 
 use super::{
     Run,
-    alone::Alone,
     api::Api,
     guest::{BOOTED_WITHIN, Files, MEMORY_MIB, READY, address},
-    leftovers::{cleared, ensure_has_no_files, ensure_nothing_is_known},
+    leaks::{cleared, ensure_has_no_files, ensure_nothing_is_known},
     say,
+    single_node::SingleNode,
 };
-use crate::{apart::Apart, budget, cloud::Layout, wait::wait_for};
+use crate::{budget, cloud::Layout, isolated::Isolated, wait::wait_for};
 
 const IMAGE: &str = "small";
 pub(crate) const TEMPLATE: &str = "ready-made";
@@ -34,11 +34,11 @@ const OLD_KEY: &str = "/etc/ssh/ssh_host_rsa_key";
 /// From the first boot to the end of the last clone.
 pub(in crate::scenarios) async fn clones_answer_quickly_and_share_no_secret(run: Run) -> Result<()> {
     let disk = Files::make(run.folder.join("guest"))?.disk()?;
-    Apart::start(move || live(run.folder, disk)).outcome().await
+    Isolated::start(move || live(run.folder, disk)).outcome().await
 }
 
 async fn live(folder: PathBuf, disk: PathBuf) -> Result<()> {
-    let alone = Alone::start(&folder, Layout { host_node: NODE, ..Layout::default() }).await?;
+    let alone = SingleNode::start(&folder, Layout { host_node: NODE, ..Layout::default() }).await?;
     let (cloud, api) = (&alone.cloud, alone.api()?);
     cloud.photon(&["image", "import", &disk.display().to_string(), "--name", IMAGE])?;
     cloud.photon(&["net", "create", "office", "--subnet", "10.0.1.0/24"])?;

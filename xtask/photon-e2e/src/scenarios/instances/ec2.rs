@@ -9,10 +9,10 @@ use std::{
 
 use anyhow::{Result, ensure};
 
-use super::{Run, alone::Alone, guest::Files, leftovers::ensure_nothing_is_known, say};
+use super::{Run, guest::Files, leaks::ensure_nothing_is_known, say, single_node::SingleNode};
 use crate::{
-    apart::Apart,
     cloud::Layout,
+    isolated::Isolated,
     s3::Key,
     scenarios::{
         objects::{CLIENTS, venv},
@@ -29,11 +29,11 @@ const GONE_WITHIN: Duration = Duration::from_secs(30);
 /// From an access key to the end of the last instance.
 pub(in crate::scenarios) async fn boto3_and_awscli_run_instances(run: Run) -> Result<()> {
     let (venv, disk) = (venv(&CLIENTS)?, Files::make(run.folder.join("guest"))?.disk()?);
-    Apart::start(move || work(run.folder, venv, disk)).outcome().await
+    Isolated::start(move || work(run.folder, venv, disk)).outcome().await
 }
 
 async fn work(folder: PathBuf, venv: PathBuf, disk: PathBuf) -> Result<()> {
-    let alone = Alone::start(&folder, Layout::default()).await?;
+    let alone = SingleNode::start(&folder, Layout::default()).await?;
     let cloud = &alone.cloud;
     cloud.photon(&["image", "import", &disk.display().to_string(), "--name", IMAGE])?;
     cloud.photon(&["net", "create", "office", "--subnet", "10.0.1.0/24"])?;

@@ -17,9 +17,9 @@ use tokio::{
 
 use crate::{
     scenarios::{
-        computer::{self, Contents},
-        networks::site::Guest as Visitor,
+        networks::testbed::Guest as Visitor,
         suites::{done, kept},
+        test_vm::{self, Contents},
     },
     wait::wait_for,
 };
@@ -32,7 +32,7 @@ const AGENT: &str = "apt-get -qq download qemu-guest-agent && dpkg-deb -x qemu-g
 const MODULES: &str = "kernel/drivers/block/virtio_blk.ko* kernel/drivers/char kernel/drivers/misc/pvpanic kernel/drivers/acpi/button.ko* \
     kernel/drivers/input/evdev.ko* kernel/fs/fat kernel/fs/nls/nls_cp437.ko* kernel/fs/nls/nls_ascii.ko*";
 /// What it has to be told.
-pub(crate) const ARGUMENTS: &str = computer::KERNEL_ARGUMENTS;
+pub(crate) const ARGUMENTS: &str = test_vm::KERNEL_ARGUMENTS;
 pub(crate) const MEMORY_MIB: u32 = 128;
 /// What it says last of all before it counts: its name and which boot this is.
 pub(crate) const READY: &str = "ready: ";
@@ -68,7 +68,7 @@ impl Files {
         let agent = agent.join("usr/sbin/qemu-ga");
         let contents =
             Contents { init: INIT, arguments: "", modules: MODULES, things: &[programs, &[&agent]].concat() };
-        let kernel = computer::fill(&folder, &contents)?;
+        let kernel = test_vm::fill(&folder, &contents)?;
         Ok(Self { kernel, initramfs: folder.join("initramfs"), folder })
     }
 

@@ -4,8 +4,8 @@ use std::{fs, path::PathBuf};
 
 use anyhow::Result;
 
-use super::{super::guide::type_all, Run, alone::Alone, guest::Files};
-use crate::{apart::Apart, cloud::Layout, scenarios::networks::site::keep_namespaces};
+use super::{super::guide::type_all, Run, guest::Files, single_node::SingleNode};
+use crate::{cloud::Layout, isolated::Isolated, scenarios::networks::testbed::keep_namespaces};
 
 const PAGE: &str = "docs/guides/plasmavmc.md";
 const GUIDE: &str = include_str!("../../../../../docs/guides/plasmavmc.md");
@@ -23,12 +23,12 @@ pub(in crate::scenarios) async fn guide_to_instances_works_as_it_is_typed(run: R
     let keys = run.folder.join(".ssh");
     fs::create_dir(&keys)?;
     fs::write(keys.join("id_ed25519.pub"), KEY)?;
-    Apart::start(move || type_apart(run.folder)).outcome().await
+    Isolated::start(move || type_apart(run.folder)).outcome().await
 }
 
 async fn type_apart(folder: PathBuf) -> Result<()> {
     keep_namespaces()?;
-    let alone = Alone::start(&folder, Layout::default()).await?;
+    let alone = SingleNode::start(&folder, Layout::default()).await?;
     let contexts = format!("PHOTON_CONFIG={}", alone.cloud.contexts().display());
     type_all(PAGE, GUIDE, &folder, &[&contexts]).await
 }

@@ -23,12 +23,12 @@ use super::{
     api::Api,
     guest::{ARGUMENTS, BOOTED_WITHIN, Files, MEMORY_MIB, READY, address, boot},
     say,
-    site::Site,
+    testbed::Testbed,
 };
 use crate::{
-    apart::Apart,
     budget,
-    scenarios::networks::site::{Guest as Visitor, PROJECT, Station},
+    isolated::Isolated,
+    scenarios::networks::testbed::{Guest as Visitor, PROJECT, Station},
     wait::wait_for,
 };
 
@@ -59,14 +59,14 @@ pub(in crate::scenarios) async fn guests_go_on_while_their_process_is_killed_fif
 async fn kill(run: Run, kills: usize) -> Result<()> {
     let files = Files::make(run.folder.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Apart::start(move || go_on(run, files, kills)).outcome().await
+    Isolated::start(move || go_on(run, files, kills)).outcome().await
 }
 
 async fn go_on(run: Run, files: [PathBuf; 2], kills: usize) -> Result<()> {
-    let mut site = Site::start(run.folder).await?;
+    let mut site = Testbed::start(run.folder).await?;
     site.nets.create_network(PROJECT, 1, "")?;
     let visitor = site.nets.guest(PROJECT, ELSEWHERE, Station::new(1, 50), "")?;
-    let mut town = Town::found(site.api(ELSEWHERE)?, visitor, files).await?;
+    let mut town = Fixture::found(site.api(ELSEWHERE)?, visitor, files).await?;
     let (mut random, mut longest) = (StdRng::seed_from_u64(run.seed), Duration::ZERO);
     for number in 0..kills {
         let (begun, within_ms) = town.begin(number).await?;
@@ -92,7 +92,7 @@ enum Begun {
     Snapshot(Result<Response<Snapshot>, Status>),
 }
 
-struct Town {
+struct Fixture {
     /// That of another machine, which goes on.
     api: Api,
     visitor: Visitor,
@@ -101,7 +101,7 @@ struct Town {
     has_passing_disk: bool,
 }
 
-impl Town {
+impl Fixture {
     /// Brings an image, and starts the first guest.
     async fn found(api: Api, visitor: Visitor, files: [PathBuf; 2]) -> Result<Self> {
         let spec = ImageSpec {

@@ -14,13 +14,13 @@ use nix::{
 
 use super::{
     Run,
+    fixture::Fixture,
     guest::Files,
+    process_monitor::{ProcessMonitor, signal_guard},
     say,
-    sentry::{Sentry, signal_guard},
-    site::Site,
-    town::Town,
+    testbed::Testbed,
 };
-use crate::{apart::Apart, namespace::Namespace, wait::wait_for};
+use crate::{isolated::Isolated, namespace::Namespace, wait::wait_for};
 
 const WATCHER: usize = 2;
 /// How long it takes until the instance is at another machine. Its guest boots then.
@@ -39,13 +39,13 @@ enum Fault {
 pub(in crate::scenarios) async fn lost_machines_guests_run_elsewhere_and_never_twice(run: Run) -> Result<()> {
     let files = Files::make(run.folder.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Apart::start(move || lose(run, files)).outcome().await
+    Isolated::start(move || lose(run, files)).outcome().await
 }
 
 async fn lose(run: Run, files: [PathBuf; 2]) -> Result<()> {
-    let mut site = Site::start(run.folder).await?;
-    let mut town = Town::found(&mut site, files, WATCHER, true).await?;
-    let sentry = Sentry::new(&town.instance);
+    let mut site = Testbed::start(run.folder).await?;
+    let mut town = Fixture::found(&mut site, files, WATCHER, true).await?;
+    let sentry = ProcessMonitor::new(&town.instance);
     for fault in [Fault::GuardIsStopped, Fault::Dies, Fault::ProcessIsStopped, Fault::IsCutOff] {
         town.has_copy().await.with_context(|| format!("before the machine {fault:?}"))?;
         town.write().await?;
@@ -67,7 +67,7 @@ async fn lose(run: Run, files: [PathBuf; 2]) -> Result<()> {
     sentry.ensure_never_twice()
 }
 
-impl Site {
+impl Testbed {
     fn suffer(&mut self, fault: Fault, machine: usize, instance: &str) -> Result<()> {
         match fault {
             Fault::Dies => {

@@ -7,26 +7,26 @@ use anyhow::{Result, ensure};
 
 use super::{
     Run,
+    fixture::{Fixture, NAME},
     guest::Files,
+    process_monitor::ProcessMonitor,
     say,
-    sentry::Sentry,
-    site::Site,
-    town::{NAME, Town},
+    testbed::Testbed,
 };
-use crate::apart::Apart;
+use crate::isolated::Isolated;
 
 const WATCHER: usize = 2;
 
 pub(in crate::scenarios) async fn guests_move_and_remember(run: Run) -> Result<()> {
     let files = Files::make(run.folder.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Apart::start(move || travel(run, files)).outcome().await
+    Isolated::start(move || travel(run, files)).outcome().await
 }
 
 async fn travel(run: Run, files: [PathBuf; 2]) -> Result<()> {
-    let mut site = Site::start(run.folder).await?;
-    let mut town = Town::found(&mut site, files, WATCHER, false).await?;
-    let sentry = Sentry::new(&town.instance);
+    let mut site = Testbed::start(run.folder).await?;
+    let mut town = Fixture::found(&mut site, files, WATCHER, false).await?;
+    let sentry = ProcessMonitor::new(&town.instance);
     town.write().await?;
     site.nets.photon(&format!("vm move {NAME} node-2 --mode restart"))?;
     ensure!(town.home().await? == 1, "it is where it was");

@@ -16,12 +16,12 @@ use tonic::Code;
 
 use super::{
     Run,
-    alone::Alone,
     api::{Api, refused},
-    leftovers::{cleared, ensure_has_no_files, ensure_nothing_is_known, ports},
+    leaks::{cleared, ensure_has_no_files, ensure_nothing_is_known, ports},
     say,
+    single_node::SingleNode,
 };
-use crate::{apart::Apart, cloud::Layout, process::output, wait::wait_for};
+use crate::{cloud::Layout, isolated::Isolated, process::output, wait::wait_for};
 
 const IMAGE: &str = "empty";
 const DISK_BYTES: u64 = 1 << 20;
@@ -39,11 +39,11 @@ const EXTENT: &str = "# Disk DescriptorFile\nversion=1\nCID=fffffffe\nparentCID=
     createType=\"monolithicFlat\"\n\nRW 1 FLAT \"/etc/hostname\" 0\n";
 
 pub(in crate::scenarios) async fn what_cannot_be_is_refused_and_leaves_nothing(run: Run) -> Result<()> {
-    Apart::start(move || refuse(run.folder)).outcome().await
+    Isolated::start(move || refuse(run.folder)).outcome().await
 }
 
 async fn refuse(folder: PathBuf) -> Result<()> {
-    let alone = Alone::start(&folder, Layout::default()).await?;
+    let alone = SingleNode::start(&folder, Layout::default()).await?;
     let (cloud, api) = (&alone.cloud, alone.api()?);
     let images = images_that_lie(&folder, &api).await?;
     let raw = folder.join("empty.raw");
@@ -165,7 +165,7 @@ async fn images_that_lie(folder: &Path, api: &Api) -> Result<usize> {
 }
 
 /// Somebody names what another project has, and is told that it is not there. Returns how many things that are.
-async fn others_have_theirs(alone: &Alone, api: &Api, folder: &Path) -> Result<usize> {
+async fn others_have_theirs(alone: &SingleNode, api: &Api, folder: &Path) -> Result<usize> {
     let cloud = &alone.cloud;
     for project in ["shop", "lab"] {
         cloud.photon(&["project", "create", project])?;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::machine::{Machine, Machines, Part, READY_AT_MOST, ZONE, watch};
 use crate::{
-    apart::Apart,
+    isolated::Isolated,
     scenarios::{Run, say},
     wait::wait_for,
 };
@@ -26,14 +26,14 @@ const KEY: &str = "round";
 pub(in crate::scenarios) async fn certificates_of_a_minute_are_renewed_for_ten_minutes_and_after_a_rest(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || renew(run.folder, Duration::from_secs(60), 10)).outcome().await
+    Isolated::start(move || renew(run.folder, Duration::from_secs(60), 10)).outcome().await
 }
 
 /// The same, as briefly as it can be.
 pub(in crate::scenarios) async fn certificates_are_renewed_under_load_and_after_a_rest(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || renew(run.folder, Duration::from_secs(20), 2)).outcome().await
+    Isolated::start(move || renew(run.folder, Duration::from_secs(20), 2)).outcome().await
 }
 
 async fn renew(folder: PathBuf, lifetime: Duration, lifetimes: u32) -> Result<()> {

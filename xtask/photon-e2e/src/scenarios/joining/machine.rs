@@ -27,8 +27,8 @@ use crate::{
     faults::network::{End, Network, address},
     namespace::Namespace,
     process::{Process, output},
-    scenarios::{networks::site::keep_namespaces, say},
-    wait::{Patience, wait_for},
+    scenarios::{networks::testbed::keep_namespaces, say},
+    wait::{Timeout, wait_for},
 };
 
 const UP_AT_MOST: Duration = Duration::from_secs(90);
@@ -200,7 +200,7 @@ impl Machine {
 
     pub(super) async fn until_up(&mut self) -> Result<()> {
         let up = self.up.as_mut().context("it was not started")?;
-        let patience = Patience::new("a machine to be up", UP_AT_MOST);
+        let patience = Timeout::new("a machine to be up", UP_AT_MOST);
         loop {
             let said = fs::read_to_string(self.folder.join("up.log"))?.split_off(self.logged_bytes);
             if let Some((_, rest)) = said.split_once(UP) {
@@ -237,7 +237,7 @@ impl Machine {
 
     /// Waits until `photon status` shows so many machines here, so many with ready nodes of FlareDB and of ChainFire, and nothing that is not ready.
     pub(super) async fn until_ready(&self, machines: usize, voters: usize) -> Result<()> {
-        let patience = Patience::new("all machines to be ready", READY_AT_MOST);
+        let patience = Timeout::new("all machines to be ready", READY_AT_MOST);
         loop {
             let status = self.json(&["status"]);
             if status.as_ref().is_ok_and(|status| shown(status) == Some((machines, voters, voters))) {

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::machine::{Machine, Machines, Part, READY_AT_MOST, ZONE, watch};
 use crate::{
-    apart::Apart,
     budget,
+    isolated::Isolated,
     process::output,
     scenarios::{Run, say},
     wait::wait_for,
@@ -33,12 +33,12 @@ const LIFETIME: Duration = Duration::from_secs(45);
 pub(in crate::scenarios) async fn first_of_five_machines_is_lost_and_replaced_by_two_commands(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || replace(run.folder, &[])).outcome().await
+    Isolated::start(move || replace(run.folder, &[])).outcome().await
 }
 
 /// The same after each of the others has died and come back.
 pub(in crate::scenarios) async fn any_of_five_machines_may_die(run: Run) -> Result<()> {
-    Apart::start(move || replace(run.folder, &[1, 2, 3, 4])).outcome().await
+    Isolated::start(move || replace(run.folder, &[1, 2, 3, 4])).outcome().await
 }
 
 async fn replace(folder: PathBuf, dying: &[usize]) -> Result<()> {

@@ -11,12 +11,13 @@ use metadata_store::{
 use tokio::{runtime::Handle, task::block_in_place};
 
 use super::{
-    House, ended, fill,
+    House,
+    crash_point::MigratorAction,
+    ended, fill,
     kills::{killed, verified},
     refusals::refused,
     service::Service,
     start, until,
-    victim::Deed,
 };
 use crate::scenarios::Run;
 
@@ -47,7 +48,7 @@ pub(in super::super) async fn closed_move_ends_or_is_taken_back_whatever_chainfi
 
 /// Leaves a move there, with a ChainFire that has forgotten how it came to that.
 async fn closed(house: &House, looking: &Migration, namespace: Namespace) -> Result<()> {
-    killed(house, Deed::Run, namespace, (Step::Close, Moment::After)).await?;
+    killed(house, MigratorAction::Run, namespace, (Step::Close, Moment::After)).await?;
     let phase = looking.phase().await?;
     ensure!(phase == Phase::Closed, "the move is {phase}");
     let client = house.keys.client().await?;
@@ -71,7 +72,7 @@ pub(in super::super) async fn move_that_fails_when_chainfire_is_closed_lets_the_
             tracing::error!("nothing is in the way of the move: {error:#}");
         }
     });
-    refused(failing.run().await, "somebody else moves")?;
+    refused(failing.run().await, "another migrator now owns")?;
     let phase = failing.phase().await?;
     ensure!(phase == Phase::Copying, "the move is {phase}");
     service.run_on(WRITES).await.context("after the move had failed")?;

@@ -17,7 +17,7 @@ use crate::{
     cloud::{Cloud, Layout},
     dns::dig,
     process::Process,
-    wait::Patience,
+    wait::Timeout,
 };
 
 const ZONE: &str = "moving.example";
@@ -85,7 +85,7 @@ fn load(folder: &Path, port: u16) -> Result<Process> {
 async fn all_answered(load: &mut Process, folder: &Path) -> Result<String> {
     ensure!(load.ended()?.is_none(), "dnsperf has ended before: {}", load.last_words());
     kill(Pid::from_raw(i32::try_from(load.pid())?), Signal::SIGINT)?;
-    let patience = Patience::new("dnsperf's report", REPORTED_AT_MOST);
+    let patience = Timeout::new("dnsperf's report", REPORTED_AT_MOST);
     while load.ended()?.is_none() {
         patience.look_again().await?;
     }

@@ -23,12 +23,12 @@ use tokio::{
 use super::{
     super::{
         Run,
-        instances::{api::Api, leftovers::Abandoned},
+        instances::{api::Api, leaks::ProcessCleanup},
         say,
     },
     operator,
 };
-use crate::{apart::Apart, cloud::Layout, namespace::Namespace, wait::wait_for};
+use crate::{cloud::Layout, isolated::Isolated, namespace::Namespace, wait::wait_for};
 
 const SERVICE: &str = "plasmavmc";
 /// PlasmaVMC's process is behind three nodes of FlareDB.
@@ -48,11 +48,11 @@ const PROGRESS_AT_MOST: Duration = Duration::from_secs(60);
 
 /// No request fails, the guest is never started anew, and in the end there is what was acknowledged, also for a process that begins anew.
 pub(in super::super) async fn instances_move_from_chainfire_to_flaredb_under_load(run: Run) -> Result<()> {
-    Apart::start(move || move_records(run.folder)).outcome().await
+    Isolated::start(move || move_records(run.folder)).outcome().await
 }
 
 async fn move_records(folder: PathBuf) -> Result<()> {
-    let _guests = Abandoned::new(vec![Namespace::here()?])?;
+    let _guests = ProcessCleanup::new(vec![Namespace::here()?])?;
     let layout = Layout { dns: false, hosts: 1, net_machines: true, ..Layout::default() };
     let (mut cloud, _keys) = operator::start(&folder, layout).await?;
     let api = Api::new(&cloud, 0)?;

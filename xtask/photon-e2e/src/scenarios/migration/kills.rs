@@ -12,14 +12,15 @@ use metadata_store::{
 use nix::sys::signal::Signal;
 
 use super::{
-    House, fill, only_the_gate_is_left,
+    House,
+    crash_point::{self, MigratorAction},
+    fill, only_the_gate_is_left,
     service::Service,
     start, until,
-    victim::{self, Deed},
 };
 use crate::{
     scenarios::{Run, say},
-    wait::Patience,
+    wait::Timeout,
 };
 
 /// More than a page.
@@ -87,7 +88,7 @@ pub(super) async fn there_and_back(
 }
 
 async fn moved(house: &House, namespace: Namespace, place: Place) -> Result<()> {
-    killed(house, Deed::Run, namespace, place).await?;
+    killed(house, MigratorAction::Run, namespace, place).await?;
     let looking = house.migration(namespace).await?;
     until(&looking, Phase::Moved, &mut start(house.migration(namespace).await?)).await?;
     unlock(house, namespace).await?;
@@ -104,7 +105,7 @@ pub(super) async fn verified(looking: &Migration) -> Result<()> {
 
 async fn returned(house: &House, namespace: Namespace, place: Option<Place>) -> Result<()> {
     if let Some(place) = place {
-        killed(house, Deed::RollBack, namespace, place).await?;
+        killed(house, MigratorAction::RollBack, namespace, place).await?;
     }
     let migration = house.migration(namespace).await?;
     if migration.phase().await? != Phase::Untouched {
@@ -118,7 +119,7 @@ async fn completed(house: &House, namespace: Namespace, place: Place) -> Result<
     let looking = house.migration(namespace).await?;
     until(&looking, Phase::Moved, &mut start(house.migration(namespace).await?)).await?;
     unlock(house, namespace).await?;
-    killed(house, Deed::Complete, namespace, place).await?;
+    killed(house, MigratorAction::Complete, namespace, place).await?;
     ensure!(looking.complete().await? == Phase::Completed, "the move was not completed");
     let records = looking.status().await?.target_records;
     ensure!(records == u64::try_from(RECORDS)?, "{records} records are left of {RECORDS}");
@@ -126,9 +127,14 @@ async fn completed(house: &House, namespace: Namespace, place: Place) -> Result<
 }
 
 /// Has a migrator work until it is killed there.
-pub(super) async fn killed(house: &House, deed: Deed, namespace: Namespace, place: Place) -> Result<()> {
-    let mut victim = victim::start(house, deed, namespace.name, place)?;
-    let patience = Patience::new("the migrator's end", KILLED_AT_MOST);
+pub(super) async fn killed(
+    house: &House,
+    deed: MigratorAction,
+    namespace: Namespace,
+    place: Place,
+) -> Result<()> {
+    let mut victim = crash_point::start(house, deed, namespace.name, place)?;
+    let patience = Timeout::new("the migrator's end", KILLED_AT_MOST);
     let status = loop {
         if let Some(status) = victim.ended()? {
             break status;

@@ -7,19 +7,19 @@ use anyhow::Result;
 use super::{
     super::{
         Run,
-        networks::site::{Guest, Station, Traffic, keep_programs, until_known},
+        networks::testbed::{Guest, Station, Traffic, keep_programs, until_known},
         say,
     },
     operator,
 };
-use crate::{apart::Apart, cloud::Layout, faults::network::Network};
+use crate::{cloud::Layout, faults::network::Network, isolated::Isolated};
 
 const SERVICE: &str = "prismnet";
 const PROJECT: &str = "default";
 
 /// Its records begin in ChainFire, and end in FlareDB. Everything is on one machine, which is this thread's network namespace.
 pub(in super::super) async fn networks_move_from_chainfire_to_flaredb_under_load(run: Run) -> Result<()> {
-    Apart::start(move || move_records(run.folder)).outcome().await
+    Isolated::start(move || move_records(run.folder)).outcome().await
 }
 
 async fn move_records(folder: PathBuf) -> Result<()> {

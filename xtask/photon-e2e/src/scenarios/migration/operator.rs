@@ -9,7 +9,7 @@ use crate::{
     cloud::{Backend, Cloud, Layout},
     etcd::{Etcd, free_ports},
     process::Process,
-    wait::Patience,
+    wait::Timeout,
 };
 
 const PHASE_AT_MOST: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ pub(super) async fn until_moved(
     migrator: &mut Process,
     mut meanwhile: impl FnMut() -> Result<()>,
 ) -> Result<()> {
-    let patience = Patience::new("the records to be in FlareDB", PHASE_AT_MOST);
+    let patience = Timeout::new("the records to be in FlareDB", PHASE_AT_MOST);
     while !cloud.photon(&["migrate", "status", service])?.contains(" moved ") {
         ensure!(migrator.ended()?.is_none(), "the migrator has ended: {}", migrator.last_words());
         meanwhile()?;

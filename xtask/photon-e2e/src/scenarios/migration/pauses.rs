@@ -15,14 +15,15 @@ use metadata_store::{
 };
 
 use super::{
-    House, ended, fill,
+    House,
+    crash_point::MigratorAction,
+    ended, fill,
     kills::{killed, verified},
     refusals::refused,
     service::Service,
     start, until,
-    victim::Deed,
 };
-use crate::{scenarios::Run, wait::Patience};
+use crate::{scenarios::Run, wait::Timeout};
 
 /// So many pages, of which one is left to copy at most when the migrator was killed.
 const RECORDS: usize = 150;
@@ -43,7 +44,7 @@ pub(in super::super) async fn paused_move_goes_on_although_chainfire_has_compact
 }
 
 async fn paused(house: &House, namespace: Namespace, step: Step, service: &mut Service) -> Result<()> {
-    killed(house, Deed::Run, namespace, (step, Moment::After)).await?;
+    killed(house, MigratorAction::Run, namespace, (step, Moment::After)).await?;
     let looking = house.migration(namespace).await?;
     looking.pause().await?;
     let pages = Arc::new(AtomicUsize::new(0));
@@ -70,7 +71,7 @@ async fn paused(house: &House, namespace: Namespace, step: Step, service: &mut S
 }
 
 async fn until_reported(looking: &Migration) -> Result<()> {
-    let patience = Patience::new("the migrator's report", REPORTED_AT_MOST);
+    let patience = Timeout::new("the migrator's report", REPORTED_AT_MOST);
     while looking.status().await?.report.is_none() {
         patience.look_again().await?;
     }

@@ -20,17 +20,18 @@ use metadata_store::{
 use tokio::time::sleep;
 
 use super::{
-    House, fill,
+    House,
+    crash_point::MigratorAction,
+    fill,
     kills::{killed, verified},
     service::Service,
     start, until,
-    victim::Deed,
 };
 use crate::{
     etcd::Etcd,
     process::Process,
     scenarios::{Run, say},
-    wait::Patience,
+    wait::Timeout,
 };
 
 const RECORDS: usize = 100_000;
@@ -106,7 +107,7 @@ async fn deletions(folder: &Path, house: &House, etcd: &Etcd, namespace: Namespa
     running.kill_9()?;
     let theirs = count(&target, namespace).await? - count(&source, namespace).await?;
 
-    killed(house, Deed::Run, namespace, (Step::Compare, Moment::After)).await?;
+    killed(house, MigratorAction::Run, namespace, (Step::Compare, Moment::After)).await?;
     delete(&source, namespace, DELETED..2 * DELETED).await?;
     let (looking, mut migrator) =
         (house.migration(namespace).await?, start(house.migration(namespace).await?));
@@ -139,7 +140,7 @@ async fn delete(source: &Client, namespace: Namespace, numbers: Range<usize>) ->
 async fn until_mirrored(source: &Client, target: &Client, namespace: Namespace, name: &str) -> Result<()> {
     let key = Bytes::from(format!("{}{name}", namespace.prefix));
     source.put(PutRequest { key: key.clone(), value: "{}".into(), ..PutRequest::default() }).await?;
-    let patience = Patience::new("the mirror", MIRRORED_AT_MOST);
+    let patience = Timeout::new("the mirror", MIRRORED_AT_MOST);
     while target.range(RangeRequest { key: key.clone(), ..RangeRequest::default() }).await?.kvs.is_empty() {
         patience.look_again().await?;
     }

@@ -17,7 +17,7 @@ use tonic::{Code, Status, service::interceptor::InterceptedService, transport::C
 use super::{Run, say};
 use crate::{
     cloud::{Cloud, Layout},
-    wait::{Patience, wait_for},
+    wait::{Timeout, wait_for},
 };
 
 const NETWORK: &str = "office";
@@ -89,7 +89,7 @@ fn is_full(refused: &Status) -> bool {
 /// Creates ports until the subnet is full; returns their addresses. Whoever gets no answer asks the next server.
 async fn take_all(servers: &[Ports], client: usize, given_out: &AtomicUsize) -> Result<Vec<String>> {
     let (mut taken, mut server) = (Vec::new(), client);
-    let patience = Patience::new("the subnet to be full", GIVEN_OUT_AT_MOST);
+    let patience = Timeout::new("the subnet to be full", GIVEN_OUT_AT_MOST);
     loop {
         match create(&mut servers[server % SERVERS].clone()).await {
             Ok(port) => {

@@ -3,7 +3,7 @@
 
 mod nftables;
 mod packets;
-mod town;
+mod topology;
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -12,12 +12,12 @@ use prismnet_fabric::{Flows, Verdict};
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 
-use self::{packets::Packets, town::Town};
+use self::{packets::Packets, topology::Topology};
 use super::{
     Run, say,
-    site::{Guest, Site, Wire},
+    testbed::{Guest, Testbed, Wire},
 };
-use crate::{apart::Apart, wait::Patience};
+use crate::{isolated::Isolated, wait::Timeout};
 
 const PACKETS: u16 = 100;
 const MANY_PACKETS: u16 = 1_000;
@@ -31,18 +31,18 @@ const SILENCE: &str =
     "nft table inet silence { chain input { type filter hook input priority 0; policy drop; }; }";
 
 pub(in crate::scenarios) async fn three_data_planes_agree(run: Run) -> Result<()> {
-    Apart::start(move || agree(run, PACKETS)).outcome().await
+    Isolated::start(move || agree(run, PACKETS)).outcome().await
 }
 
 /// The same with more packets.
 pub(in crate::scenarios) async fn three_data_planes_agree_about_a_thousand_packets(run: Run) -> Result<()> {
-    Apart::start(move || agree(run, MANY_PACKETS)).outcome().await
+    Isolated::start(move || agree(run, MANY_PACKETS)).outcome().await
 }
 
 async fn agree(Run { seed, folder }: Run, count: u16) -> Result<()> {
     let mut dice = StdRng::seed_from_u64(seed);
-    let town = Town::build(&mut dice);
-    let mut site = Site::start(&folder).await?;
+    let town = Topology::build(&mut dice);
+    let mut site = Testbed::start(&folder).await?;
     let guests = town.settle(&mut site).await?;
     let others = nftables::settle(&town, &mut site.network, &folder)?;
     let mut planes = [Plane::new("PrismNET", &guests)?, Plane::new("nftables", &others)?];
@@ -111,7 +111,7 @@ impl Plane {
         self.expected.push((sender, receiver));
         self.wires[sender].send(frame)?;
         if receiver.is_some() {
-            let patience = Patience::new("the packet", ARRIVED_WITHIN);
+            let patience = Timeout::new("the packet", ARRIVED_WITHIN);
             self.look()?;
             while !self.seen.contains_key(&number) {
                 patience.look_again().await?;

@@ -12,9 +12,9 @@ use tokio::{process::Command, time::timeout};
 
 use super::{
     Run, say,
-    site::{Echo, Guest, MACHINES, PROJECT, Site, Station, Voice},
+    testbed::{Echo, Guest, MACHINES, PROJECT, Station, Testbed, Voice},
 };
-use crate::{apart::Apart, budget};
+use crate::{budget, isolated::Isolated};
 
 const PAIRS: usize = 40;
 const MANY_PAIRS: usize = 500;
@@ -62,17 +62,17 @@ enum Sent {
 }
 
 pub(in crate::scenarios) async fn why_is_right_about_random_pairs(run: Run) -> Result<()> {
-    Apart::start(move || explain(run, PAIRS)).outcome().await
+    Isolated::start(move || explain(run, PAIRS)).outcome().await
 }
 
 /// The same with more of them.
 pub(in crate::scenarios) async fn why_is_right_about_five_hundred_random_pairs(run: Run) -> Result<()> {
-    Apart::start(move || explain(run, MANY_PAIRS)).outcome().await
+    Isolated::start(move || explain(run, MANY_PAIRS)).outcome().await
 }
 
 async fn explain(Run { seed, folder }: Run, pairs: usize) -> Result<()> {
     let mut dice = StdRng::seed_from_u64(seed);
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     RULES.iter().try_for_each(|words| site.photon(words).map(drop))?;
     let guests = guests(&mut site, &mut dice)?;
     let places = guests.iter().flat_map(|guest| [false, true].map(|is_ipv6| (guest, is_ipv6)));
@@ -100,7 +100,7 @@ async fn explain(Run { seed, folder }: Run, pairs: usize) -> Result<()> {
 }
 
 /// Some in each network, in random groups.
-fn guests(site: &mut Site, dice: &mut StdRng) -> Result<Vec<Guest>> {
+fn guests(site: &mut Testbed, dice: &mut StdRng) -> Result<Vec<Guest>> {
     let mut guests = Vec::new();
     for network in 1..=NETWORKS {
         site.create_network(PROJECT, network, "")?;
@@ -120,7 +120,7 @@ fn guests(site: &mut Site, dice: &mut StdRng) -> Result<Vec<Guest>> {
 }
 
 /// Makes sure that real packets do as the answer says; returns it in a word.
-async fn ask(site: &Site, guests: &[Guest], question: Question) -> Result<String> {
+async fn ask(site: &Testbed, guests: &[Guest], question: Question) -> Result<String> {
     let Question { from, to, is_ipv6, sent } = question;
     let (from, (protocol, port)) = (&guests[from], sent.numbers());
     let to = guests[to].at(is_ipv6, port);

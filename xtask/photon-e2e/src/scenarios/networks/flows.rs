@@ -16,9 +16,9 @@ use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
     Run, say,
-    site::{Guest, PROJECT, Site, Station},
+    testbed::{Guest, PROJECT, Station, Testbed},
 };
-use crate::{apart::Apart, wait::wait_for};
+use crate::{isolated::Isolated, wait::wait_for};
 
 /// Together, 10,000 flows.
 const SOURCES: Range<u16> = 20_000..20_100;
@@ -41,11 +41,11 @@ struct Written {
 }
 
 pub(in crate::scenarios) async fn each_flow_has_its_record_at_both_ends(run: Run) -> Result<()> {
-    Apart::start(move || record(run)).outcome().await
+    Isolated::start(move || record(run)).outcome().await
 }
 
 async fn record(Run { folder, .. }: Run) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "")?;
     site.photon("net group create closed")?;
     let sender = site.guest(PROJECT, 0, Station::new(1, 10), "")?;
@@ -111,7 +111,7 @@ async fn send(from: &Guest, to: &Guest, targets: Range<u16>) -> Result<()> {
 }
 
 /// Waits until both ends of so many flows are written down, or counted as missing.
-async fn all_are_written(site: &Site, ends: [&Guest; 2], flows: usize) -> Result<()> {
+async fn all_are_written(site: &Testbed, ends: [&Guest; 2], flows: usize) -> Result<()> {
     for guest in ends {
         let complete = async || {
             let Written { records, lost } = written(site, guest).await.ok()?;
@@ -133,7 +133,7 @@ async fn all_are_written(site: &Site, ends: [&Guest; 2], flows: usize) -> Result
 }
 
 /// All that the machines have written down of a port. The one that is asked has none of the ports.
-async fn written(site: &Site, guest: &Guest) -> Result<Written> {
+async fn written(site: &Testbed, guest: &Guest) -> Result<Written> {
     let (mut client, mut all) = (explanations(site)?, Written::default());
     let (project, port) = (PROJECT.to_owned(), guest.station.port());
     let mut request = ListFlowsRequest { project, port, ..ListFlowsRequest::default() };
@@ -149,7 +149,7 @@ async fn written(site: &Site, guest: &Guest) -> Result<Written> {
     }
 }
 
-async fn trace(site: &Site, from: &Guest, to: &Guest) -> Result<TraceResponse> {
+async fn trace(site: &Testbed, from: &Guest, to: &Guest) -> Result<TraceResponse> {
     let request = TraceRequest {
         project: PROJECT.to_owned(),
         from: from.station.port(),
@@ -161,7 +161,7 @@ async fn trace(site: &Site, from: &Guest, to: &Guest) -> Result<TraceResponse> {
     Ok(explanations(site)?.trace(request).await?.into_inner())
 }
 
-fn explanations(site: &Site) -> Result<Explanations> {
+fn explanations(site: &Testbed) -> Result<Explanations> {
     let (channel, token) = site.cloud.net_api(2)?;
     Ok(ExplanationsClient::with_interceptor(channel, token))
 }

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use crate::scenarios::networks::site::Mac;
+use crate::scenarios::networks::testbed::Mac;
 
 /// What frames carry.
 pub(super) mod kind {

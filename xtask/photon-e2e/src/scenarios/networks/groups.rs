@@ -19,9 +19,9 @@ use tokio::{
 
 use super::{
     Run, say,
-    site::{Echo, Guest, PROJECT, Site, Station, Voice},
+    testbed::{Echo, Guest, PROJECT, Station, Testbed, Voice},
 };
-use crate::{apart::Apart, budget, process::open_files, wait::wait_for};
+use crate::{budget, isolated::Isolated, process::open_files, wait::wait_for};
 
 const BY_PREFIX: u16 = 7_001;
 const BY_GROUP: u16 = 7_002;
@@ -50,19 +50,19 @@ const ANSWERED_AT_MOST: Duration = Duration::from_secs(10);
 pub(in crate::scenarios) async fn groups_let_in_what_they_allow_and_cut_what_they_do_not_allow_any_more(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || let_in(run.folder, CONNECTIONS)).outcome().await
+    Isolated::start(move || let_in(run.folder, CONNECTIONS)).outcome().await
 }
 
 /// The same with more of them.
 pub(in crate::scenarios) async fn thousand_connections_end_when_their_rule_is_withdrawn(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || let_in(run.folder, MANY_CONNECTIONS)).outcome().await
+    Isolated::start(move || let_in(run.folder, MANY_CONNECTIONS)).outcome().await
 }
 
 async fn let_in(folder: PathBuf, connections: usize) -> Result<()> {
     open_files(OPEN_FILES)?;
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "")?;
     RULES.iter().try_for_each(|words| site.photon(words).map(drop))?;
     let server = site.guest(PROJECT, 0, Station::new(1, 10), "--group web")?;
@@ -141,7 +141,7 @@ async fn speak(streams: &mut [TcpStream]) -> Result<()> {
 }
 
 /// Deletes the rule that lets others in at a port by IPv4.
-async fn withdraw(site: &Site, port: u16) -> Result<()> {
+async fn withdraw(site: &Testbed, port: u16) -> Result<()> {
     let (channel, token) = site.cloud.net_api(0)?;
     let mut client = SecurityGroupsClient::with_interceptor(channel, token);
     let request = ListRulesRequest { security_group: "web".to_owned(), ..ListRulesRequest::default() };

@@ -7,11 +7,11 @@ use anyhow::Result;
 use super::{
     super::guide::type_all,
     Run,
-    site::{keep_namespaces, keep_programs, until_known},
+    testbed::{keep_namespaces, keep_programs, until_known},
 };
 use crate::{
-    apart::Apart,
     cloud::{Backend, Cloud, Layout},
+    isolated::Isolated,
 };
 
 const PAGE: &str = "docs/guides/prismnet.md";
@@ -19,7 +19,7 @@ const GUIDE: &str = include_str!("../../../../../docs/guides/prismnet.md");
 
 /// From the first network to its end.
 pub(in crate::scenarios) async fn guide_to_networks_works_as_it_is_typed(run: Run) -> Result<()> {
-    Apart::start(move || type_apart(run.folder)).outcome().await
+    Isolated::start(move || type_apart(run.folder)).outcome().await
 }
 
 async fn type_apart(folder: PathBuf) -> Result<()> {

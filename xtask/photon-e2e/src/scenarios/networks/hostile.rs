@@ -14,11 +14,11 @@ use super::{
     Run,
     frames::{ethernet, ipv4, kind, overlay, protocol, udp},
     say,
-    site::{Echo, Guest, MACHINES, PROJECT, Site, Station, Voice, Wire},
+    testbed::{Echo, Guest, MACHINES, PROJECT, Station, Testbed, Voice, Wire},
 };
 use crate::{
-    apart::Apart,
     faults::network::{End, address},
+    isolated::Isolated,
     wait::wait_for,
 };
 
@@ -39,11 +39,11 @@ const LARGE_BYTES: usize = 4_000;
 type Counts = BTreeMap<String, u64>;
 
 pub(in crate::scenarios) async fn frames_of_a_hostile_guest_are_stopped(run: Run) -> Result<()> {
-    Apart::start(move || attack(run.folder)).outcome().await
+    Isolated::start(move || attack(run.folder)).outcome().await
 }
 
 async fn attack(folder: PathBuf) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "")?;
     site.photon(GROUP)?;
     let hostile = site.guest(PROJECT, 0, Station::new(1, 10), IN_GROUP)?;
@@ -122,7 +122,7 @@ fn send(wire: &Wire, attacks: &[Attack]) -> Result<()> {
 }
 
 /// Sends a machine what another one would send for the victim. But there is none at this address.
-async fn send_from_outside(site: &Site, machine: usize, victim: &Guest) -> Result<()> {
+async fn send_from_outside(site: &Testbed, machine: usize, victim: &Guest) -> Result<()> {
     let (channel, token) = site.cloud.net_api(0)?;
     let request = GetNetworkRequest { network: "net-1".to_owned(), ..GetNetworkRequest::default() };
     let network = NetworksClient::with_interceptor(channel, token).get_network(request).await?.into_inner();
@@ -147,7 +147,7 @@ fn nothing_was_seen(wire: &Wire, attacks: &[Attack]) -> Result<()> {
 }
 
 /// What all machines have dropped so far.
-async fn dropped(site: &Site) -> Result<Counts> {
+async fn dropped(site: &Testbed) -> Result<Counts> {
     let mut all = Counts::new();
     for machine in 0..MACHINES {
         for (why, count) in site.cloud.dropped_packets(machine).await? {
@@ -158,7 +158,7 @@ async fn dropped(site: &Site) -> Result<Counts> {
 }
 
 /// Waits until the machines have counted each of the frames for the reason that it was to be dropped for.
-async fn are_counted(site: &Site, before: &Counts, expected: &Counts) -> Result<()> {
+async fn are_counted(site: &Testbed, before: &Counts, expected: &Counts) -> Result<()> {
     let counted = async || {
         let now = dropped(site).await.ok()?;
         let since = |why: &String| now.get(why).copied().unwrap_or(0) - before.get(why).copied().unwrap_or(0);

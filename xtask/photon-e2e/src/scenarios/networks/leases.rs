@@ -14,9 +14,9 @@ use nix::sys::signal::Signal;
 
 use super::{
     Run, say,
-    site::{Guest, PROJECT, Site, Station},
+    testbed::{Guest, PROJECT, Station, Testbed},
 };
-use crate::{apart::Apart, process::Process, wait::wait_for};
+use crate::{isolated::Isolated, process::Process, wait::wait_for};
 
 /// Nobody can send from an address while the kernel still looks for somebody else who has it; dhclient leaves it to its script to wait for that.
 const SCRIPT: &str = r#"#!/bin/sh
@@ -65,11 +65,11 @@ const RDISC6: [&str; 4] =
     ["Stateful address conf. : Yes", "Prefix : fd00:1::/64", "MTU : 1450 bytes", "fd00:ec2::254"];
 
 pub(in crate::scenarios) async fn guests_get_their_addresses(run: Run) -> Result<()> {
-    Apart::start(move || ask(run.folder)).outcome().await
+    Isolated::start(move || ask(run.folder)).outcome().await
 }
 
 async fn ask(folder: PathBuf) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "--dns-domain shop.example")?;
     let web = site.guest(PROJECT, 0, Station::new(1, 10), "--dns-name web")?;
     let _db = site.guest(PROJECT, 1, Station::new(1, 11), "--dns-name db")?;

@@ -16,13 +16,13 @@ use tokio::{
 
 use super::{
     Run, say,
-    site::{Station, until_known},
+    testbed::{Station, until_known},
 };
 use crate::{
-    apart::Apart,
     cloud::{Backend, Cloud, Layout, binary, is_ready},
+    isolated::Isolated,
     process::{Process, where_it_is_from},
-    scenarios::computer::{self, Contents},
+    scenarios::test_vm::{self, Contents},
     wait::wait_for,
 };
 
@@ -58,8 +58,8 @@ pub(in crate::scenarios) async fn packets_go_on_where_the_kernel_has_no_links_fo
     run: Run,
 ) -> Result<()> {
     // That takes the machine's own network.
-    computer::kernel()?;
-    Apart::start(move || go_on(run.folder)).outcome().await
+    test_vm::kernel()?;
+    Isolated::start(move || go_on(run.folder)).outcome().await
 }
 
 async fn go_on(folder: PathBuf) -> Result<()> {
@@ -110,7 +110,7 @@ fn switch_on(folder: &Path, home: &Path, ports: [u16; 2]) -> Result<Process> {
     let [prismnet, ip, tc] = programs.each_ref().map(PathBuf::as_path);
     let contents =
         Contents { init: INIT, arguments: "", modules: MODULES, things: &[prismnet, ip, tc, home] };
-    let words = computer::build(folder, &contents)?;
+    let words = test_vm::build(folder, &contents)?;
     let forwarded = ports.map(|port| format!(",hostfwd=tcp:127.0.0.1:{port}-127.0.0.1:{port}")).concat();
     let shell = format!(",hostfwd=tcp:127.0.0.1:{SHELL}-{ADDRESS}:{SHELL}");
     let network = format!("user,id=net,restrict=on{forwarded}{shell}");

@@ -10,10 +10,10 @@ use tokio::time::sleep;
 
 use super::{
     Run, say,
-    site::{DATABASE, PROJECT, Site, Station, Traffic},
+    testbed::{DATABASE, PROJECT, Station, Testbed, Traffic},
 };
 use crate::{
-    apart::Apart,
+    isolated::Isolated,
     scenarios::balancing::{takeovers, until_ended},
     wait::wait_for,
 };
@@ -37,7 +37,7 @@ struct Length {
 
 pub(in crate::scenarios) async fn packets_go_on_whatever_happens_to_the_process(run: Run) -> Result<()> {
     let length = Length { kills: 5, replacements: 2, outage: Duration::from_secs(2) };
-    Apart::start(move || go_on(run, length)).outcome().await
+    Isolated::start(move || go_on(run, length)).outcome().await
 }
 
 /// The same for longer.
@@ -45,11 +45,11 @@ pub(in crate::scenarios) async fn packets_go_on_through_fifty_kills_and_five_min
     run: Run,
 ) -> Result<()> {
     let length = Length { kills: 50, replacements: 10, outage: Duration::from_secs(300) };
-    Apart::start(move || go_on(run, length)).outcome().await
+    Isolated::start(move || go_on(run, length)).outcome().await
 }
 
 async fn go_on(run: Run, length: Length) -> Result<()> {
-    let mut site = Site::start(&run.folder).await?;
+    let mut site = Testbed::start(&run.folder).await?;
     site.create_network(PROJECT, 1, "")?;
     let sender = site.guest(PROJECT, BUSY[0], Station::new(1, 10), "")?;
     let receiver = site.guest(PROJECT, BUSY[1], Station::new(1, 11), "")?;
@@ -96,7 +96,7 @@ async fn go_on(run: Run, length: Length) -> Result<()> {
 }
 
 /// Has another process take over from the one of a machine.
-async fn replace(site: &mut Site, machine: usize) -> Result<()> {
+async fn replace(site: &mut Testbed, machine: usize) -> Result<()> {
     let log = site.log(machine);
     let before = takeovers(&log);
     let new = site.launch(machine)?;
@@ -109,7 +109,7 @@ async fn replace(site: &mut Site, machine: usize) -> Result<()> {
 }
 
 /// Has the next process find a program at work whose tables are in another format than its own. It must fill new ones before its program takes over.
-async fn replace_layout(site: &mut Site, machine: usize) -> Result<()> {
+async fn replace_layout(site: &mut Testbed, machine: usize) -> Result<()> {
     // A process that lives would miss its tables, and make them again.
     site.processes[machine].kill_9()?;
     let (own, other) = (damage::folder(machine).join("rows-1"), damage::folder(machine).join("rows-0"));

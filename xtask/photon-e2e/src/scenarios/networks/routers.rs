@@ -18,9 +18,9 @@ use tokio::{
 
 use super::{
     Run, say,
-    site::{Echo, Guest, PROJECT, Site, Station, Voice},
+    testbed::{Echo, Guest, PROJECT, Station, Testbed, Voice},
 };
-use crate::apart::Apart;
+use crate::isolated::Isolated;
 
 const PORT: u16 = 7_000;
 /// What the first network takes, and the second one.
@@ -37,11 +37,11 @@ const SUBNETS: &str = "net-1,net-1-fd00:1::,net-2,net-2-fd00:2::";
 pub(in crate::scenarios) async fn routers_connect_networks_and_floating_ips_reach_guests(
     run: Run,
 ) -> Result<()> {
-    Apart::start(move || route(run.folder)).outcome().await
+    Isolated::start(move || route(run.folder)).outcome().await
 }
 
 async fn route(folder: PathBuf) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "")?;
     site.create_network(PROJECT, 2, &format!("--mtu {SMALL_MTU}"))?;
     let first = site.guest(PROJECT, 0, Station::new(1, 10), "")?;

@@ -13,9 +13,9 @@ use tokio::{
 
 use super::{
     Run, say,
-    site::{Echo, Guest, MACHINES, Site, Station, Voice, Wire, holds},
+    testbed::{Echo, Guest, MACHINES, Station, Testbed, Voice, Wire, holds},
 };
-use crate::apart::Apart;
+use crate::isolated::Isolated;
 
 const VOICES: [Voice; 2] =
     [Voice { name: "red tenant", service_type: 0x20 }, Voice { name: "blue tenant", service_type: 0x40 }];
@@ -42,11 +42,11 @@ struct Tenant {
 }
 
 pub(in crate::scenarios) async fn two_tenants_with_the_same_addresses_never_meet(run: Run) -> Result<()> {
-    Apart::start(move || meet(run.folder)).outcome().await
+    Isolated::start(move || meet(run.folder)).outcome().await
 }
 
 async fn meet(folder: PathBuf) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     let tenants = [Tenant::new(&mut site, VOICES[0])?, Tenant::new(&mut site, VOICES[1])?];
     let flows = tenants.iter().flat_map(|tenant| (0..FLOWS).map(move |number| tenant.converse(number)));
     try_join_all(flows).await?;
@@ -59,7 +59,7 @@ async fn meet(folder: PathBuf) -> Result<()> {
 }
 
 impl Tenant {
-    fn new(site: &mut Site, voice: Voice) -> Result<Self> {
+    fn new(site: &mut Testbed, voice: Voice) -> Result<Self> {
         let project = voice.name.split(' ').next().unwrap_or_default();
         site.photon(&format!("project create {project}"))?;
         site.create_network(project, 1, "")?;

@@ -14,13 +14,13 @@ use super::{
     Run,
     routers::exchange,
     say,
-    site::{PROJECT, Site, Station},
+    testbed::{PROJECT, Station, Testbed},
 };
 use crate::{
-    apart::Apart,
+    isolated::Isolated,
     process::Process,
-    scenarios::computer::{self, Contents},
-    wait::{Patience, wait_for},
+    scenarios::test_vm::{self, Contents},
+    wait::{Timeout, wait_for},
 };
 
 const INIT: &str = include_str!("virtual_machine/init.sh");
@@ -46,12 +46,12 @@ const BULK_AT_MOST: Duration = Duration::from_secs(120);
 pub(in crate::scenarios) async fn guest_boots_with_its_address_name_and_metadata(run: Run) -> Result<()> {
     let folder = run.folder.join("computer");
     fs::create_dir(&folder)?;
-    let words = computer::build(&folder, &Contents { init: INIT, arguments: "", modules: "", things: &[] })?;
-    Apart::start(move || boot(run.folder, words)).outcome().await
+    let words = test_vm::build(&folder, &Contents { init: INIT, arguments: "", modules: "", things: &[] })?;
+    Isolated::start(move || boot(run.folder, words)).outcome().await
 }
 
 async fn boot(folder: PathBuf, words: Vec<String>) -> Result<()> {
-    let mut site = Site::start(&folder).await?;
+    let mut site = Testbed::start(&folder).await?;
     site.create_network(PROJECT, 1, "--dns-domain shop.example")?;
     let db = site.guest(PROJECT, 1, Station::new(1, 11), "--dns-name db")?;
     let web = Station::new(1, 10);
@@ -71,7 +71,7 @@ async fn boot(folder: PathBuf, words: Vec<String>) -> Result<()> {
 }
 
 /// Starts QEMU at the first machine, where the device is.
-fn switch_on(site: &Site, station: Station, words: Vec<String>, console: &Path) -> Result<Process> {
+fn switch_on(site: &Testbed, station: Station, words: Vec<String>, console: &Path) -> Result<Process> {
     let [enter, namespace] = site.network.wrapper(0)?;
     let devices = [
         "-m".to_owned(),
@@ -88,7 +88,7 @@ fn switch_on(site: &Site, station: Station, words: Vec<String>, console: &Path) 
 
 /// Waits until it has said all that it should know.
 async fn is_told(qemu: &mut Process, console: &Path) -> Result<()> {
-    let patience = Patience::new("a virtual machine to be told who it is", BOOTED_WITHIN);
+    let patience = Timeout::new("a virtual machine to be told who it is", BOOTED_WITHIN);
     loop {
         let said = fs::read_to_string(console).unwrap_or_default();
         let missing = TOLD.into_iter().find(|text| !said.contains(text));

@@ -91,7 +91,7 @@ fn built(sources: &Path) -> Result<PathBuf> {
 
 /// What cargo tells of packages.
 #[derive(Deserialize)]
-struct Told {
+struct CargoMetadata {
     packages: Vec<Package>,
 }
 
@@ -107,7 +107,7 @@ fn fetched(folder: &Path) -> Result<PathBuf> {
     fs::write(folder.join("src/lib.rs"), "")?;
     fs::write(folder.join("Cargo.toml"), FETCHER)?;
     let told = done(folder, cargo()?.args(["metadata", "--format-version", "1"]))?;
-    let told: Told = serde_json::from_str(&told)?;
+    let told: CargoMetadata = serde_json::from_str(&told)?;
     let found = told.packages.into_iter().find(|package| package.name == "object_store");
     let folder = found.and_then(|package| package.manifest_path.parent().map(Path::to_owned));
     folder.context("cargo has not fetched object_store")

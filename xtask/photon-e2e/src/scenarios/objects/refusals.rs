@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::{Run, with_bucket};
 use crate::{
-    apart::Apart,
     cloud::{Backend, Layout},
+    isolated::Isolated,
     process::output,
     s3::{Answer, Asked, Connection, Key, UNSIGNED, listed},
 };
@@ -63,7 +63,7 @@ const REFUSED: [(Upload, u16, &str); 8] = [
 /// Everything but a client that says nothing for a minute.
 pub(in crate::scenarios) async fn what_cannot_be_done_is_refused_and_leaves_nothing(run: Run) -> Result<()> {
     // Where a disk can be mounted that nobody else sees.
-    Apart::start(move || refuse_all(run)).outcome().await
+    Isolated::start(move || refuse_all(run)).outcome().await
 }
 
 /// It is told so in the end, and its upload is not there.

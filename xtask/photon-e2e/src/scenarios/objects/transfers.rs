@@ -7,7 +7,7 @@ use std::{fs, time::Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{try_join, try_join_all};
 
-use super::{Run, made::Made, say, with_bucket};
+use super::{Run, generated::GeneratedObject, say, with_bucket};
 use crate::{cloud::Layout, process};
 
 const BUCKET: &str = "/transfers";
@@ -33,7 +33,7 @@ async fn transfer(run: Run, bytes: usize) -> Result<()> {
     let (cloud, key) = with_bucket(&run.folder, BUCKET, layout).await?;
     // Behind the database's only node.
     let server = cloud.processes().nth(1).context("LightningSTOR does not run")?;
-    let made = Made::new(run.seed);
+    let made = GeneratedObject::new(run.seed);
     let paths: Vec<_> = (0..=CLIENTS).map(|number| format!("{BUCKET}/{number}")).collect();
     let objects = || paths.iter().enumerate().skip(1);
     made.upload(&key, &paths[0], 0, bytes).await?;

@@ -17,10 +17,10 @@ use crate::{
     cloud::{binary, is_ready},
     process::{Process, where_it_is_from},
     scenarios::{
-        computer::{self, Contents},
         suites::done,
+        test_vm::{self, Contents},
     },
-    wait::Patience,
+    wait::Timeout,
 };
 
 const INIT: &str = include_str!("init.sh");
@@ -59,7 +59,7 @@ impl Machine {
         let arguments = format!("{at} /programs/lightningstor serve --config {at}/config/lightningstor.toml");
         let contents =
             Contents { init: INIT, arguments: &arguments, modules: MODULES, things: &[program.as_path()] };
-        let mut words = computer::build(folder, &contents)?;
+        let mut words = test_vm::build(folder, &contents)?;
         words.extend(parts(folder, ports));
         File::create(folder.join(DISK))?.set_len(DISK_BYTES)?;
         let options = ["-q", "-J", "size=8", "-E", "lazy_itable_init=0", "-d"];
@@ -76,7 +76,7 @@ impl Machine {
         File::create(self.folder.join(RECORDING))?;
         let qemu = Process::start("qemu-system-x86_64", &self.words, &self.console())?;
         let qemu = self.running.insert(qemu);
-        let patience = Patience::new("LightningSTOR to be ready", READY_AT_MOST);
+        let patience = Timeout::new("LightningSTOR to be ready", READY_AT_MOST);
         while !is_ready(self.admin_port).await {
             ensure!(qemu.ended()?.is_none(), "the computer is off: {}", qemu.last_words());
             patience.look_again().await.with_context(|| qemu.last_words())?;

@@ -12,7 +12,7 @@ for n in {1..16}; do photon vm volume create "v$n" --size 64M; done
 for n in {1..15}; do photon vm volume attach "v$n" blank; done
 refused '16 volumes' photon vm volume attach v16 blank
 photon vm volume detach v1 --no-wait
-eventually prints 'does not let go' of blank .reason
+eventually prints 'has not released' of blank .reason
 refused 'in use' photon vm volume delete v1
 photon vm stop blank --now
 photon vm volume delete v1

@@ -4,9 +4,9 @@ use photon_runtime::Takeover;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::{addresses::bgp::standing::Sessions, reports::Reports};
+use crate::{addresses::bgp::status::Sessions, reports::Reports};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// 192.0.2.1, as it stands in an announcement.
 const ANNOUNCED: [u8; 5] = [32, 192, 0, 2, 1];
 
@@ -38,8 +38,8 @@ impl Router {
     fn neighbor(&self, router_asn: u32, reports: &Reports) -> Neighbor {
         let router = self.listener.local_addr().unwrap();
         let pair = Pair { own_asn: 64_512, own_id: None, hold_time_s: 9, router, router_asn, password: None };
-        let standing = Standing::new(router.ip(), reports.clone(), Sessions::default());
-        Neighbor::new(pair, Lines::new(Takeover::default()), standing)
+        let standing = SessionStatus::new(router.ip(), reports.clone(), Sessions::default());
+        Neighbor::new(pair, Connections::new(Takeover::default()), standing)
     }
 
     /// Speaks until it has heard enough, or the other side has closed the connection.
@@ -87,7 +87,7 @@ async fn until(neighbor: &mut Neighbor, known: &watch::Receiver<Addresses>, done
             () = done => {}
         }
     };
-    timeout(PATIENCE, both).await.unwrap();
+    timeout(TIMEOUT, both).await.unwrap();
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn router_learns_of_an_address_and_of_the_end() {
     assert_eq!(record.routers[&neighbor.address()].message, "up");
 
     neighbor.end();
-    timeout(PATIENCE, router.hear(|_| false)).await.unwrap();
+    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
     let end = router.session.end().unwrap().to_string();
     assert!(end.contains(FAREWELL), "{end}");
 }
@@ -137,7 +137,7 @@ async fn router_hears_the_last_news_before_the_next_process_has_the_session() {
     until(&mut old, &known, router.hear(has_address)).await;
     old.lines.give();
     assert!(old.hand_over(&addresses(&["192.0.2.1", "192.0.2.2"])).is_some());
-    timeout(PATIENCE, router.hear(|heard| heard.ends_with(&[32, 192, 0, 2, 2]))).await.unwrap();
+    timeout(TIMEOUT, router.hear(|heard| heard.ends_with(&[32, 192, 0, 2, 2]))).await.unwrap();
     assert!(router.heard.ends_with(&[32, 192, 0, 2, 2]));
 }
 
@@ -151,7 +151,7 @@ async fn session_of_which_the_next_process_does_not_know_ends_with_the_old_one()
     let (_wanted, known) = watch::channel(told.clone());
     until(&mut old, &known, router.hear(has_address)).await;
     assert_eq!(old.hand_over(&told), None);
-    timeout(PATIENCE, router.hear(|_| false)).await.unwrap();
+    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
     assert!(router.session.end().is_some(), "it need not wait for the hold time");
 }
 
@@ -167,7 +167,7 @@ async fn session_ends_with_which_the_next_process_cannot_go_on() {
     let (_, left) = old.hand_over(&told).unwrap();
     let stream = old.talk.as_ref().unwrap().stream.as_fd().try_clone_to_owned().unwrap();
     assert!(!router.neighbor(64_999, &reports).resume(stream.into(), left, &told));
-    timeout(PATIENCE, router.hear(|_| false)).await.unwrap();
+    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
 }
 
 #[tokio::test]

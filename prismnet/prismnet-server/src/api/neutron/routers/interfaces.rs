@@ -16,9 +16,9 @@ use crate::api::neutron::{
     Neutron,
     fault::Fault,
     fields::Fields,
+    request::RequestContext,
     resource::{Call, Resource as _},
-    shown::routes,
-    visit::Visit,
+    views::routes,
 };
 
 const ROUTES: &str = "routes";
@@ -72,7 +72,7 @@ async fn answer(call: &Call<'_>, router: &Router, interface: &RouterInterface) -
 pub(in crate::api::neutron) async fn connect(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
@@ -92,7 +92,7 @@ pub(in crate::api::neutron) async fn connect(
 pub(in crate::api::neutron) async fn disconnect(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let call = Call::new(&neutron, &visit)?;
@@ -112,7 +112,7 @@ pub(in crate::api::neutron) async fn disconnect(
 fn told(body: &[u8]) -> Result<Vec<Value>, Fault> {
     match Fields::read(Router::ONE, body)?.take(ROUTES) {
         Some(Value::Array(routes)) => Ok(routes),
-        other => Err(Fault::value(ROUTES, &other.unwrap_or_default().to_string(), "It has to be a list.")),
+        other => Err(Fault::value(ROUTES, &other.unwrap_or_default().to_string(), "It must be a list.")),
     }
 }
 
@@ -124,7 +124,7 @@ fn now(router: &Router) -> Vec<Value> {
 pub(in crate::api::neutron) async fn route(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let (call, told) = (Call::new(&neutron, &visit)?, told(&body)?);
@@ -140,7 +140,7 @@ pub(in crate::api::neutron) async fn route(
 pub(in crate::api::neutron) async fn unroute(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: Visit,
+    visit: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let (call, told) = (Call::new(&neutron, &visit)?, told(&body)?);

@@ -18,7 +18,7 @@ use crate::{
     bench::networks::control::{Control, DEFAULT_GROUP, NETWORK, SUBNET, address, as_tap, in_namespace},
     namespace::Namespace,
     process::Process,
-    scenarios::networks::site::Site,
+    scenarios::networks::testbed::Testbed,
 };
 
 /// Ports that come at the same time when nothing is measured.
@@ -34,7 +34,7 @@ const ANSWERED_AT_MOST: Duration = Duration::from_millis(700);
 
 #[derive(Debug)]
 pub(super) struct Prismnet {
-    site: Site,
+    site: Testbed,
     control: Control,
     /// Who tries to reach the others.
     visitor: Namespace,
@@ -51,7 +51,7 @@ impl Prismnet {
     /// # Errors
     /// When one does not start.
     pub(super) async fn start(folder: &Path) -> Result<Self> {
-        let mut site = Site::start(folder).await?;
+        let mut site = Testbed::start(folder).await?;
         site.photon("project limit default --ports 20000 --security-group-rules 1000000")?;
         site.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
         site.photon(&format!("net group create {OUTSIDERS}"))?;

@@ -13,7 +13,7 @@ use crate::{
     faults::network::{self, End, Network},
     namespace::Namespace,
     process::output,
-    scenarios::networks::site::Site,
+    scenarios::networks::testbed::Testbed,
 };
 
 /// Where the receiver is let in, by UDP and by TCP.
@@ -40,7 +40,7 @@ pub(super) struct Lane {
 ///
 /// # Errors
 /// When a port does not work.
-pub(super) async fn ours(site: &mut Site) -> Result<[Lane; 2]> {
+pub(super) async fn ours(site: &mut Testbed) -> Result<[Lane; 2]> {
     join(&site.network)?;
     site.photon("project limit default --security-group-rules 1000000")?;
     site.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
@@ -59,7 +59,7 @@ pub(super) async fn ours(site: &mut Site) -> Result<[Lane; 2]> {
 
 /// Plugs a receiver in.
 async fn lane(
-    site: &mut Site,
+    site: &mut Testbed,
     control: &Control,
     sender: &str,
     (name, group): (&'static str, &str),

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    super::things::{Api, Said, Thing, number_of, text},
+    super::resources::{Api, Said, Thing, number_of, text},
     records,
 };
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 use fiberlb_proto::v1::{Listener, LoadBalancer, Member};
 use serde_json::Value;
 
-use super::super::things::{Said, Thing, field, named};
+use super::super::resources::{Said, Thing, field, named};
 
 /// What the record at a path says.
 pub(super) fn read(path: &str, record: &Value) -> Said {

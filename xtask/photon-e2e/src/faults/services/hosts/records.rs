@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use plasmavmc_proto::v1::{Group, Instance, KeyPair, Volume};
 use serde_json::Value;
 
-use super::super::things::{Said, Thing, field, named, number_of, text};
+use super::super::resources::{Said, Thing, field, named, number_of, text};
 
 const GIB: u64 = 1 << 30;
 

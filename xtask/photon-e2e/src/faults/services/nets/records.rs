@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 use prismnet_proto::v1::{Network, Port, SecurityGroup};
 use serde_json::Value;
 
-use super::super::things::{Said, Thing, field};
+use super::super::resources::{Said, Thing, field};
 
 /// Where the things of projects are, and what their quotas call them.
 const KINDS: [(&str, &str); 8] = [

@@ -9,10 +9,10 @@ use tonic::Status;
 
 use super::{
     super::{
+        backend::Home,
         forms::Form,
-        home::Home,
         program::{Program, apis, serving},
-        things::{Things, answered, is_there},
+        resources::{ResourceWorkload, answered, is_there},
     },
     api::{SMALL, Server, WIDE},
 };
@@ -30,7 +30,7 @@ pub(in super::super) async fn start(
     home: &Home,
     form: Form,
     folder: &Path,
-) -> Result<(Vec<Program>, Things<Server>)> {
+) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
     let programs = serving(home, form, PORTS, folder, |_port| Vec::new()).await?;
     let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
     let first = &servers[0];
@@ -38,7 +38,7 @@ pub(in super::super) async fn start(
         let made = answered(async || create_network(first, name, cidrs).await).await;
         made.with_context(|| format!("the network {name} cannot be made"))?;
     }
-    Ok((programs, Things::new(servers)))
+    Ok((programs, ResourceWorkload::new(servers)))
 }
 
 async fn create_network(server: &Server, name: &str, cidrs: &[&str]) -> Result<(), Status> {

@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::{
     super::{
+        backend::Home,
         forms::Form,
-        home::Home,
         program::{Program, address, serving},
     },
     BUCKET, Bucket,

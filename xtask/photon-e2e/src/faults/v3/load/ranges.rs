@@ -8,7 +8,7 @@ use photon_runtime::errors::chain;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{super::feed::number, range_of, requests::revision};
+use super::{super::watch_stream::number, range_of, requests::revision};
 use crate::faults::{
     history::{Did, NEVER, Operation, Outcome},
     load::Shared,

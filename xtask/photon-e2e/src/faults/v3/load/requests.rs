@@ -15,7 +15,7 @@ use photon_runtime::errors::chain;
 use rand::{RngExt as _, rngs::StdRng};
 
 use super::{
-    super::{feed::number, one, put, swap},
+    super::{one, put, swap, watch_stream::number},
     failed,
 };
 use crate::faults::{

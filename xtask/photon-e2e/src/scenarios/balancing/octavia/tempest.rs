@@ -12,9 +12,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::{
-    apart::Apart,
     cloud::{Cloud, Layout},
     faults::network::Network,
+    isolated::Isolated,
     process::output,
     scenarios::{
         Run,
@@ -45,7 +45,7 @@ const POOL: [&str; 8] =
 /// None fails, and only those of SCTP are skipped.
 pub(in crate::scenarios) async fn tests_of_octavia_pass(run: Run) -> Result<()> {
     let venv = venv(&PACKAGES)?;
-    Apart::start(move || async move { pass(&venv, &run.folder).await }).outcome().await
+    Isolated::start(move || async move { pass(&venv, &run.folder).await }).outcome().await
 }
 
 async fn pass(venv: &Path, folder: &Path) -> Result<()> {

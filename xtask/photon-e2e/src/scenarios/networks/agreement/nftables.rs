@@ -8,8 +8,8 @@ use anyhow::Result;
 use prismnet_fabric::{Direction, Family, Remote, Rule};
 
 use super::{
-    super::site::Guest,
-    town::{ALL_PORTS, PROJECTS, Resident, Town},
+    super::testbed::Guest,
+    topology::{ALL_PORTS, Host, PROJECTS, Topology},
 };
 use crate::{faults::network::Network, namespace::Namespace, process::output};
 
@@ -29,7 +29,7 @@ const ERRORS: &str = "icmp type { 3, 4, 5, 11, 12 } drop\nicmpv6 type 0-127 drop
 ///
 /// # Errors
 /// When `ip` or `nft` refuses.
-pub(super) fn settle(town: &Town, network: &mut Network, folder: &Path) -> Result<Vec<Guest>> {
+pub(super) fn settle(town: &Topology, network: &mut Network, folder: &Path) -> Result<Vec<Guest>> {
     for project in 0..PROJECTS.len() {
         ip(&format!("link add island{project} type bridge"))?;
         ip(&format!("link set island{project} up"))?;
@@ -69,7 +69,7 @@ fn core(number: usize) -> String {
 }
 
 /// How a router gets to everybody in the project. Nobody is asked for an address.
-fn ways(town: &Town, own: &Resident) -> String {
+fn ways(town: &Topology, own: &Host) -> String {
     let mut text = "link set guest up\nlink set core up\n".to_owned();
     let all = town.residents.iter().enumerate().filter(|(_, resident)| resident.project == own.project);
     for (number, resident) in all {
@@ -86,7 +86,7 @@ fn ways(town: &Town, own: &Resident) -> String {
 }
 
 /// What a router lets pass from its guest and to it.
-fn rules(town: &Town, own: &Resident) -> String {
+fn rules(town: &Topology, own: &Host) -> String {
     let groups = town.fabric.groups.iter().filter(|(id, _)| own.is_in(**id));
     let rules: Vec<_> = groups.flat_map(|(_, group)| &group.rules).collect();
     let chain = |direction: Direction, end: &str| {
@@ -107,7 +107,7 @@ fn rules(town: &Town, own: &Resident) -> String {
 }
 
 /// A rule in nftables' words; `None`: it is about nobody.
-fn line(town: &Town, own: &Resident, rule: &Rule, end: &str) -> Option<String> {
+fn line(town: &Topology, own: &Host, rule: &Rule, end: &str) -> Option<String> {
     let (family, ping) = match rule.family {
         Family::Ipv4 => ("ip", "icmp type 8"),
         Family::Ipv6 => ("ip6", "icmpv6 type 128"),
@@ -118,7 +118,7 @@ fn line(town: &Town, own: &Resident, rule: &Rule, end: &str) -> Option<String> {
         Remote::Group(id) => {
             let members =
                 town.residents.iter().filter(|other| other.project == own.project && other.is_in(*id));
-            let addresses = members.flat_map(Resident::addresses);
+            let addresses = members.flat_map(Host::addresses);
             addresses.filter(|ip| Family::of(*ip) == rule.family).map(|ip| ip.to_string()).collect()
         }
     };

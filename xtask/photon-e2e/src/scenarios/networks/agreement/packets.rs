@@ -8,9 +8,9 @@ use rand::{RngExt as _, rngs::StdRng};
 use super::{
     super::{
         frames::{ethernet, icmp, ipv4, ipv6, kind, tcp, udp},
-        site::Station,
+        testbed::Station,
     },
-    town::{OTHER, Resident, Town},
+    topology::{Host, OTHER, Topology},
 };
 
 /// Nobody is there.
@@ -30,7 +30,7 @@ pub(super) struct Packets(Vec<(usize, Packet)>);
 
 impl Packets {
     /// The next one, and the number of who sends it.
-    pub(super) fn draw(&mut self, dice: &mut StdRng, town: &Town, number: u16) -> (usize, Packet) {
+    pub(super) fn draw(&mut self, dice: &mut StdRng, town: &Topology, number: u16) -> (usize, Packet) {
         let reply = if one_in(dice, 2) { self.reply(dice, town) } else { None };
         let drawn = reply.unwrap_or_else(|| question(dice, town, number));
         self.0.push(drawn.clone());
@@ -38,12 +38,11 @@ impl Packets {
     }
 
     /// What somebody sends who has got an earlier one, or would have.
-    fn reply(&self, dice: &mut StdRng, town: &Town) -> Option<(usize, Packet)> {
+    fn reply(&self, dice: &mut StdRng, town: &Topology) -> Option<(usize, Packet)> {
         let (asker, packet) = self.0.iter().rev().nth(dice.random_range(0..RECENT))?;
         let Content::Ip(ip) = &packet.content else { return None };
         let project = town.residents[*asker].project;
-        let is_meant =
-            |resident: &Resident| resident.project == project && resident.addresses().contains(&ip.to);
+        let is_meant = |resident: &Host| resident.project == project && resident.addresses().contains(&ip.to);
         let sender = town.residents.iter().position(is_meant)?;
         let payload = if one_in(dice, 4) { error(ip) } else { answer(ip) }?;
         Some((sender, sent_by(&town.residents[sender], (ip.to, ip.from), payload)))
@@ -51,7 +50,7 @@ impl Packets {
 }
 
 /// One that has to do with no other one.
-fn question(dice: &mut StdRng, town: &Town, number: u16) -> (usize, Packet) {
+fn question(dice: &mut StdRng, town: &Topology, number: u16) -> (usize, Packet) {
     let sender = dice.random_range(0..town.residents.len());
     let own = &town.residents[sender];
     let somebody = |dice: &mut StdRng| town.residents[dice.random_range(0..town.residents.len())].station;
@@ -78,7 +77,7 @@ fn one_in(dice: &mut StdRng, count: u32) -> bool {
     dice.random_range(0..count) == 0
 }
 
-fn sent_by(sender: &Resident, (from, to): (IpAddr, IpAddr), payload: Payload) -> Packet {
+fn sent_by(sender: &Host, (from, to): (IpAddr, IpAddr), payload: Payload) -> Packet {
     let ip = Ip { from, to, hops: 64, bytes: BYTES, fragment: None, payload };
     Packet { from: Mac(sender.station.mac()), to: Mac::NETWORK, vlan: None, content: Content::Ip(ip) }
 }

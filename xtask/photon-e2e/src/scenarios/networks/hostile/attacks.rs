@@ -7,7 +7,7 @@ use crate::scenarios::networks::{
         EVERYBODY, arp, ethernet, icmp, ipv4, ipv4_with, ipv6, kind, neighbor, overlay, padded, part,
         protocol, tagged, tcp, udp,
     },
-    site::{Mac, Station},
+    testbed::{Mac, Station},
 };
 
 /// What is sent, the name of the reason, and the frame.

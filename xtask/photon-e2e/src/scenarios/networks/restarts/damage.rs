@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::super::site::{Echo, Guest, Site, Station, Voice, holds};
+use super::super::testbed::{Echo, Guest, Station, Testbed, Voice, holds};
 use crate::{process::output, wait::wait_for};
 
 /// Where the kernel keeps what machines have told it, by their names.
@@ -32,7 +32,7 @@ struct Row {
 
 /// Deletes one after the other at the victim's machine. Each time, another guest reaches it soon again. Returns how soon, in words.
 pub(super) async fn is_repaired(
-    site: &Site,
+    site: &Testbed,
     machine: usize,
     victim: &Guest,
     other: &Guest,
@@ -65,7 +65,7 @@ async fn reached(from: &Guest, to: &Guest, at_most: Duration) -> Result<Duration
 }
 
 /// Takes the program away from an interface: the file that keeps it there ends with the interface's number.
-fn delete_program(site: &Site, machine: usize, device: &str) -> Result<()> {
+fn delete_program(site: &Testbed, machine: usize, device: &str) -> Result<()> {
     let shown = site.on(machine, &format!("ip -o link show dev {device}"))?;
     let (number, _) = shown.split_once(':').context("ip shows no number")?;
     let mut kept = pins(machine)?.into_iter();

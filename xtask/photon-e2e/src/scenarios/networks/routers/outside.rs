@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use tokio::time::timeout;
 
 use super::{
-    super::site::{Echo, Guest, MACHINES, PROJECT, Site, Station, Voice},
+    super::testbed::{Echo, Guest, MACHINES, PROJECT, Station, Testbed, Voice},
     PORT,
 };
 use crate::process::output;
@@ -20,7 +20,7 @@ const PHYSICAL: &str = "\n[node.physical]\nworld = \"eth1\"\n";
 const SEEN_AT_MOST: Duration = Duration::from_secs(5);
 
 /// One guest gets a floating IP, is reached by it and known by it; the other one gets outside from the router's address.
-pub(super) async fn is_reached(site: &mut Site, floating: &Guest, other: &Guest) -> Result<()> {
+pub(super) async fn is_reached(site: &mut Testbed, floating: &Guest, other: &Guest) -> Result<()> {
     let world = connect(site).await?;
     site.create_network(PROJECT, WORLD.network, "--external --physical world")?;
     let router = format!("net router update office --external net-9 --external-address {}", ROUTER.ipv4());
@@ -43,7 +43,7 @@ pub(super) async fn is_reached(site: &mut Site, floating: &Guest, other: &Guest)
 }
 
 /// Joins all machines and the world, and tells the machines.
-async fn connect(site: &mut Site) -> Result<Guest> {
+async fn connect(site: &mut Testbed) -> Result<Guest> {
     let place = site.network.add()?;
     ip("link add world type bridge")?;
     ip("link set world up")?;

@@ -1,0 +1,102 @@
+//! Lease expiry on a paused clock.
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use chainfire_store::{Lease, internal::LeasesExpired};
+use tokio::time::advance;
+
+use super::*;
+
+const TERM: u64 = 3;
+
+fn with_a_lease() -> (LeaseExpiry, Pulse) {
+    let (lease_expiry, pulse) = (LeaseExpiry::new(), Pulse::new());
+    lease_expiry.begin(TERM);
+    let lease = Lease { id: 1, ttl_s: 10, epoch: 5, keys: 0, left_ms: 0 };
+    lease_expiry.in_term(TERM, |deadlines, now| deadlines.learn(&lease, now));
+    (lease_expiry, pulse)
+}
+
+fn due(lease_expiry: &LeaseExpiry, seen: Duration) -> usize {
+    lease_expiry.in_term(TERM, |deadlines, _| deadlines.due(seen, LEASES_MAX).len()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_of_the_process_ends_no_lease_before_the_look_nor_behind_it() {
+    let (lease_expiry, mut pulse) = with_a_lease();
+    let seen = forgive(&lease_expiry, TERM, &mut pulse);
+    advance(Duration::from_secs(60)).await;
+    assert_eq!(due(&lease_expiry, seen), 0);
+    let seen = forgive(&lease_expiry, TERM, &mut pulse);
+    assert_eq!(due(&lease_expiry, seen), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lease_whose_time_passes_beat_by_beat_is_due() {
+    let (lease_expiry, mut pulse) = with_a_lease();
+    let mut beats = 0;
+    while due(&lease_expiry, forgive(&lease_expiry, TERM, &mut pulse)) == 0 {
+        pulse.beat().await;
+        beats += 1;
+    }
+    assert!((100..110).contains(&beats), "{beats}");
+}
+
+/// A leader whose every commit takes as long as on a busy spinning disk.
+struct SlowLeader {
+    lease_expiry: LeaseExpiry,
+    expired: RefCell<BTreeMap<i64, Instant>>,
+}
+
+impl Leader for SlowLeader {
+    fn lease_expiry(&self) -> &LeaseExpiry {
+        &self.lease_expiry
+    }
+
+    fn leads_in(&self, _term: u64) -> bool {
+        true
+    }
+
+    fn has_lease(&self, lease: &LeaseEpoch) -> Result<bool, StoreError> {
+        Ok(!self.expired.borrow().contains_key(&lease.id))
+    }
+
+    async fn commit(&self, request: Request) -> Result<Outcome, Status> {
+        sleep(Duration::from_millis(200)).await;
+        let mut ids = Vec::new();
+        if let Request::LeaseExpire(expire) = request {
+            ids.extend(expire.leases.iter().map(|lease| lease.id));
+        }
+        self.expired.borrow_mut().extend(ids.iter().map(|id| (*id, Instant::now())));
+        Ok(Outcome::Expired(LeasesExpired { ids, revision: 0 }))
+    }
+}
+
+/// Checkpoints fall due during every commit, and must not starve expiry.
+#[tokio::test(start_paused = true)]
+async fn thousand_leases_expire_within_a_second_and_never_early_on_a_slow_disk() {
+    let leader = SlowLeader { lease_expiry: LeaseExpiry::new(), expired: RefCell::default() };
+    leader.lease_expiry.begin(TERM);
+    let (mut pulse, mut due) = (Pulse::new(), BTreeMap::new());
+    let grant = async {
+        for id in 1..=1_000_i64 {
+            let lease = Lease { id, ttl_s: 2 + id % 5, epoch: id.unsigned_abs(), keys: 0, left_ms: 0 };
+            leader.lease_expiry.in_term(TERM, |deadlines, now| deadlines.learn(&lease, now));
+            due.insert(id, Instant::now() + Duration::from_secs(lease.ttl_s.unsigned_abs()));
+            sleep(Duration::from_millis(8)).await;
+        }
+        sleep(Duration::from_secs(60)).await;
+    };
+    tokio::select! {
+        () = grant => {}
+        () = look_after_leases(&leader, TERM, &mut pulse) => panic!("the leader has stopped"),
+    }
+    assert!(
+        leader.lease_expiry.checkpoint.load(Ordering::Relaxed) > 20,
+        "there were too few checkpoints to compete"
+    );
+    for (id, due) in due {
+        let late = leader.expired.borrow()[&id].checked_duration_since(due);
+        assert!(late.is_some_and(|late| late <= Duration::from_secs(1)), "lease {id} was late by {late:?}");
+    }
+}

@@ -1,0 +1,42 @@
+//! A local checkpoint of the desired state, so that a node can start without the metadata store.
+//!
+//! It is a cache: never the truth, replaced by the first list of the store, and as good as none when it cannot be read.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
+
+use photon_runtime::WholeFile;
+
+use crate::DesiredState;
+
+/// Where the checkpoint of this machine is.
+#[derive(Debug, Clone)]
+pub(crate) struct Checkpoint(PathBuf);
+
+impl Checkpoint {
+    /// In `data_dir`, which is made if it is not there.
+    pub(crate) fn open(data_dir: &Path, file: &str) -> io::Result<Self> {
+        fs::create_dir_all(data_dir)?;
+        Ok(Self(data_dir.join(file)))
+    }
+
+    /// The last checkpoint, if there is one.
+    pub(crate) fn load<W: DesiredState>(&self) -> io::Result<Option<W>> {
+        match fs::read(&self.0) {
+            Ok(bytes) => W::load(&bytes).map(Some),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes a checkpoint in place of the last one.
+    pub(crate) fn save<W: DesiredState>(&self, wanted: &W) -> io::Result<()> {
+        let bytes = wanted.save()?;
+        let file = WholeFile::create(&self.0)?;
+        file.file()?.write_all(&bytes)?;
+        file.finish()
+    }
+}

@@ -1,0 +1,12 @@
+//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, and checks that apply to every server.
+
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a helper fails its test by panicking")]
+
+pub mod authority;
+pub mod budget;
+pub mod disk;
+pub mod monitoring;
+pub mod program;
+mod wait;
+
+pub use wait::{TIMEOUT, wait_for, wait_until};

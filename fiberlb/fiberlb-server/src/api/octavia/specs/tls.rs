@@ -1,0 +1,66 @@
+//! How TLS is spoken with clients and members.
+
+use fiberlb_proto::v1::{
+    AlpnProtocols, HeaderNames, ListenerTlsSpec, PoolTlsSpec, TlsVerification, TlsVersions,
+};
+use serde_json::Value;
+
+use super::{super::enums::AUTHENTICATION, Fault, Fields, certificate};
+
+/// The id of the certificate that a field refers to.
+fn reference(fields: &mut Fields, name: &str) -> Result<Option<String>, Fault> {
+    fields.text(name)?.map(|reference| certificate(name, &reference)).transpose()
+}
+
+fn versions(fields: &mut Fields) -> Result<Option<TlsVersions>, Fault> {
+    Ok(fields.texts("tls_versions")?.map(|versions| TlsVersions { versions }))
+}
+
+/// What clients have to show, and what browsers are told. `headers` are those that tell members of certificates.
+pub(super) fn listener(fields: &mut Fields, headers: Option<Vec<String>>) -> Result<ListenerTlsSpec, Fault> {
+    let authentication = fields.said("client_authentication")?;
+    let hsts_max_age_s = match fields.take("hsts_max_age") {
+        None => None,
+        Some(Value::Null) => Some(-1),
+        Some(age) => {
+            fields.set("hsts_max_age", age);
+            fields.number("hsts_max_age", 0)?
+        }
+    };
+    Ok(ListenerTlsSpec {
+        client_authentication: authentication
+            .map(|word| AUTHENTICATION.read(&word))
+            .transpose()?
+            .unwrap_or_default(),
+        client_ca: reference(fields, "client_ca_tls_container_ref")?,
+        client_crl: reference(fields, "client_crl_container_ref")?,
+        client_certificate_headers: headers.map(|names| HeaderNames { names }),
+        tls_versions: versions(fields)?,
+        tls_ciphers: fields.text("tls_ciphers")?,
+        hsts_max_age_s,
+        hsts_include_subdomains: fields.flag("hsts_include_subdomains")?,
+        hsts_preload: fields.flag("hsts_preload")?,
+        alpn_protocols: fields.texts("alpn_protocols")?.map(|protocols| AlpnProtocols { protocols }),
+    })
+}
+
+/// How members are spoken to. As in Octavia, they prove that they are known to the CA, and without one nothing.
+pub(super) fn pool(fields: &mut Fields, is_new: bool) -> Result<PoolTlsSpec, Fault> {
+    let tls_ca = reference(fields, "ca_tls_container_ref")?;
+    let verification = match tls_ca.as_deref() {
+        None if !is_new => TlsVerification::Unspecified,
+        None | Some("") => TlsVerification::None,
+        Some(_) => TlsVerification::Ca,
+    };
+    Ok(PoolTlsSpec {
+        tls_enabled: fields.flag("tls_enabled")?,
+        tls_verification: verification.into(),
+        tls_ca,
+        tls_crl: reference(fields, "crl_container_ref")?,
+        tls_certificate: reference(fields, "tls_container_ref")?,
+        tls_server_name: None,
+        tls_versions: versions(fields)?,
+        tls_ciphers: fields.text("tls_ciphers")?,
+        alpn_protocols: fields.texts("alpn_protocols")?.map(|protocols| AlpnProtocols { protocols }),
+    })
+}

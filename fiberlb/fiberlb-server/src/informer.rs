@@ -1,0 +1,17 @@
+//! The informer, which gives the data plane a new plan after each change.
+
+use crate::{desired_state::DesiredState, plan::Plan};
+
+/// Follows the records for the data plane.
+pub(crate) type Informer = photon_records::Informer<DesiredState, Plan>;
+
+impl photon_records::Plan<DesiredState> for Plan {
+    fn next(&self, wanted: &DesiredState) -> Self {
+        let plan = Self::next(self, wanted);
+        tracing::debug!(version = plan.version.0, listeners = plan.listeners.len(), "there is a new plan");
+        plan
+    }
+}
+
+#[cfg(test)]
+mod tests;

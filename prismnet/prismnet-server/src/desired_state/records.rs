@@ -1,0 +1,54 @@
+//! Records of one kind, of which a copy costs nothing. Pure.
+
+use std::{collections::BTreeMap, ops::Deref, sync::Arc};
+
+use prismnet_fabric::PersistentMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use uuid::Uuid;
+
+/// Records of one kind by their ids. Clones share them until one of them changes.
+#[derive(Debug)]
+pub(crate) struct Records<T>(PersistentMap<T>);
+
+impl<T> Records<T> {
+    pub(super) fn put(&mut self, id: Uuid, record: Arc<T>) {
+        drop(self.0.insert(id, record));
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid) {
+        drop(self.0.remove(&id));
+    }
+}
+
+impl<T> Clone for Records<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Default for Records<T> {
+    fn default() -> Self {
+        Self(PersistentMap::default())
+    }
+}
+
+impl<T> Deref for Records<T> {
+    type Target = PersistentMap<T>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl<T: Serialize> Serialize for Records<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter().map(|(id, record)| (id, &**record)))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Records<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let records = BTreeMap::<Uuid, T>::deserialize(deserializer)?;
+        Ok(Self(records.into_iter().map(|(id, record)| (id, Arc::new(record))).collect()))
+    }
+}
