@@ -69,6 +69,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("openssl", "openssl"),
     ("ovs-vsctl", "openvswitch-switch"),
     ("ovsdb-tool", "openvswitch-switch"),
+    ("pebble", "pebble"),
     ("ping", "iputils-ping"),
     ("protoc", "protobuf-compiler libprotobuf-dev"),
     ("psql", "postgresql"),
