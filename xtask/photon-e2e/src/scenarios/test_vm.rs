@@ -12,8 +12,8 @@ use anyhow::Result;
 
 use super::suites::{done, kept};
 
-const KERNEL: &str = include_str!("computer/kernel.sh");
-const INITRAMFS: &str = include_str!("computer/initramfs.sh");
+const KERNEL: &str = include_str!("test_vm/kernel.sh");
+const INITRAMFS: &str = include_str!("test_vm/initramfs.sh");
 /// What all of them are.
 const COMPUTER: &str =
     "-nodefaults -no-user-config -no-reboot -display none -serial stdio -machine q35 -accel tcg -cpu max";
