@@ -39,7 +39,7 @@ mod restores;
 mod scale;
 mod scripts;
 mod signatures;
-mod suites;
+pub(crate) mod suites;
 mod syscalls;
 mod systems;
 mod test_vm;
