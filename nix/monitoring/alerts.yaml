@@ -61,6 +61,13 @@ groups:
           summary: "FlashDNS at {{ $labels.instance }} has not reached the metadata store for {{ $value | humanizeDuration }}"
           description: "It answers with the records that it has. See what is wrong with FlareDB or ChainFire."
 
+      - alert: DnssecSignaturesExpireSoon
+        expr: (flashdns_signature_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "DNSSEC signatures at {{ $labels.instance }} expire in {{ $value | humanizeDuration }}"
+          description: "They are not being refreshed. Check the metadata store, the sealing keys and `photon dns zone list`."
+
       - alert: RequestsFail
         expr: >-
           sum by (job, instance) (rate(lightningstor_s3_requests_total{status="5xx"}[5m]))

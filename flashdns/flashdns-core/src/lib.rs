@@ -11,24 +11,33 @@
 //! - A change costs what it changes, not what the zone holds.
 //! - No clock, no I/O, no threads. The only randomness is the seed of the hash tables, which no answer shows.
 //!
-//! It refuses to be a resolver (it never asks anybody), to transfer zones, and to sign.
+//! [`dnssec`] signs a zone ahead of time, so a signed answer only copies more records. [`message`], [`tsig`] and
+//! [`update`] serve transfers and dynamic updates; they allocate and are not on the query path. It is not a resolver.
 #![forbid(unsafe_code)]
 
 mod answer;
 mod catalog;
+mod cookie;
+pub mod dnssec;
 mod hash;
 mod labels;
+pub mod message;
 mod name;
 pub mod present;
+mod rate_limit;
 mod rdata;
 mod rrset;
 pub mod rtype;
 mod shards;
+pub mod tsig;
+pub mod update;
 pub mod validate;
 mod zone;
 
-pub use answer::{Lookahead, Transport, answer};
+pub use answer::{Client, Lookahead, Outcome, Transport, answer, answer_client};
 pub use catalog::{Catalog, Identity};
+pub use cookie::CookieSecret;
 pub use name::{Name, NameError};
+pub use rate_limit::RateLimiter;
 pub use rrset::{Change, RrSet};
 pub use zone::{Zone, ZoneError};

@@ -36,21 +36,20 @@ pub fn data_is_valid(rtype: u16, octets: &[u8]) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TypeError {
     /// No mnemonic, no `TYPE123`.
-    #[error("type {found:?} is not known; write a mnemonic such as AAAA, or TYPE123 with its number")]
+    #[error("unknown type {found:?}; use a mnemonic such as AAAA, or a number such as TYPE123")]
     Unknown {
         /// The text.
         found: String,
     },
     /// Only asked for, or only in packets.
-    #[error("type {found} cannot be in a zone; it is only a question or part of a packet")]
+    #[error("type {found} cannot be in a zone; it is a query type or pseudo-record")]
     NotData {
         /// The type.
         found: String,
     },
     /// What some providers have in place of a record, and no name server can send.
     #[error(
-        "{found} is no type of DNS but a provider's way to write an alias; write the addresses that it stands for as A \
-         and AAAA records, or a CNAME below the zone's own name"
+        "{found} is a provider-specific alias, not a DNS type; use A and AAAA records, or a CNAME below the zone apex"
     )]
     Alias {
         /// The text.

@@ -77,14 +77,29 @@ fn fits(shape: Shape, data: &[u8]) -> bool {
     rest.len() == shape.tail
 }
 
-/// What equal data has in common: names in lower case (RFC 4034 §6.2).
+/// Offset and number of the names in types that predate RFC 3597. These names may arrive compressed, and are lower case
+/// in canonical form (RFC 4034 §6.2, RFC 6840 §5.1).
+pub(crate) fn legacy_names(rtype: u16, data: &[u8]) -> Option<(usize, usize)> {
+    match rtype {
+        17 => Some((0, 2)),           // RP
+        18 | 21 | 36 => Some((2, 1)), // AFSDB, RT, KX
+        24 => Some((18, 1)),          // SIG
+        26 => Some((2, 2)),           // PX
+        30 => Some((0, 1)),           // NXT
+        rtype::NAPTR => Some((target_offset(rtype, data)?, 1)),
+        _ => Shape::of(rtype).map(|shape| (shape.head, shape.names)),
+    }
+}
+
+/// The canonical form, in which records are compared and signed.
 pub(crate) fn canonical(rtype: u16, data: &[u8]) -> Box<[u8]> {
+    let (mut at, names) = legacy_names(rtype, data).unwrap_or_default();
     let mut data: Box<[u8]> = data.into();
-    let Some(shape) = Shape::of(rtype) else { return data };
-    let end = data.len().saturating_sub(shape.tail);
-    // Length octets are at most 63, below 'A'.
-    if let Some(names) = data.get_mut(shape.head..end) {
-        names.make_ascii_lowercase();
+    for _ in 0..names {
+        let Some(length) = data.get(at..).and_then(wire_length) else { break };
+        // Length octets are at most 63, below 'A'.
+        data[at..at + length].make_ascii_lowercase();
+        at += length;
     }
     data
 }

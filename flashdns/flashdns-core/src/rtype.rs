@@ -32,6 +32,18 @@ pub const RRSIG: u16 = 46;
 pub const NSEC: u16 = 47;
 /// Key (RFC 4034).
 pub const DNSKEY: u16 = 48;
+/// Hashed authenticated denial (RFC 5155).
+pub const NSEC3: u16 = 50;
+/// Parameters of an NSEC3 chain (RFC 5155).
+pub const NSEC3PARAM: u16 = 51;
+/// The DS that a child asks its parent to publish (RFC 7344).
+pub const CDS: u16 = 59;
+/// The same request as a key (RFC 7344).
+pub const CDNSKEY: u16 = 60;
+/// Zone digest (RFC 8976).
+pub const ZONEMD: u16 = 63;
+/// Transaction signature (RFC 8945); never in a zone.
+pub const TSIG: u16 = 250;
 /// Rewriting rule (RFC 3403).
 pub const NAPTR: u16 = 35;
 /// Service binding (RFC 9460).
@@ -55,6 +67,8 @@ pub const CAA: u16 = 257;
 pub const CLASS_IN: u16 = 1;
 /// Class CH, in which servers say who they are (RFC 4892).
 pub const CLASS_CH: u16 = 3;
+/// Class NONE, only in dynamic updates (RFC 2136).
+pub const CLASS_NONE: u16 = 254;
 /// Class ANY, only in questions.
 pub const CLASS_ANY: u16 = 255;
 

@@ -81,6 +81,16 @@ impl<T: Entry> Shards<T> {
         self.shards.iter().flat_map(|shards| shards.iter()).flatten().flat_map(|shard| shard.iter())
     }
 
+    /// The entries of those shards that are not shared with `other`.
+    pub(crate) fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> {
+        let shard = |of: &'a Self, index: usize| of.shards.as_deref()?.get(index)?.as_ref();
+        let own = move |index| {
+            shard(self, index)
+                .filter(|ours| shard(other, index).is_none_or(|theirs| !Arc::ptr_eq(ours, theirs)))
+        };
+        (0..SHARDS).filter_map(own).flat_map(|shard| shard.iter())
+    }
+
     fn shard(&mut self, hash: u32) -> &mut HashTable<T> {
         let shards = self.shards.get_or_insert_with(|| Arc::new(std::array::from_fn(|_| None)));
         let shard = &mut Arc::make_mut(shards)[index(hash)];

@@ -26,7 +26,7 @@ pub const RECORDS_MAX: usize = 4000;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// The owner is of another zone.
-    #[error("{owner}: is not in zone {zone}; accepted are names at or below it")]
+    #[error("{owner}: is not in zone {zone}")]
     OutOfZone {
         /// Owner of the set.
         owner: Name,
@@ -34,7 +34,7 @@ pub enum RuleError {
         zone: Name,
     },
     /// The type is only a question or a part of packets.
-    #[error("{owner} {rtype}: this type cannot be in a zone; accepted are types of records")]
+    #[error("{owner} {rtype}: this type cannot be in a zone")]
     NotData {
         /// Owner of the set.
         owner: Name,
@@ -42,7 +42,7 @@ pub enum RuleError {
         rtype: String,
     },
     /// RFC 2181 §8.
-    #[error("{owner} {rtype}: TTL {found}; accepted is 0 to {TTL_MAX} seconds")]
+    #[error("{owner} {rtype}: TTL {found}; expected 0 to {TTL_MAX} seconds")]
     Ttl {
         /// Owner of the set.
         owner: Name,
@@ -52,7 +52,7 @@ pub enum RuleError {
         found: u32,
     },
     /// A set is never empty, and one of some types is a single record (RFC 2181 §10.1, RFC 6672 §2.4).
-    #[error("{owner} {rtype}: {found} records; accepted is 1 to {max}")]
+    #[error("{owner} {rtype}: {found} records; expected 1 to {max}")]
     Count {
         /// Owner of the set.
         owner: Name,
@@ -64,7 +64,7 @@ pub enum RuleError {
         max: usize,
     },
     /// The same record twice (RFC 2181 §5).
-    #[error("{owner} {rtype}: {data} is there twice; accepted is each record once")]
+    #[error("{owner} {rtype}: {data} appears twice")]
     Repeated {
         /// Owner of the set.
         owner: Name,
@@ -74,7 +74,7 @@ pub enum RuleError {
         data: String,
     },
     /// The octets are not the data of the type.
-    #[error("{owner} {rtype}: {data} is not data of this type")]
+    #[error("{owner} {rtype}: {data} is invalid for this type")]
     Malformed {
         /// Owner of the set.
         owner: Name,
@@ -84,7 +84,7 @@ pub enum RuleError {
         data: String,
     },
     /// A record of one name only is at another.
-    #[error("{owner} SOA: accepted is the zone's own name only, {zone}")]
+    #[error("{owner} SOA: only allowed at the zone apex, {zone}")]
     SoaBelowApex {
         /// Owner of the set.
         owner: Name,
@@ -92,9 +92,7 @@ pub enum RuleError {
         zone: Name,
     },
     /// RFC 4592 §4.2 leaves open what it would mean, RFC 6672 §3.3 advises against it.
-    #[error(
-        "{owner} {rtype}: a wildcard cannot have this type; accepted are names without '*' as the first label"
-    )]
+    #[error("{owner} {rtype}: a wildcard cannot have this type")]
     Wildcard {
         /// Owner of the set.
         owner: Name,
@@ -102,7 +100,7 @@ pub enum RuleError {
         rtype: String,
     },
     /// RFC 1034 §3.6.2, RFC 6672 §2.4.
-    #[error("{owner} CNAME: cannot be together with {other} of the same name; accepted is either")]
+    #[error("{owner} CNAME: cannot coexist with {other} at the same name")]
     NotAlone {
         /// Owner of the sets.
         owner: Name,
@@ -110,16 +108,13 @@ pub enum RuleError {
         other: String,
     },
     /// As [`RuleError::NotAlone`], where nothing can be done about the others.
-    #[error(
-        "{zone} CNAME: cannot be together with NS of the same name, which a zone's own name always has; write the \
-         addresses that the alias stands for as A and AAAA records"
-    )]
+    #[error("{zone} CNAME: cannot coexist with NS at the zone apex; use A and AAAA records")]
     ApexAlias {
         /// The zone.
         zone: Name,
     },
     /// Two sets of one owner and type.
-    #[error("{owner} {rtype}: two record sets; accepted is one")]
+    #[error("{owner} {rtype}: two record sets; expected one")]
     TwoSets {
         /// Owner of the sets.
         owner: Name,
@@ -127,7 +122,7 @@ pub enum RuleError {
         rtype: String,
     },
     /// A zone without one of these is none (RFC 1035 §5.2).
-    #[error("{zone}: no {rtype} record of the zone's own name; accepted is at least one")]
+    #[error("{zone}: no {rtype} record at the zone apex")]
     Missing {
         /// The zone.
         zone: Name,
@@ -135,7 +130,7 @@ pub enum RuleError {
         rtype: &'static str,
     },
     /// RFC 6672 §2.4.
-    #[error("{owner} {rtype}: is below the DNAME of {dname}; accepted is either the DNAME or names below it")]
+    #[error("{owner} {rtype}: is below the DNAME of {dname}; remove one of them")]
     BelowDname {
         /// Owner of the set.
         owner: Name,
@@ -145,9 +140,7 @@ pub enum RuleError {
         dname: Name,
     },
     /// The same from the other side.
-    #[error(
-        "{owner} DNAME: there are names below it, which would not be answered any more; delete them first"
-    )]
+    #[error("{owner} DNAME: would hide the names below it; delete them first")]
     AboveNames {
         /// Owner of the DNAME.
         owner: Name,

@@ -10,8 +10,10 @@
 
 mod base;
 pub(crate) mod blob;
+mod diff;
 mod edit;
 pub(crate) mod node;
+pub(crate) mod nsec_index;
 
 use std::sync::Arc;
 
@@ -26,6 +28,7 @@ use base::Base;
 use blob::Blob;
 use edit::{Edit, Edited};
 use node::Node;
+use nsec_index::NsecIndex;
 
 /// Why record sets are no zone. Nothing changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -141,6 +144,8 @@ pub struct Zone {
     /// Depths at which there may be a cut or a DNAME, one bit each.
     special: u128,
     sets: usize,
+    /// Present if the zone is signed.
+    pub(crate) nsec_index: Option<NsecIndex>,
 }
 
 impl Zone {
@@ -166,6 +171,7 @@ impl Zone {
             apex: Arc::default(),
             negative: Arc::default(),
             special: 0,
+            nsec_index: None,
             sets,
             name,
         };
@@ -254,6 +260,27 @@ impl Zone {
         node.set(rtype).map(|blob| unpack(node, rtype, blob))
     }
 
+    /// All record sets of one owner, ordered by type.
+    pub fn rrsets_at(&self, owner: &Name) -> Vec<RrSet> {
+        let Some(node) = self.node(owner.as_wire()) else { return Vec::new() };
+        node.all_sets().map(|(rtype, blob)| unpack(node, rtype, blob)).collect()
+    }
+
+    /// All names, including empty non-terminals, in no particular order.
+    pub fn names(&self) -> impl Iterator<Item = Name> {
+        self.nodes().filter_map(|node| Name::from_wire(node.name()).ok())
+    }
+
+    /// The longest TTL in the zone.
+    pub fn max_ttl(&self) -> u32 {
+        self.nodes().flat_map(Node::all_sets).map(|(_, set)| set.ttl()).max().unwrap_or(0)
+    }
+
+    /// Whether the overlay has grown enough that [`Zone::merged`] pays off.
+    pub fn needs_merge(&self) -> bool {
+        self.overlay_len() > (self.sets / 16).max(1024)
+    }
+
     /// Whether there is any name below `name`.
     pub fn has_names_below(&self, name: &Name) -> bool {
         self.node(name.as_wire()).is_some_and(|node| node.children() > 0)
@@ -299,7 +326,7 @@ impl Zone {
     }
 
     /// Depth of the deepest ancestor that exists. Where a name exists, so do all of its ancestors.
-    fn closest_encloser(&self, name: &Labels) -> usize {
+    pub(crate) fn closest_encloser(&self, name: &Labels) -> usize {
         let (mut exists, mut missing) = (self.depth, name.depth());
         while missing - exists > 1 {
             let middle = exists.midpoint(missing);
@@ -327,7 +354,8 @@ impl Zone {
 
     /// Reads a little at a place of the base.
     pub(crate) fn touch(&self, place: Option<u32>) -> u8 {
-        place.map_or(0, |place| self.base.touch(place))
+        let lines = if self.is_signed() { 6 } else { 2 };
+        place.map_or(0, |place| self.base.touch(place, lines))
     }
 
     /// The node of the zone's own name.

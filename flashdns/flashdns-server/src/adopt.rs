@@ -54,8 +54,8 @@ pub(crate) enum AdoptError {
     },
     /// An import replaces a zone; with some records only, all others would go.
     #[error(
-        "the file has no SOA and no NS record of {zone}, so it is a part of a zone, and an import replaces all records; \
-         with --keep-apex it does, but for the zone's SOA and NS records, and single ones are added by photon dns record create"
+        "the file has no SOA and no NS record of {zone}, so it looks incomplete, and an import replaces all records; use \
+         --keep-apex to replace all but the SOA and NS records, or add records with photon dns record create"
     )]
     Part {
         /// The zone.
@@ -71,8 +71,7 @@ pub(crate) enum AdoptError {
     },
     /// There is no zone without them.
     #[error(
-        "the file has no {missing} record of {zone}, the zone's own name; add it, or create the zone first and import \
-         with --keep-apex"
+        "the file has no {missing} record of {zone}; add it, or create the zone first and import with --keep-apex"
     )]
     Missing {
         /// `SOA` or `NS`.
@@ -119,7 +118,7 @@ fn left_out(soa: Option<&RrSet>, servers: Option<&RrSet>, standing: &ApexRecords
     let ours = names(&standing.servers);
     if let Some(theirs) = servers.map(names) {
         return Some(format!(
-            "the file's SOA and NS records ({theirs}) are another provider's and were left out; the zone keeps its own \
+            "the file's SOA and NS records ({theirs}) are another provider's and were skipped; the zone keeps its own \
              ({ours}). To take the file's: --replace-apex"
         ));
     }
@@ -186,9 +185,9 @@ fn without_signatures(zone: &Name, sets: &mut Vec<RrSet>) -> Option<String> {
         !SIGNING.contains(&set.rtype) && (set.owner != *zone || !SIGNING_AT_APEX.contains(&set.rtype))
     });
     Some(format!(
-        "the zone was signed, and this server does not sign: {} DNSSEC records were left out. If the parent has a DS record \
-         for {zone}, have it removed and wait until its TTL is over before the zone is served from here; until then, \
-         resolvers that check signatures answer nothing",
+        "the zone was signed with other keys: {} DNSSEC records were skipped. If the parent has a DS record for those \
+         keys, remove it and wait for its TTL before delegating {zone} here, or validating resolvers will fail. To sign \
+         the zone here: photon dns dnssec enable",
         before - count(sets)
     ))
 }
@@ -213,7 +212,9 @@ fn without_redirected(sets: &mut Vec<RrSet>) -> Option<String> {
         !is_below
     });
     first.map(|first| {
-        format!("names below a DNAME are never answered and were left out; record sets: {count}, the first of {first}")
+        format!(
+            "names below a DNAME are never served and were skipped; record sets: {count}, starting at {first}"
+        )
     })
 }
 
@@ -295,7 +296,7 @@ mod tests {
         let (lines, notes) = adopted(&format!("{OURS}{signed}"), Apex::Auto, None);
         assert!(!["DNSKEY", "RRSIG", "NSEC"].iter().any(|gone| lines.contains(gone)), "{lines}");
         assert!(lines.contains("DS 1 13 2 00"), "that of a delegation stays: {lines}");
-        assert!(notes.contains("3 DNSSEC records were left out") && notes.contains("DS record"), "{notes}");
+        assert!(notes.contains("3 DNSSEC records were skipped") && notes.contains("DS record"), "{notes}");
     }
 
     #[test]
@@ -306,6 +307,6 @@ mod tests {
             None,
         );
         assert!(!lines.contains("a.d.") && lines.contains("\nd.") && lines.contains("\ndd."), "{lines}");
-        assert!(notes.contains("record sets: 1, the first of a.d.example.org."), "{notes}");
+        assert!(notes.contains("record sets: 1, starting at a.d.example.org."), "{notes}");
     }
 }

@@ -4,10 +4,13 @@
 //! Nothing is decided here, and nothing is read from the data plane but its conditions and what is odd in its zones.
 
 mod changes;
+mod dnssec;
 mod imports;
 mod owned_names;
 mod record_sets;
+mod settings;
 mod status;
+mod tsig_keys;
 mod wire;
 mod zones;
 
@@ -23,9 +26,12 @@ use tonic::{Request, Status};
 pub(crate) use self::{record_sets::RecordSetsApi, zones::ZonesApi};
 use crate::{
     clock,
+    directory::Directory,
     editor::{Editor, ZoneName},
     plan::Author,
+    primary::{Primary, notify::Notifier},
     responder::Responder,
+    secrets::Secrets,
     serving_status::ServingStatus,
     text,
 };
@@ -44,34 +50,42 @@ const COMMENT_BYTES_MAX: usize = 1024;
 pub(crate) struct Api {
     pub(crate) editor: Editor,
     pub(crate) served: ServingStatus,
-    answerer: Responder,
+    responder: Responder,
+    directory: Directory,
+    secrets: Secrets,
+    pub(crate) notifier: Notifier,
     /// Wakes the sweeper after something was left behind.
     pub(crate) sweep: Arc<Notify>,
     imports: Arc<Semaphore>,
 }
 
 impl Api {
-    pub(crate) fn new(editor: Editor, served: ServingStatus, answerer: Responder) -> Api {
+    pub(crate) fn new(primary: Primary, notifier: Notifier) -> Api {
+        let Primary { editor, status: served, responder, directory, secrets, .. } = primary;
         let imports = Arc::new(Semaphore::new(IMPORTS_MAX));
-        Api { editor, served, answerer, sweep: Arc::default(), imports }
+        Api { editor, served, responder, directory, secrets, notifier, sweep: Arc::default(), imports }
     }
 
-    /// The zone as the data plane has it, if it does.
+    /// The zone as the data plane has it, without signatures.
     fn served_zone(&self, name: &ZoneName) -> Option<Arc<Zone>> {
-        self.answerer.zone(&Name::from_wire(&name.wire).ok()?)
+        let name = Name::from_wire(&name.wire).ok()?;
+        self.directory
+            .get(&name)
+            .and_then(|zone| zone.unsigned.clone())
+            .or_else(|| self.responder.zone(&name))
     }
 
     /// Waits until this import may begin; the call's deadline bounds it.
     async fn import_turn(&self) -> Result<SemaphorePermit<'_>, Status> {
-        self.imports.acquire().await.map_err(|_closed| Status::unavailable("no imports are taken any more"))
+        self.imports.acquire().await.map_err(|_closed| Status::unavailable("the server is shutting down"))
     }
 
-    async fn wait_served(&self, version: Version) {
-        self.wait_served_within(version, SERVED_WITHIN).await;
+    async fn wait_served(&self, zone: &ZoneName, version: Version) {
+        self.wait_served_within(zone, version, SERVED_WITHIN).await;
     }
 
-    async fn wait_served_within(&self, version: Version, limit: Duration) {
-        if !self.served.wait_for(version, limit).await {
+    async fn wait_served_within(&self, zone: &ZoneName, version: Version, limit: Duration) {
+        if !self.served.wait_for(zone, version, limit).await {
             tracing::warn!(version = version.0, "change is committed but not served yet");
         }
     }

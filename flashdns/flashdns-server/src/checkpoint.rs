@@ -12,13 +12,16 @@ use std::{
     fs::{self, File},
     io::{self, BufWriter},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
-use flashdns_core::{Name, NameError, RrSet, Zone};
+use flashdns_core::{Name, NameError, RrSet};
 use metadata_store::Version;
+use serde::{Deserialize, Serialize};
 
-use crate::metadata::records::ZoneRecord;
+use crate::{
+    directory::ZoneVersion,
+    metadata::{records::ZoneRecord, settings::Settings},
+};
 
 const MAGIC: &[u8; 8] = b"FDNSCKP1";
 const FILE_NAME: &str = "zones.checkpoint";
@@ -49,6 +52,17 @@ pub(crate) struct SavedZone {
     pub(crate) record: ZoneRecord,
     pub(crate) version: Version,
     pub(crate) sets: Vec<Rows>,
+    /// With DNSSEC, `sets` include the signatures.
+    pub(crate) settings: Settings,
+}
+
+/// The JSON of a zone. Older releases ignore the settings.
+#[derive(Serialize, Deserialize)]
+struct ZoneHeader {
+    #[serde(flatten)]
+    record: ZoneRecord,
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    settings: Settings,
 }
 
 /// A checkpoint as it was read.
@@ -70,7 +84,7 @@ pub(crate) enum CheckpointError {
         source: io::Error,
     },
     /// It is not what was written.
-    #[error("{path}: {what}; delete it, it is made anew", path = path.display())]
+    #[error("{path}: {what}; delete it and it will be recreated", path = path.display())]
     Damaged { path: PathBuf, what: &'static str },
 }
 
@@ -107,12 +121,12 @@ impl CheckpointStore {
         &self,
         revision: Version,
         written_unix_ms: i64,
-        zones: &[(ZoneRecord, Version, Arc<Zone>)],
+        zones: &[ZoneVersion],
     ) -> Result<(), CheckpointError> {
         self.save(|writer| {
             writer.head(revision, written_unix_ms, zones.len())?;
-            for (record, version, zone) in zones {
-                writer.zone(record, *version, zone.rrset_count())?;
+            for ZoneVersion { record, version, zone, settings } in zones {
+                writer.zone(record, settings, *version, zone.rrset_count())?;
                 for set in zone.rrsets() {
                     let RrSet { owner, rtype, ttl, data } = &set;
                     writer.set(owner.as_wire(), *rtype, *ttl, data.iter().map(|data| &**data))?;
@@ -173,8 +187,14 @@ impl<W: io::Write> Writer<W> {
     }
 
     /// A zone's head; exactly `sets` calls of [`Writer::set`] follow.
-    pub(crate) fn zone(&mut self, record: &ZoneRecord, version: Version, sets: usize) -> io::Result<()> {
-        let json = serde_json::to_vec(record)?;
+    pub(crate) fn zone(
+        &mut self,
+        record: &ZoneRecord,
+        settings: &Settings,
+        version: Version,
+        sets: usize,
+    ) -> io::Result<()> {
+        let json = serde_json::to_vec(&ZoneHeader { record: record.clone(), settings: settings.clone() })?;
         self.bytes(&length::<u32>(json.len())?.to_be_bytes())?;
         self.bytes(&json)?;
         self.bytes(&version.0.to_be_bytes())?;
@@ -217,17 +237,17 @@ fn length<T: TryFrom<usize>>(length: usize) -> io::Result<T> {
 }
 
 fn decode(file: &[u8]) -> Result<Checkpoint, &'static str> {
-    let (body, sum) = file.split_last_chunk::<4>().ok_or("cut short")?;
+    let (body, sum) = file.split_last_chunk::<4>().ok_or("truncated")?;
     if !body.starts_with(MAGIC) {
-        return Err("not a checkpoint of this version");
+        return Err("unsupported checkpoint version");
     }
     if crc32fast::hash(body) != u32::from_be_bytes(*sum) {
-        return Err("checksum differs");
+        return Err("checksum mismatch");
     }
     // From here on the bytes are what we wrote; lengths are checked all the same.
     let mut reader = Reader(&body[MAGIC.len()..]);
-    let checkpoint = reader.checkpoint().ok_or("lengths do not add up")?;
-    if reader.0.is_empty() { Ok(checkpoint) } else { Err("lengths do not add up") }
+    let checkpoint = reader.checkpoint().ok_or("inconsistent lengths")?;
+    if reader.0.is_empty() { Ok(checkpoint) } else { Err("inconsistent lengths") }
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -243,11 +263,12 @@ impl<'a> Reader<'a> {
 
     fn zone(&mut self) -> Option<SavedZone> {
         let length = u32::from_be_bytes(self.array()?);
-        let record = serde_json::from_slice(self.take(usize::try_from(length).ok()?)?).ok()?;
+        let ZoneHeader { record, settings } =
+            serde_json::from_slice(self.take(usize::try_from(length).ok()?)?).ok()?;
         let version = Version(u64::from_be_bytes(self.array()?));
         let count = u32::from_be_bytes(self.array()?);
         let sets = (0..count).map(|_| self.set()).collect::<Option<Vec<Rows>>>()?;
-        Some(SavedZone { record, version, sets })
+        Some(SavedZone { record, version, sets, settings })
     }
 
     fn set(&mut self) -> Option<Rows> {
@@ -319,7 +340,7 @@ mod tests {
                 data: vec![[1, 2, 3, 4].into(), [5; 4].into()],
             },
         ];
-        let zone = SavedZone { record: record(), version: Version(9), sets };
+        let zone = SavedZone { record: record(), version: Version(9), sets, settings: Settings::default() };
         Checkpoint { revision: Version(12), written_unix_ms: 1_700_000_000_000, zones: vec![zone] }
     }
 
@@ -327,7 +348,7 @@ mod tests {
         let fill = |writer: &mut Writer<BufWriter<File>>| {
             writer.head(checkpoint.revision, checkpoint.written_unix_ms, checkpoint.zones.len())?;
             for zone in &checkpoint.zones {
-                writer.zone(&zone.record, zone.version, zone.sets.len())?;
+                writer.zone(&zone.record, &zone.settings, zone.version, zone.sets.len())?;
                 for set in &zone.sets {
                     writer.set(&set.owner, set.rtype, set.ttl, set.data.iter().map(|data| &**data))?;
                 }

@@ -1,8 +1,13 @@
 //! FlashDNS's configuration: what it listens on, where its records are, and the bounds of its data plane.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 use flashdns_core::Identity;
+use ipnet::IpNet;
 use metadata_store::MetadataConfig;
 use photon_registry::RegistryConfig;
 use photon_runtime::{AuthConfig, CommonRef, ConfigError, HasCommon, LogConfig, ServerConfig, TlsConfig};
@@ -30,6 +35,8 @@ pub struct Config {
     pub dns: DnsConfig,
     /// Where the checkpoint of the served zones is kept.
     pub data_dir: PathBuf,
+    /// Keys that encrypt TSIG secrets and DNSSEC private keys; the same on all nodes. Required for TSIG and DNSSEC.
+    pub sealing_keys_file: Option<PathBuf>,
 }
 
 /// The data plane.
@@ -57,6 +64,16 @@ pub struct DnsConfig {
     /// What the server is called where it is asked which one it is: `id.server`, `hostname.bind` (RFC 4892) and NSID
     /// (RFC 5001). Default: the host's name. Empty: neither that nor its version is told.
     pub identity: Option<String>,
+    /// Equivalent UDP responses per second to one /24 or /56; 0 disables rate limiting.
+    pub rate_limit: u32,
+    /// Every this many limited responses, one is sent truncated instead of dropped; 0 drops all.
+    pub rate_limit_slip: u32,
+    /// Networks without a rate limit or a per-client connection limit.
+    pub rate_limit_exempt: Vec<IpNet>,
+    /// TCP connections from one IPv4 address or IPv6 /64.
+    pub tcp_connections_per_client_max: usize,
+    /// Trusted resolvers or parent name servers. A new DS record is confirmed once all of them return it.
+    pub parental_agents: Vec<SocketAddr>,
 }
 
 impl Default for Config {
@@ -75,6 +92,7 @@ impl Default for Config {
             registry: RegistryConfig::default(),
             dns: DnsConfig::default(),
             data_dir: PathBuf::from("/var/lib/flashdns"),
+            sealing_keys_file: None,
         }
     }
 }
@@ -92,6 +110,14 @@ impl Default for DnsConfig {
             stale_max_s: 30,
             checkpoint_interval_s: 10,
             identity: None,
+            rate_limit: 200,
+            rate_limit_slip: 2,
+            rate_limit_exempt: vec![
+                IpNet::new_assert(Ipv4Addr::LOCALHOST.into(), 8).trunc(),
+                IpAddr::from(Ipv6Addr::LOCALHOST).into(),
+            ],
+            tcp_connections_per_client_max: 64,
+            parental_agents: Vec::new(),
         }
     }
 }
@@ -112,6 +138,11 @@ impl DnsConfig {
         in_range("dns.workers", self.workers, 0, 256)?;
         in_range("dns.udp_payload_max", usize::from(self.udp_payload_max), 512, 4096)?;
         in_range("dns.tcp_connections_max", self.tcp_connections_max, 1, 65_536)?;
+        in_range("dns.tcp_connections_per_client_max", self.tcp_connections_per_client_max, 1, 65_536)?;
+        in_range("dns.rate_limit", self.rate_limit, 0, 1_000_000)?;
+        in_range("dns.rate_limit_slip", self.rate_limit_slip, 0, 100)?;
+        in_range("dns.rate_limit_exempt", self.rate_limit_exempt.len(), 0, 64)?;
+        in_range("dns.parental_agents", self.parental_agents.len(), 0, 16)?;
         let identity = self.identity.as_deref().unwrap_or_default();
         in_range("dns.identity (its length)", identity.len(), 0, Identity::BYTES_MAX)?;
         let positive = [
@@ -127,6 +158,7 @@ impl DnsConfig {
     pub(crate) fn tcp_limits(&self) -> tcp::Limits {
         tcp::Limits {
             connections_max: self.tcp_connections_max,
+            per_client_max: self.tcp_connections_per_client_max,
             idle: Duration::from_millis(self.tcp_idle_timeout_ms),
             message: Duration::from_millis(self.tcp_message_timeout_ms),
         }

@@ -8,6 +8,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use flashdns_core::Outcome;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -17,7 +18,7 @@ use prometheus_client::{
 /// Response codes that fit the header (RFC 1035 §4.1.1).
 const RCODES: usize = 16;
 
-const RCODE_NAMES: [&str; RCODES] = [
+pub(crate) const RCODE_NAMES: [&str; RCODES] = [
     "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "YXDOMAIN", "YXRRSET", "NXRRSET",
     "NOTAUTH", "NOTZONE", "RCODE11", "RCODE12", "RCODE13", "RCODE14", "RCODE15",
 ];
@@ -28,12 +29,19 @@ pub(crate) struct Tally {
     queries: u64,
     dropped: u64,
     failed: u64,
+    limited: u64,
     truncated: u64,
     reply_bytes: u64,
     rcodes: [u64; RCODES],
 }
 
 impl Tally {
+    /// Counts an outcome, and returns the length of its reply in `buffer`.
+    pub(crate) fn outcome(&mut self, outcome: Outcome, buffer: &[u8]) -> Option<usize> {
+        self.limited += u64::from(matches!(outcome, Outcome::Limited(_)));
+        outcome.length().inspect(|&length| self.reply(&buffer[..length]))
+    }
+
     /// Notes a reply as it goes out.
     pub(crate) fn reply(&mut self, reply: &[u8]) {
         if let [_, _, flags, code, ..] = reply {
@@ -58,6 +66,7 @@ pub(crate) struct Counters {
     queries: AtomicU64,
     dropped: AtomicU64,
     failed: AtomicU64,
+    limited: AtomicU64,
     truncated: AtomicU64,
     reply_bytes: AtomicU64,
     rcodes: [AtomicU64; RCODES],
@@ -70,6 +79,7 @@ impl Counters {
             (&self.queries, tally.queries),
             (&self.dropped, tally.dropped),
             (&self.failed, tally.failed),
+            (&self.limited, tally.limited),
             (&self.truncated, tally.truncated),
             (&self.reply_bytes, tally.reply_bytes),
         ];
@@ -85,6 +95,7 @@ impl Counters {
             queries: load(&self.queries),
             dropped: load(&self.dropped),
             failed: load(&self.failed),
+            limited: load(&self.limited),
             truncated: load(&self.truncated),
             reply_bytes: load(&self.reply_bytes),
             rcodes: std::array::from_fn(|code| load(&self.rcodes[code])),
@@ -123,6 +134,7 @@ impl Tally {
         self.queries += other.queries;
         self.dropped += other.dropped;
         self.failed += other.failed;
+        self.limited += other.limited;
         self.truncated += other.truncated;
         self.reply_bytes += other.reply_bytes;
         for (total, more) in self.rcodes.iter_mut().zip(other.rcodes) {
@@ -136,11 +148,12 @@ const TRANSPORTS: [&str; 2] = ["udp", "tcp"];
 /// One counter family: its name without `_total`, its help, and where it is in a tally.
 type Family = (&'static str, &'static str, fn(&Tally) -> u64);
 
-const FAMILIES: [Family; 5] = [
+const FAMILIES: [Family; 6] = [
+    ("flashdns_dns_rate_limited", "Responses dropped or truncated by rate limiting", |tally| tally.limited),
     ("flashdns_dns_queries", "Messages received", |tally| tally.queries),
-    ("flashdns_dns_dropped", "Messages that got no reply because they are no query", |tally| tally.dropped),
-    ("flashdns_dns_send_failures", "Replies that the kernel refused", |tally| tally.failed),
-    ("flashdns_dns_truncated", "Replies that say that they are truncated", |tally| tally.truncated),
+    ("flashdns_dns_dropped", "Messages that got no reply", |tally| tally.dropped),
+    ("flashdns_dns_send_failures", "Replies that could not be sent", |tally| tally.failed),
+    ("flashdns_dns_truncated", "Replies with the TC bit", |tally| tally.truncated),
     ("flashdns_dns_reply_bytes", "Bytes of replies", |tally| tally.reply_bytes),
 ];
 

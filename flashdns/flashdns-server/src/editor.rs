@@ -6,6 +6,8 @@
 //! the same commit id until it is known: the store applies an id once. Every change answers after its commit;
 //! waiting for the data plane is the caller's.
 
+mod settings;
+
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
@@ -58,7 +60,7 @@ pub enum EditError {
         zone: String,
     },
     /// It is there already.
-    #[error("zone {zone}: exists already")]
+    #[error("zone {zone}: already exists")]
     ZoneExists {
         /// Which.
         zone: String,
@@ -67,19 +69,19 @@ pub enum EditError {
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The idempotency id stands for another request.
-    #[error("idempotency id {id:?}: was used for another change of this zone; take a new one")]
+    #[error("idempotency id {id:?}: already used for another change of this zone; use a new one")]
     IdReused {
         /// The id.
         id: String,
     },
     /// Others were first, again and again.
-    #[error("zone {zone}: {ATTEMPTS_MAX} attempts lost against other writers; try again")]
+    #[error("zone {zone}: conflicted with concurrent changes {ATTEMPTS_MAX} times; try again")]
     Contended {
         /// Which.
         zone: String,
     },
     /// An import took so long that its rows were collected.
-    #[error("zone {zone}: the import took too long and was given up; nothing was changed")]
+    #[error("zone {zone}: the import timed out; nothing was changed")]
     ImportExpired {
         /// Which.
         zone: String,
@@ -241,7 +243,12 @@ impl Editor {
                 return Err(Refused::ZoneVersion { zone: zone.name, expected, found: version }.into());
             }
             let trash = TrashRecord {
-                prefixes: vec![keys::rows(zone.root), keys::log(zone.id), keys::answers(zone.id)],
+                prefixes: vec![
+                    keys::rows(zone.root),
+                    keys::log(zone.id),
+                    keys::answers(zone.id),
+                    keys::settings(zone.id),
+                ],
                 not_before_unix_ms: now_ms,
                 doomed: false,
             };
@@ -266,7 +273,9 @@ impl Editor {
             if let Some(done) = self.answered(&stored.zone, request).await? {
                 return Ok(done);
             }
-            let basis = self.basis(name, stored, request).await?;
+            let basis = self
+                .basis(name, stored, request.changes.iter().map(|change| change.owner.as_slice()).collect())
+                .await?;
             let request = &plan::with_kept_ttls(&basis, request);
             let Some(planned) = plan::plan(&basis, request)? else { return Ok(unchanged(&basis, request)) };
             let Planned { compares, writes, zone, record_sets } = planned;
@@ -294,9 +303,14 @@ impl Editor {
 
     /// Reads every row of every owner that the request touches. The reads are of different moments; the compare
     /// of the zone, which every change of a row writes, makes them one.
-    async fn basis(&self, name: &ZoneName, stored: Stored, request: &Request) -> Result<Basis, EditError> {
+    pub(crate) async fn basis(
+        &self,
+        name: &ZoneName,
+        stored: Stored,
+        mut owners: Vec<&[u8]>,
+    ) -> Result<Basis, EditError> {
         let Stored { zone, version } = stored;
-        let mut owners: Vec<&[u8]> = request.changes.iter().map(|change| change.owner.as_slice()).collect();
+
         owners.sort_unstable();
         owners.dedup();
         let prefixes: Vec<String> = owners.into_iter().map(|owner| keys::owner(zone.root, owner)).collect();

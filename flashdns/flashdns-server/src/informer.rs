@@ -5,6 +5,7 @@
 //! published stays, and [`ServingStatus`] says how old it is; when everything has to be listed again, the old catalog
 //! goes on answering until the list is complete. Every few seconds of change, and at the end, the zones are saved.
 
+pub(crate) mod publisher;
 mod serving;
 pub(crate) mod state;
 
@@ -20,12 +21,14 @@ use photon_runtime::errors::chain;
 use tokio::task::{JoinError, JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 
-use self::state::{Loading, Merged, State, Touched};
+use self::{
+    publisher::{Publisher, Signed},
+    state::{Loading, Merged, State},
+};
 use crate::{
     checkpoint::{Checkpoint, CheckpointError, CheckpointStore},
     clock,
     metadata::{FlareDbMetadataStore, keys},
-    responder::Responder,
     serving_status::ServingStatus,
 };
 
@@ -34,7 +37,7 @@ use crate::{
 pub(crate) struct Informer {
     store: FlareDbMetadataStore,
     follow: Follow,
-    answerer: Responder,
+    publisher: Publisher,
     served: ServingStatus,
     checkpoints: CheckpointStore,
     checkpoint_every: Duration,
@@ -46,6 +49,8 @@ pub(crate) struct Informer {
     saving: JoinSet<Result<Version, CheckpointError>>,
     saved: Version,
     save_due: Instant,
+    /// A zone was signed since the last save began.
+    has_new_signatures: bool,
 }
 
 /// What a feed does next.
@@ -54,12 +59,13 @@ enum Next {
     Merged(Result<Merged, JoinError>),
     Saved(Result<Result<Version, CheckpointError>, JoinError>),
     SaveDue,
+    Signed(Box<Signed>),
 }
 
 impl Informer {
     pub(crate) fn new(
         store: FlareDbMetadataStore,
-        answerer: Responder,
+        publisher: Publisher,
         served: ServingStatus,
         checkpoints: CheckpointStore,
         checkpoint_every: Duration,
@@ -67,7 +73,7 @@ impl Informer {
         Informer {
             follow: Follow::new(Arc::new(store.clone()), keys::PREFIX),
             store,
-            answerer,
+            publisher,
             served,
             checkpoints,
             checkpoint_every,
@@ -77,6 +83,7 @@ impl Informer {
             saving: JoinSet::new(),
             saved: Version(0),
             save_due: Instant::now(),
+            has_new_signatures: false,
         }
     }
 
@@ -85,13 +92,12 @@ impl Informer {
         let age = u64::try_from(clock::unix_ms() - checkpoint.written_unix_ms).unwrap_or(0);
         let revision = checkpoint.revision;
         let state = State::restore(checkpoint);
-        self.served.note_zones(state.statuses());
-        self.answerer.publish(state.catalog());
+        self.publisher.restore(&state);
         self.served.note_checkpoint(revision, Duration::from_millis(age));
         tracing::info!(
             revision = revision.0,
             age_ms = age,
-            "serving from the checkpoint until the store is there"
+            "serving from the checkpoint until the metadata store is reachable"
         );
     }
 
@@ -107,14 +113,14 @@ impl Informer {
     }
 
     async fn next(&mut self) -> Next {
-        let wants_save =
-            self.saving.is_empty() && self.state.as_ref().is_some_and(|s| s.version() != self.saved);
+        let wants_save = self.saving.is_empty() && self.needs_save();
         let save_due = tokio::time::Instant::from_std(self.save_due);
         let save_due: OptionFuture<_> = wants_save.then(|| tokio::time::sleep_until(save_due)).into();
         tokio::select! {
             update = self.follow.next() => Next::Update(update),
             Some(merged) = self.merges.join_next() => Next::Merged(merged),
             Some(saved) = self.saving.join_next() => Next::Saved(saved),
+            Some(signed) = self.publisher.signed() => Next::Signed(Box::new(signed)),
             Some(()) = save_due => Next::SaveDue,
         }
     }
@@ -130,6 +136,10 @@ impl Informer {
             }
             Next::Saved(saved) => self.note_saved(saved),
             Next::SaveDue => self.begin_save(),
+            Next::Signed(signed) => {
+                self.publisher.finish(*signed);
+                self.has_new_signatures = true;
+            }
         }
     }
 
@@ -146,9 +156,7 @@ impl Informer {
     fn replace(&mut self, state: State) {
         // Merges of the state before belong to nobody any more.
         self.merges = JoinSet::new();
-        self.answerer.publish(state.catalog());
-        self.served.forget_zones();
-        self.served.note_zones(state.statuses());
+        self.publisher.replace(&state);
         self.served.note_loaded(state.version());
         let (revision, zones) = (state.version().0, self.served.zone_count());
         tracing::info!(revision, zones, "zones loaded from the metadata store");
@@ -156,7 +164,7 @@ impl Informer {
     }
 
     fn note_lost(&mut self, lost: &Lost) {
-        tracing::warn!(error = %chain(lost), "metadata store is not followed; answering from what is there");
+        tracing::warn!(error = %chain(lost), "lost the watch on the metadata store; serving the last known zones");
         self.served.note_error(chain(lost).to_string());
         self.loading = Loading::default();
     }
@@ -171,28 +179,26 @@ impl Informer {
             self.merges.spawn_blocking(|| merge.run());
         }
         let version = state.version();
-        self.publish(touched);
+        self.publisher.update(state, touched);
         self.served.note_applied(version);
     }
 
     fn finish_merge(&mut self, merged: Merged) {
         if let Some(state) = &mut self.state {
-            state.finish_merge(merged);
-            self.publish(Vec::new());
+            let touched = state.finish_merge(merged);
+            self.publisher.update(state, touched);
         }
     }
 
-    fn publish(&self, touched: Touched) {
-        if let Some(state) = &self.state {
-            self.answerer.publish(state.catalog());
-            self.served.note_zones(touched);
-        }
+    fn needs_save(&self) -> bool {
+        self.has_new_signatures || self.state.as_ref().is_some_and(|state| state.version() != self.saved)
     }
 
     fn begin_save(&mut self) {
         let Some(state) = &self.state else { return };
         self.save_due = Instant::now() + self.checkpoint_every;
-        let (zones, version) = (state.zones(), state.version());
+        self.has_new_signatures = false;
+        let (zones, version) = (self.publisher.zones(), state.version());
         let checkpoints = self.checkpoints.clone();
         self.saving.spawn_blocking(move || {
             checkpoints.save_zones(version, clock::unix_ms(), &zones)?;
@@ -201,13 +207,15 @@ impl Informer {
     }
 
     fn note_saved(&mut self, saved: Result<Result<Version, CheckpointError>, JoinError>) {
+        // A failed save is repeated.
+        self.saved = Version::ABSENT;
         match saved {
             Ok(Ok(version)) => {
                 self.saved = version;
                 self.served.note_saved(version);
             }
-            Ok(Err(error)) => tracing::error!(error = %chain(&error), "zones are not saved for a restart"),
-            Err(error) => tracing::error!(%error, "zones are not saved for a restart"),
+            Ok(Err(error)) => tracing::error!(error = %chain(&error), "could not save the checkpoint"),
+            Err(error) => tracing::error!(%error, "could not save the checkpoint"),
         }
     }
 
@@ -215,7 +223,7 @@ impl Informer {
         while let Some(saved) = self.saving.join_next().await {
             self.note_saved(saved);
         }
-        if self.state.as_ref().is_some_and(|state| state.version() != self.saved) {
+        if self.needs_save() {
             self.begin_save();
         }
         while let Some(saved) = self.saving.join_next().await {

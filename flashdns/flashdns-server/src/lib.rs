@@ -1,36 +1,33 @@
-//! FlashDNS: authoritative DNS whose zones are records of the metadata store, behind a control API.
+//! FlashDNS: authoritative DNS whose zones live in the metadata store.
 //!
-//! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit:
-//! `api` (gRPC shells) → `editor` (reads, commits, decides again when somebody was first) → `plan` (decides, pure).
-//! The **data half** turns the store's records into answers: `feed` (lists, then watches) → `feed::state` (records to
-//! catalog, pure) → `answerer` (the catalog, swapped whole) → `udp` and `tcp`. `server` puts both together. Where the
-//! records are, and what is in them, is in [`metadata`]; how they are written as text, in `text`. The answers
-//! themselves are made in `flashdns-core`.
-//!
-//! To change what the API can do, start in `api` and `plan`; to change what is served, in `feed::state`; a new kind
-//! of record begins in [`metadata::records`].
+//! The **control plane** turns a request into one commit: `api` (gRPC) or `primary::update` (RFC 2136) → `editor` (reads,
+//! commits, retries on conflict) → `plan` (pure). The **data plane** turns records into answers: `informer` (list and
+//! watch) → `informer::state` (compiles zones) → `informer::publisher` (signs them) → `responder` → `udp` and `tcp`.
+//! `primary` serves transfers and sends NOTIFY, and `dnssec` rolls keys. [`metadata`] defines the stored records, and
+//! `flashdns-core` builds the answers.
 //!
 //! # Invariants
-//! - A change of a zone is one commit: its preconditions, the record sets, the zone's record with the next serial,
-//!   the entry in the change log. Two writers never share a serial, whichever process they ask.
+//! - A change of a zone is one commit: preconditions, record sets or settings, the next serial and the change log entry.
+//!   Two writers never share a serial.
+//! - A serial has the same records on every node, signatures included. Each node signs in memory; only keys are stored.
 //! - What is too large for one commit (an import, the rows of a deleted zone) is written or collected in bounded
-//!   batches beside what is served, and becomes visible, or invisible, in one commit.
-//! - The data half never asks the store to answer a query. It serves whole revisions, at a cost of what changed, and
-//!   goes on serving while the store is away; `/readyz` says for how long it has been.
-//! - A change answers its caller when this process serves it, or after a bounded wait.
-//! - A query costs no allocation and takes no lock; every connection, queue, page, message and batch has a bound.
+//!   batches, and becomes visible, or invisible, in one commit.
+//! - Queries and transfers never read the store, and keep working while it is down; `/readyz` reports the staleness.
+//! - A change returns once this process serves it, or after a bounded wait.
+//! - A query without TSIG costs no allocation, lock or signature. Every connection, queue, page and batch has a bound.
 //!
-//! # What it refuses
-//! Recursion, zone transfers, classes other than IN; a change that would leave a zone which cannot be served; any
-//! caller without credentials. It does not decide who may do what (`photon_runtime` does), and it has no storage of
-//! its own but a checkpoint, which is a cache.
+//! # Non-goals
+//! Recursion, classes other than IN, and acting as a secondary. The only local storage is a checkpoint, which is a cache.
 
 mod adopt;
 mod api;
 mod checkpoint;
+mod client;
 mod clock;
 mod config;
 mod counters;
+mod directory;
+mod dnssec;
 pub mod editor;
 pub mod import;
 mod informer;
@@ -38,8 +35,10 @@ mod listen;
 pub mod metadata;
 mod page;
 pub mod plan;
+mod primary;
 mod readiness;
 mod responder;
+mod secrets;
 mod server;
 mod serving_status;
 pub mod sweep;

@@ -6,6 +6,7 @@
 
 pub mod keys;
 pub mod records;
+pub(crate) mod settings;
 pub(crate) mod unknown_fields;
 
 use bytes::Bytes;

@@ -33,7 +33,7 @@ impl PageToken {
         if text.is_empty() {
             return Ok(PageToken::first(within.to_owned()));
         }
-        let wrong = || Status::invalid_argument("page_token: not one of this list; begin again without it");
+        let wrong = || Status::invalid_argument("page_token: invalid for this list; start again without it");
         let (prefix, token) = text.split_once(SEPARATOR).ok_or_else(wrong)?;
         if !prefix.starts_with(within) {
             return Err(wrong());

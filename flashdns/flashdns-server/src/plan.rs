@@ -134,7 +134,7 @@ pub enum Refused {
         found: Version,
     },
     /// It had to be absent.
-    #[error("{name} {rtype}: exists already, at version {}; update it instead", found.0)]
+    #[error("{name} {rtype}: already exists, at version {}; update it instead", found.0)]
     Exists {
         /// Owner.
         name: String,
@@ -152,7 +152,7 @@ pub enum Refused {
         rtype: String,
     },
     /// RFC 2181 §10.1, RFC 6672 §2.4.
-    #[error("{name} {alone}: cannot be together with {other} of the same name")]
+    #[error("{name} {alone}: cannot coexist with {other} at the same name")]
     NotAlone {
         /// Owner.
         name: String,
@@ -162,7 +162,7 @@ pub enum Refused {
         other: String,
     },
     /// One record at most.
-    #[error("{name} {rtype}: found {found} records, accepted is 1")]
+    #[error("{name} {rtype}: found {found} records, expected 1")]
     NotSingle {
         /// Owner.
         name: String,
@@ -172,7 +172,7 @@ pub enum Refused {
         found: usize,
     },
     /// A change reads everything of the owners that it touches.
-    #[error("{name}: {found} types of records, accepted are at most {OWNER_SETS_MAX}")]
+    #[error("{name}: {found} types of records, expected at most {OWNER_SETS_MAX}")]
     OwnerFull {
         /// Owner.
         name: String,
@@ -180,15 +180,13 @@ pub enum Refused {
         found: usize,
     },
     /// A zone without name servers is no zone.
-    #[error("{zone} NS: the name servers of the zone itself cannot be removed; replace them instead")]
+    #[error("{zone} NS: the apex name servers cannot be removed; replace them instead")]
     NoNameServers {
         /// Which.
         zone: String,
     },
     /// The log could not tell what happened.
-    #[error(
-        "the change is {found} bytes as a log entry, accepted are {LOG_BYTES_MAX}; split it into several"
-    )]
+    #[error("the change takes {found} bytes in the change log, and the limit is {LOG_BYTES_MAX}; split it")]
     TooLarge {
         /// Bytes.
         found: usize,

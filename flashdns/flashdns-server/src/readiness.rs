@@ -21,9 +21,16 @@ pub(crate) async fn report(
     stale_max: Duration,
     shutdown: CancellationToken,
 ) {
+    let mut was_ready = false;
     loop {
         match judge(&served.freshness(), stale_max) {
-            Verdict::Fresh => condition.ok(),
+            Verdict::Fresh if !was_ready && served.awaits_first_signing() => {
+                condition.not_ready("signing zones")
+            }
+            Verdict::Fresh => {
+                was_ready = true;
+                condition.ok();
+            }
             Verdict::Old(note) => condition.ok_with(note),
             Verdict::TooOld(why) => condition.not_ready(why),
         }
@@ -44,10 +51,10 @@ enum Verdict {
 fn judge(freshness: &Freshness, stale_max: Duration) -> Verdict {
     let because = freshness.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
     let Some(stale) = freshness.stale else {
-        return Verdict::TooOld(format!("no zones yet, the metadata store was not reached{because}"));
+        return Verdict::TooOld(format!("no zones yet, the metadata store is unreachable{because}"));
     };
     let age =
-        format!("zones are as of {} s ago, the metadata store is not followed{because}", stale.as_secs());
+        format!("zones are as of {} s ago, the metadata store is unreachable{because}", stale.as_secs());
     match &freshness.error {
         _ if stale > stale_max || !freshness.reached => Verdict::TooOld(age),
         Some(_) => Verdict::Old(age),
@@ -83,6 +90,6 @@ mod tests {
     #[test]
     fn reason_says_how_old_the_zones_are_and_why() {
         let Verdict::TooOld(why) = judged(Some(61), Some("no route")) else { panic!("61 s are too old") };
-        assert_eq!(why, "zones are as of 61 s ago, the metadata store is not followed: no route");
+        assert_eq!(why, "zones are as of 61 s ago, the metadata store is unreachable: no route");
     }
 }

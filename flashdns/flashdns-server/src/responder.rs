@@ -1,92 +1,88 @@
-//! The responder, which holds the current catalog and swaps it atomically.
+//! The responder: answers queries from the current catalog, with cookies and rate limiting.
 //!
-//! The feed is the only writer. A worker loads one [`Snapshot`] for a batch and answers all of it from there, so
-//! an answer never mixes two revisions, and loading costs nothing that workers share.
+//! The publisher swaps the catalog atomically. A worker loads one [`Snapshot`] per batch, so an answer never mixes two
+//! revisions.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use arc_swap::{ArcSwap, Guard};
-use flashdns_core::{Catalog, Identity, Lookahead, Name, Transport, Zone};
+use flashdns_core::{Catalog, Client, CookieSecret, Identity, Name, Outcome, RateLimiter, Transport, Zone};
+use ipnet::IpNet;
 
-use crate::counters::Tally;
+use crate::{clock, config::DnsConfig};
 
 /// A cheap handle on the current catalog.
 #[derive(Debug, Clone)]
-pub(crate) struct Responder {
-    catalog: Arc<ArcSwap<Catalog>>,
-    /// What is told of this server, if anything is.
+pub(crate) struct Responder(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    catalog: ArcSwap<Catalog>,
     identity: Option<Arc<Identity>>,
+    cookies: CookieSecret,
+    limiter: Option<RateLimiter>,
+    exempt: Vec<IpNet>,
 }
 
-/// One catalog, held for as long as it is answered from.
-pub(crate) struct Snapshot(Guard<Arc<Catalog>>);
-
-/// Datagrams that were read, to be answered from the same snapshot.
-pub(crate) struct ReadBatch<'a> {
-    snapshot: &'a Snapshot,
-    ahead: &'a Lookahead,
+/// One catalog and one reading of the clock.
+pub(crate) struct Snapshot<'a> {
+    pub(crate) catalog: Guard<Arc<Catalog>>,
+    responder: &'a Responder,
+    now_s: u32,
 }
 
 impl Responder {
-    /// Starts with no zone: everything is refused but questions for `identity`.
-    pub(crate) fn new(identity: Option<Identity>) -> Responder {
-        let identity = identity.map(Arc::new);
-        let catalog = Catalog::default().with_identity(identity.clone());
-        Responder { catalog: Arc::new(ArcSwap::from_pointee(catalog)), identity }
+    /// Starts without zones.
+    pub(crate) fn new(config: &DnsConfig, cookies: CookieSecret) -> Responder {
+        let identity = config.identity().map(Arc::new);
+        let catalog = ArcSwap::from_pointee(Catalog::default().with_identity(identity.clone()));
+        let limiter =
+            (config.rate_limit > 0).then(|| RateLimiter::new(config.rate_limit, config.rate_limit_slip));
+        Responder(Arc::new(Shared {
+            catalog,
+            identity,
+            cookies,
+            limiter,
+            exempt: config.rate_limit_exempt.clone(),
+        }))
     }
 
-    /// What is to be answered from now.
-    pub(crate) fn snapshot(&self) -> Snapshot {
-        Snapshot(self.catalog.load())
+    pub(crate) fn snapshot(&self) -> Snapshot<'_> {
+        Snapshot { catalog: self.0.catalog.load(), responder: self, now_s: clock::wrapped(clock::unix_s()) }
+    }
+
+    /// Answers one message outside a batch.
+    pub(crate) fn answer(
+        &self,
+        query: &[u8],
+        address: IpAddr,
+        transport: Transport,
+        out: &mut [u8],
+    ) -> Outcome {
+        let snapshot = self.snapshot();
+        flashdns_core::answer_client(&snapshot.catalog, query, &snapshot.client(address, transport), out)
+    }
+
+    /// Whether no per-client limit applies to an address.
+    pub(crate) fn is_exempt(&self, address: IpAddr) -> bool {
+        self.0.exempt.iter().any(|network| network.contains(&address))
     }
 
     /// A zone as it is served now.
     pub(crate) fn zone(&self, name: &Name) -> Option<Arc<Zone>> {
-        self.catalog.load().zone(name).cloned()
+        self.0.catalog.load().zone(name).cloned()
     }
 
-    /// Makes `catalog` what every later snapshot is.
     pub(crate) fn publish(&self, catalog: Catalog) {
-        self.catalog.store(Arc::new(catalog.with_identity(self.identity.clone())));
+        self.0.catalog.store(Arc::new(catalog.with_identity(self.0.identity.clone())));
     }
 }
 
-impl Snapshot {
-    /// Reads a batch of datagrams together, and brings near what they will be answered from.
-    pub(crate) fn read<'a, 'q>(
-        &'a self,
-        ahead: &'a mut Lookahead,
-        queries: impl IntoIterator<Item = &'q [u8]>,
-    ) -> ReadBatch<'a> {
-        ahead.read(&self.0, queries);
-        ReadBatch { snapshot: self, ahead }
+impl Snapshot<'_> {
+    pub(crate) fn client(&self, address: IpAddr, transport: Transport) -> Client<'_> {
+        let Shared { cookies, limiter, .. } = &*self.responder.0;
+        let limiter =
+            limiter.as_ref().filter(|_| transport != Transport::Tcp && !self.responder.is_exempt(address));
+        Client { address, transport, now_s: self.now_s, cookies, limiter }
     }
-
-    /// Answers one message of a TCP connection; `None` when it deserves no reply.
-    pub(crate) fn tcp(&self, query: &[u8], reply: &mut [u8], tally: &mut Tally) -> Option<usize> {
-        let most = reply.len().min(usize::from(u16::MAX));
-        let reply = &mut reply[..most];
-        tallied(flashdns_core::answer(&self.0, query, Transport::Tcp, reply), reply, tally)
-    }
-}
-
-impl ReadBatch<'_> {
-    /// Answers the datagram that was read at `index`, which is `query`; `None` when it deserves no reply.
-    pub(crate) fn udp(
-        &self,
-        index: usize,
-        query: &[u8],
-        limit: u16,
-        reply: &mut [u8],
-        tally: &mut Tally,
-    ) -> Option<usize> {
-        let length = self.ahead.answer(&self.snapshot.0, index, query, Transport::Udp { limit }, reply);
-        tallied(length, reply, tally)
-    }
-}
-
-fn tallied(length: Option<usize>, reply: &[u8], tally: &mut Tally) -> Option<usize> {
-    let length = length?;
-    tally.reply(&reply[..length]);
-    Some(length)
 }

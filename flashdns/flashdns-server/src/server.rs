@@ -14,10 +14,11 @@ use std::{
 use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        owned_names_server::OwnedNamesServer, record_sets_server::RecordSetsServer, zones_server::ZonesServer,
+        owned_names_server::OwnedNamesServer, record_sets_server::RecordSetsServer,
+        zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
     },
 };
-use metadata_store::{ConfigIssue, MetadataConfig, OpenError};
+use metadata_store::ConfigIssue;
 use photon_projects::Projects;
 use photon_registry::About;
 use photon_runtime::{
@@ -32,19 +33,25 @@ use crate::{
     checkpoint::CheckpointStore,
     config::{Config, DnsConfig},
     counters::Scoreboard,
+    dnssec::reconciler::KeyReconciler,
     editor::Editor,
-    informer::Informer,
+    informer::{Informer, publisher::Publisher},
     listen::{self, Listeners},
     metadata::{FlareDbMetadataStore, NAMESPACE},
+    primary::{Primary, notify::Notifier},
     readiness,
     responder::Responder,
+    secrets::Secrets,
     serving_status::ServingStatus,
     sweep, tcp, udp,
 };
 
 /// A large zone takes as long to be read as its reader takes, and to be written as its size wants.
-const STREAMS: &[&str] =
-    &["/photon.flashdns.v1.Zones/ExportZone", "/photon.flashdns.v1.Zones/ImportZoneFile"];
+const STREAMS: &[&str] = &[
+    "/photon.flashdns.v1.Zones/ExportZone",
+    "/photon.flashdns.v1.Zones/ImportZoneFile",
+    "/photon.flashdns.v1.Zones/ImportZoneTransfer",
+];
 
 /// The FlashDNS server.
 #[derive(Debug)]
@@ -68,6 +75,7 @@ impl Service for FlashDns {
             check_folder("metadata.data_dir", folder)?;
         }
         config.metadata.examine().map_err(of_metadata)?;
+        Secrets::read(config.sealing_keys_file.as_deref())?;
         Ok(Vec::new())
     }
 
@@ -75,17 +83,22 @@ impl Service for FlashDns {
         let listeners = listen::bind(&config.dns)?;
         let checkpoints = CheckpointStore::open(&config.data_dir)?;
         let store = FlareDbMetadataStore::default();
-        let (answerer, served) = (Responder::new(config.dns.identity()), ServingStatus::new());
+        let secrets = Secrets::read(config.sealing_keys_file.as_deref())?;
+        let responder = Responder::new(&config.dns, secrets.cookie_secret());
+        let primary = Primary::new(responder.clone(), secrets.clone(), Editor::new(store.clone()));
+        let status = &primary.status;
+        let publisher = Publisher::new(responder, primary.directory.clone(), status.clone(), secrets);
         let every = Duration::from_secs(config.dns.checkpoint_interval_s);
-        let mut feed =
-            Informer::new(store.clone(), answerer.clone(), served.clone(), checkpoints.clone(), every);
-        restore(&mut feed, &checkpoints);
-        serve_dns(listeners, &answerer, &config.dns, &context)?;
-        context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(served.clone())));
-        follow(feed, &served, &config.dns, &context);
-        let api = Api::new(Editor::new(store.clone()), served.clone(), answerer);
+        let mut informer =
+            Informer::new(store.clone(), publisher, status.clone(), checkpoints.clone(), every);
+        restore(&mut informer, &checkpoints);
+        serve_dns(listeners, &primary, &config.dns, &context)?;
+        context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
+        follow(informer, status, &config.dns, &context);
+        let api = Api::new(primary.clone(), Notifier::default());
+        start_reconcilers(&primary, &api, &config.dns, &context);
         let projects = Projects::follow(&config.metadata, &context);
-        attach(config.metadata, store, &api, &context);
+        photon_projects::attach(config.metadata, NAMESPACE, store, &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
     }
@@ -100,14 +113,14 @@ fn restore(feed: &mut Informer, checkpoints: &CheckpointStore) {
     match checkpoints.load() {
         Ok(Some(checkpoint)) => feed.restore(checkpoint),
         Ok(None) => (),
-        Err(error) => tracing::warn!(error = %chain(&error), "checkpoint is not used"),
+        Err(error) => tracing::warn!(error = %chain(&error), "ignoring the checkpoint"),
     }
 }
 
 /// Starts UDP workers and TCP listeners.
 fn serve_dns(
     listeners: Listeners,
-    answerer: &Responder,
+    primary: &Primary,
     config: &DnsConfig,
     context: &Context,
 ) -> Result<(), StartError> {
@@ -115,9 +128,12 @@ fn serve_dns(
     tracing::info!(addresses = ?plan.addresses, workers = plan.workers, "serving DNS");
     let scoreboard = Scoreboard::default();
     let stop = Arc::new(AtomicBool::new(false));
-    let workers = udp::start(&plan, udp, answerer, &stop, || scoreboard.worker("udp"))?;
+    let (deferred, task) =
+        udp::deferred::Queue::new(primary.clone(), plan.payload_max, scoreboard.worker("udp"));
+    context.tasks.spawn("dns udp deferred", task);
+    let workers = udp::start(&plan, udp, &primary.responder, &deferred, &stop, || scoreboard.worker("udp"))?;
     context.tasks.spawn_critical("dns udp", join(workers, stop, context.tasks.shutdown()));
-    let server = tcp::Server::new(answerer.clone(), config.tcp_limits(), scoreboard.worker("tcp"));
+    let server = tcp::Server::new(primary.clone(), config.tcp_limits(), scoreboard.worker("tcp"));
     for listener in tcp {
         let listener = tokio::net::TcpListener::from_std(listener)?;
         context.tasks.spawn_critical("dns tcp", server.clone().run(listener, context.tasks.shutdown()));
@@ -158,27 +174,23 @@ fn follow(feed: Informer, served: &ServingStatus, config: &DnsConfig, context: &
     context.tasks.spawn_critical("readiness", report);
 }
 
-/// Opens the metadata store beside everything else, and then collects in it what belongs to nothing.
-fn attach(config: MetadataConfig, store: FlareDbMetadataStore, api: &Api, context: &Context) {
-    let shutdown = context.tasks.shutdown();
-    let credentials = photon_projects::credentials(context);
-    let (served, wake) = (api.served.clone(), Arc::clone(&api.sweep));
-    context.tasks.spawn_critical("metadata store", async move {
-        let away = |error: &OpenError| {
-            tracing::warn!(error = %chain(error), "metadata store is not open; trying again");
-            served.note_error(chain(error).to_string());
-        };
-        let opening = store.open(&config, NAMESPACE, &credentials, away);
-        let opened = shutdown.run_until_cancelled(opening).await;
-        if let Some(opened) = opened {
-            opened?;
-            sweep::run(store, wake, shutdown).await;
-        }
-        Ok::<(), OpenError>(())
-    });
+/// Starts garbage collection, NOTIFY and key rollover.
+fn start_reconcilers(primary: &Primary, api: &Api, config: &DnsConfig, context: &Context) {
+    let (tasks, Primary { editor, directory, secrets, .. }) = (&context.tasks, primary.clone());
+    tasks.spawn_critical(
+        "sweep",
+        sweep::run(editor.store().clone(), Arc::clone(&api.sweep), tasks.shutdown()),
+    );
+    tasks.spawn_critical(
+        "notify",
+        api.notifier.clone().run(primary.clone(), config.listen.clone(), tasks.shutdown()),
+    );
+    let keys = KeyReconciler { editor, directory, secrets, parental_agents: config.parental_agents.clone() };
+    tasks.spawn_critical("dnssec keys", keys.run(tasks.shutdown()));
 }
 
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
+    let settings = ZoneSettingsServer::new(api.clone());
     let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let zones = ZonesServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
     let record_sets = RecordSetsServer::new(RecordSetsApi(api)).max_decoding_message_size(message_bytes_max);
@@ -188,4 +200,5 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(zones)
         .service(record_sets)
         .service(owned)
+        .service(settings)
 }

@@ -20,6 +20,8 @@ use prometheus_client::{
 };
 use tokio::{sync::watch, time::timeout};
 
+use crate::editor::ZoneName;
+
 /// How the served zones stand to the metadata store.
 #[derive(Debug, Clone)]
 pub(crate) struct ServingStatus(Arc<Inner>);
@@ -33,7 +35,7 @@ struct Inner {
 }
 
 /// What is served of one zone.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ZoneStatus {
     /// Serial that is answered.
     pub(crate) serial: u32,
@@ -43,6 +45,10 @@ pub(crate) struct ZoneStatus {
     pub(crate) problem: Option<String>,
     /// Name servers inside the zone that have no address there.
     pub(crate) lame: Vec<String>,
+    /// Nothing is answered until the signer has finished.
+    pub(crate) awaits_first_signing: bool,
+    /// When the served signatures expire, in Unix seconds.
+    pub(crate) signatures_expire_s: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -78,10 +84,12 @@ impl ServingStatus {
         }))
     }
 
-    /// Waits until `version` is served, at most for `limit`; whether it is.
-    pub(crate) async fn wait_for(&self, version: Version, limit: Duration) -> bool {
-        let mut applied = self.0.applied.subscribe();
-        let reached = applied.wait_for(|applied| applied.0 >= version.0);
+    /// Waits until a zone is served at `version`, or is deleted, at most for `limit`; returns whether it is.
+    pub(crate) async fn wait_for(&self, zone: &ZoneName, version: Version, limit: Duration) -> bool {
+        let (mut applied, key) = (self.0.applied.subscribe(), zone.key());
+        let reached = applied.wait_for(|applied| {
+            applied.0 >= version.0 && self.zone(&key).is_none_or(|zone| zone.version.0 >= version.0)
+        });
         matches!(timeout(limit, reached).await, Ok(Ok(_)))
     }
 
@@ -99,11 +107,14 @@ impl ServingStatus {
                 None => zones.remove(&key),
             };
         }
+        drop(zones);
+        // A signed zone is served some time after its revision was applied.
+        self.0.applied.send_modify(|_| ());
     }
 
-    /// Forgets all zones: a new list follows.
-    pub(crate) fn forget_zones(&self) {
-        lock(&self.0.zones).clear();
+    /// Whether a zone is missing because it has not been signed yet.
+    pub(crate) fn awaits_first_signing(&self) -> bool {
+        lock(&self.0.zones).values().any(|zone| zone.awaits_first_signing)
     }
 
     /// Notes that everything up to `version` is served, and that the store was heard of now.
@@ -187,15 +198,19 @@ impl Collector for ServingStatus {
         };
         gauge("flashdns_zones", "Zones that are served", count(self.zone_count() as u64))?;
         gauge("flashdns_served_revision", "Revision of the store that is served", count(self.applied().0))?;
+        gauge("flashdns_saved_revision", "Revision of the last checkpoint", count(self.saved().0))?;
+        let expiry_s = lock(&self.0.zones).values().filter_map(|zone| zone.signatures_expire_s).min();
         gauge(
-            "flashdns_saved_revision",
-            "Revision that a restart would serve at first",
-            count(self.saved().0),
+            "flashdns_signature_expiry_timestamp_seconds",
+            "When the first served DNSSEC signature expires; 0 without signed zones",
+            count(expiry_s.unwrap_or(0)),
         )?;
         match stale_s {
-            Some(stale_s) => {
-                gauge("flashdns_stale_seconds", "Time since the store was last heard of", stale_s)
-            }
+            Some(stale_s) => gauge(
+                "flashdns_stale_seconds",
+                "Time since the last contact with the metadata store",
+                stale_s,
+            ),
             None => Ok(()),
         }
     }

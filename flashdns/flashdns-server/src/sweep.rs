@@ -40,9 +40,10 @@ pub(crate) async fn run(
     wake: std::sync::Arc<tokio::sync::Notify>,
     shutdown: CancellationToken,
 ) {
+    shutdown.run_until_cancelled(store.opened()).await;
     loop {
         if let Some(Err(error)) = shutdown.run_until_cancelled(pass(&store, clock::unix_ms())).await {
-            tracing::warn!(error = %chain(&error), "sweep stopped early; the next goes on");
+            tracing::warn!(error = %chain(&error), "garbage collection failed; it will be retried");
         }
         let woken = async {
             let _elapsed = tokio::time::timeout(PERIOD, wake.notified()).await;
@@ -78,7 +79,7 @@ async fn collect(store: &FlareDbMetadataStore, note: &Record, now_ms: i64) -> Re
         Ok(trash) => trash,
         // The others are collected all the same.
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "note of the sweeper is passed over");
+            tracing::warn!(error = %chain(&error), "skipping an unreadable garbage collection record");
             return Ok(());
         }
     };
@@ -89,7 +90,7 @@ async fn collect(store: &FlareDbMetadataStore, note: &Record, now_ms: i64) -> Re
     for prefix in &trash.prefixes {
         delete_all(store, prefix).await?;
     }
-    tracing::info!(prefixes = ?trash.prefixes, "collected rows that belong to nothing");
+    tracing::info!(prefixes = ?trash.prefixes, "deleted orphaned records");
     let compares = vec![plan::compare(note.key.clone(), version)];
     let done = store.commit(commit_of(compares, vec![Write::Delete { key: note.key.clone() }])).await;
     unless_conflict(done).map(|_version| ())

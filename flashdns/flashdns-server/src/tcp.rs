@@ -5,9 +5,12 @@
 //! connections are taken, idle ones are closed sooner. Memory of a connection is bounded by one query and two
 //! replies of the protocol's largest size, and only what is used of it is touched.
 
-use std::{io, sync::Arc, time::Duration};
+mod clients;
+
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, BytesMut};
+use flashdns_core::{Outcome, Transport};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -17,9 +20,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use self::clients::Clients;
 use crate::{
     counters::{Counters, Tally},
-    responder::Responder,
+    primary::Primary,
 };
 
 /// Length prefix of a message (RFC 1035 §4.2.2).
@@ -39,6 +43,8 @@ const HURRIED_IDLE: Duration = Duration::from_secs(1);
 pub(crate) struct Limits {
     /// Connections at a time; more wait in the kernel's backlog.
     pub(crate) connections_max: usize,
+    /// Connections from one client; more are closed at once.
+    pub(crate) per_client_max: usize,
     /// How long a connection may be without a query, and its client without reading.
     pub(crate) idle: Duration,
     /// How long a message may take from its first byte to its last.
@@ -48,7 +54,8 @@ pub(crate) struct Limits {
 /// What every connection needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
-    pub(crate) answerer: Responder,
+    primary: Primary,
+    clients: Clients,
     pub(crate) limits: Limits,
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
@@ -56,9 +63,9 @@ pub(crate) struct Server {
 
 impl Server {
     /// A server whose listeners share `limits`.
-    pub(crate) fn new(answerer: Responder, limits: Limits, counters: Arc<Counters>) -> Server {
+    pub(crate) fn new(primary: Primary, limits: Limits, counters: Arc<Counters>) -> Server {
         let slots = Arc::new(Semaphore::new(limits.connections_max));
-        Server { answerer, limits, slots, counters }
+        Server { primary, clients: Clients::default(), limits, slots, counters }
     }
 
     /// Accepts until `shutdown`, then waits for the connections to finish the message that they are in.
@@ -89,9 +96,13 @@ impl Server {
     }
 
     async fn connection(self, stream: TcpStream, slot: OwnedSemaphorePermit, shutdown: CancellationToken) {
+        let Ok(client) = stream.peer_addr().map(|address| address.ip()) else { return };
+        let limit =
+            if self.primary.responder.is_exempt(client) { usize::MAX } else { self.limits.per_client_max };
+        let Some(_admitted) = self.clients.admit(client, limit) else { return };
         // Replies are written whole; waiting for more to send with them only delays the client.
         let ended = match stream.set_nodelay(true) {
-            Ok(()) => Connection::new(stream, &self).run(&shutdown).await,
+            Ok(()) => Connection::new(stream, client, &self).run(&shutdown).await,
             Err(error) => Err(error),
         };
         if let Err(error) = ended {
@@ -109,6 +120,7 @@ impl Server {
 /// One connection's buffers.
 struct Connection<'a> {
     stream: TcpStream,
+    client: IpAddr,
     server: &'a Server,
     input: BytesMut,
     output: Box<[u8]>,
@@ -123,9 +135,9 @@ enum Next {
 }
 
 impl<'a> Connection<'a> {
-    fn new(stream: TcpStream, server: &'a Server) -> Connection<'a> {
+    fn new(stream: TcpStream, client: IpAddr, server: &'a Server) -> Connection<'a> {
         let output = vec![0; 2 * FRAME_BYTES_MAX].into_boxed_slice();
-        Connection { stream, server, input: BytesMut::new(), output, used: 0 }
+        Connection { stream, client, server, input: BytesMut::new(), output, used: 0 }
     }
 
     async fn run(mut self, shutdown: &CancellationToken) -> io::Result<()> {
@@ -164,7 +176,7 @@ impl<'a> Connection<'a> {
         while next == Next::Read
             && let Some(length) = frame(&self.input)
         {
-            next = self.answer_one(length);
+            next = self.answer_one(length).await?;
             if self.output.len() - self.used < FRAME_BYTES_MAX {
                 self.flush().await?;
             }
@@ -174,20 +186,34 @@ impl<'a> Connection<'a> {
     }
 
     /// What gets no reply is no query, and whoever sends it here is no resolver: the connection ends.
-    fn answer_one(&mut self, length: usize) -> Next {
+    async fn answer_one(&mut self, length: usize) -> io::Result<Next> {
         let mut tally = Tally::default();
         let query = &self.input[PREFIX_BYTES..PREFIX_BYTES + length];
-        let (prefix, reply) = self.output[self.used..].split_at_mut(PREFIX_BYTES);
-        let written = self.server.answerer.snapshot().tcp(query, reply, &mut tally);
-        let framed = written.and_then(|bytes| Some((bytes, u16::try_from(bytes).ok()?)));
-        if let Some((bytes, length)) = framed {
-            prefix.copy_from_slice(&length.to_be_bytes());
-            self.used += PREFIX_BYTES + bytes;
+        let reply = &mut self.output[self.used + PREFIX_BYTES..self.used + FRAME_BYTES_MAX];
+        let outcome = self.server.primary.responder.answer(query, self.client, Transport::Tcp, reply);
+        if outcome == Outcome::Deferred {
+            let responses = self.server.primary.respond(query, self.client, Transport::Tcp).await;
+            for response in responses {
+                tally.reply(&response);
+                self.push_frame(response.len())?.copy_from_slice(&response);
+                self.flush().await?;
+            }
+        } else if let Some(bytes) = tally.outcome(outcome, reply) {
+            self.push_frame(bytes)?;
         }
         self.input.advance(PREFIX_BYTES + length);
-        tally.received(1, usize::from(framed.is_none()), 0);
+        tally.received(1, usize::from(outcome == Outcome::Ignored), 0);
         self.server.counters.add(&tally);
-        if framed.is_some() { Next::Read } else { Next::Close }
+        Ok(if outcome == Outcome::Ignored { Next::Close } else { Next::Read })
+    }
+
+    /// Writes a length prefix to the output, and returns the message that follows it.
+    fn push_frame(&mut self, bytes: usize) -> io::Result<&mut [u8]> {
+        let length = u16::try_from(bytes).map_err(io::Error::other)?;
+        let (prefix, message) = self.output[self.used..].split_at_mut(PREFIX_BYTES);
+        prefix.copy_from_slice(&length.to_be_bytes());
+        self.used += PREFIX_BYTES + bytes;
+        Ok(&mut message[..bytes])
     }
 
     async fn flush(&mut self) -> io::Result<()> {

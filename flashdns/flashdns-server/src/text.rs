@@ -44,13 +44,13 @@ pub(crate) enum TextError {
     #[error(transparent)]
     Zone(#[from] ZoneError),
     /// A zone cannot be called so.
-    #[error("{found} cannot be the name of a zone; accepted are names below the root, without wildcards")]
+    #[error("{found} is not a valid zone name; the root and wildcards are not allowed")]
     NoZone {
         /// The name.
         found: Name,
     },
     /// A number of the start of authority.
-    #[error("{field}: found {found}, accepted is 0 to {TTL_MAX} seconds")]
+    #[error("{field}: found {found}, expected 0 to {TTL_MAX} seconds")]
     Seconds {
         /// Which.
         field: &'static str,
@@ -112,7 +112,7 @@ pub(crate) fn record_set(
 }
 
 /// Holds one set against the rules and the data plane.
-fn servable(zone: &Name, set: &RrSet) -> Result<(), TextError> {
+pub(crate) fn servable(zone: &Name, set: &RrSet) -> Result<(), TextError> {
     validate::record_set(zone, set)?;
     let soa = (set.rtype != rtype::SOA).then(|| placeholder(zone));
     Zone::compile(zone.clone(), soa.into_iter().chain([set.clone()]))?;
@@ -126,7 +126,7 @@ fn placeholder(zone: &Name) -> RrSet {
     RrSet { owner: zone.clone(), rtype: rtype::SOA, ttl: 0, data: vec![data.into()] }
 }
 
-fn stored(set: &RrSet) -> RecordSetRecord {
+pub(crate) fn stored(set: &RrSet) -> RecordSetRecord {
     RecordSetRecord {
         name: set.owner.to_string(),
         rtype: present::type_name(set.rtype),
@@ -221,7 +221,7 @@ pub(crate) fn notes(zone: &Name, notes: Vec<Note>) -> impl Iterator<Item = Strin
 }
 
 /// What a start of authority says, and its serial.
-fn soa_of(set: &RrSet) -> Option<(SoaRecord, u32)> {
+pub(crate) fn soa_of(set: &RrSet) -> Option<(SoaRecord, u32)> {
     let data = set.data.first()?;
     let (names, numbers) = data.split_last_chunk::<20>()?;
     let (primary, mailbox) = (1..names.len()).find_map(|at| {

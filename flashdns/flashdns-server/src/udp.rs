@@ -5,6 +5,7 @@
 //! what they had received. They know nothing of zones: [`Responder`] does.
 
 mod batch;
+pub(crate) mod deferred;
 mod socket;
 
 use std::{
@@ -19,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use flashdns_core::Lookahead;
+use flashdns_core::{Lookahead, Outcome, Transport};
 use nix::{
     sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     unistd::Pid,
@@ -58,7 +59,8 @@ pub(crate) struct Workers {
 
 /// One thread's whole world.
 struct Worker {
-    bound: Bound,
+    bound: Arc<Bound>,
+    deferred: deferred::Queue,
     answerer: Responder,
     counters: Arc<Counters>,
     stop: Arc<AtomicBool>,
@@ -93,6 +95,7 @@ pub(crate) fn start(
     plan: &Plan,
     sockets: Sockets,
     answerer: &Responder,
+    deferred: &deferred::Queue,
     stop: &Arc<AtomicBool>,
     mut counters: impl FnMut() -> Arc<Counters>,
 ) -> io::Result<Workers> {
@@ -101,7 +104,8 @@ pub(crate) fn start(
     for (index, bound) in sockets.0.into_iter().enumerate() {
         let core = (!cores.is_empty()).then(|| cores[index % plan.workers.max(1) % cores.len()]);
         let worker = Worker {
-            bound,
+            bound: Arc::new(bound),
+            deferred: deferred.clone(),
             answerer: answerer.clone(),
             counters: counters(),
             stop: Arc::clone(stop),
@@ -164,12 +168,17 @@ impl Worker {
     fn answer(&self, batch: &mut Batch, ahead: &mut Lookahead, received: usize) {
         let mut tally = Tally::default();
         let snapshot = self.answerer.snapshot();
-        let read = snapshot.read(ahead, batch.queries(received));
-        let dropped = batch.answer(received, |index, query, reply| {
-            read.udp(index, query, self.payload_max, reply, &mut tally)
+        ahead.read(&snapshot.catalog, batch.queries(received));
+        let mut queued = 0;
+        let unanswered = batch.answer(received, |source, query, reply| {
+            let client = snapshot.client(source.address.ip(), Transport::Udp { limit: self.payload_max });
+            let outcome = ahead.answer_client(&snapshot.catalog, source.index, query, &client, reply);
+            queued +=
+                usize::from(outcome == Outcome::Deferred && self.deferred.push(&self.bound, source, query));
+            tally.outcome(outcome, reply)
         });
         let sent = batch.send(self.bound.socket.as_fd());
-        tally.received(received, dropped, sent.failed);
+        tally.received(received, unanswered - queued, sent.failed);
         self.counters.add(&tally);
     }
 
@@ -190,7 +199,7 @@ impl Worker {
         let mut set = CpuSet::new();
         let pinned = set.set(core).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
         if let Err(error) = pinned {
-            tracing::warn!(core, %error, "UDP worker is not pinned; it runs wherever the kernel puts it");
+            tracing::warn!(core, %error, "could not pin the UDP worker");
         }
     }
 }

@@ -86,7 +86,8 @@ fn target(step: &Step<'_, '_, '_>, at: usize) -> Option<Labels> {
 /// The node that has the addresses: that of the name, or the wildcard that stands for it.
 fn node<'a>(step: &Step<'a, '_, '_>, target: &Labels) -> Option<Node<'a>> {
     let zone = step.zone;
-    zone.find(target, target.depth()).or_else(|| zone.wildcard_for(target))
+    // A signed wildcard would need a proof in the authority section, which is already written.
+    zone.find(target, target.depth()).or_else(|| zone.wildcard_for(target).filter(|_| !step.is_signed()))
 }
 
 /// Whether no delegation and no DNAME is above or at the name.
@@ -102,6 +103,16 @@ fn put(step: &mut Step<'_, '_, '_>, target: &Labels, node: Node<'_>) -> Result<(
     for rtype in [rtype::A, rtype::AAAA] {
         if let Some(set) = node.set(rtype) {
             step.reply.put(Section::Additional, target, target.depth(), set)?;
+            if step.is_signed() {
+                for rrsig in node.signatures(rtype) {
+                    step.reply.put_record(
+                        Section::Additional,
+                        (&[], target, target.depth()),
+                        rrsig,
+                        set.ttl(),
+                    )?;
+                }
+            }
         }
     }
     Ok(())

@@ -8,7 +8,7 @@
 
 use std::{fmt, hint::black_box};
 
-use super::{Fault, Header, Query, Transport, reply, resolve::zone_of};
+use super::{Client, Fault, Header, Outcome, Query, Transport, reply, resolve::zone_of};
 use crate::Catalog;
 
 /// Room for the queries of a batch, to be used again for the next.
@@ -61,7 +61,23 @@ impl Lookahead {
     ) -> Option<usize> {
         let slot = self.slots.get(index)?;
         let (header, read) = slot.read?;
-        reply(catalog, query, header, (&slot.asked, read), transport, out)
+        reply(catalog, query, (header, &slot.asked, read), transport, None, out)?.length()
+    }
+
+    /// The same for [`answer_client`](super::answer_client).
+    pub fn answer_client(
+        &self,
+        catalog: &Catalog,
+        index: usize,
+        query: &[u8],
+        client: &Client<'_>,
+        out: &mut [u8],
+    ) -> Outcome {
+        let Some(Slot { asked, read: Some((header, read)) }) = self.slots.get(index) else {
+            return Outcome::Ignored;
+        };
+        reply(catalog, query, (*header, asked, *read), client.transport, Some(client), out)
+            .unwrap_or(Outcome::Ignored)
     }
 }
 

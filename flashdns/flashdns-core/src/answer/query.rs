@@ -12,13 +12,16 @@ pub(crate) const OPT_BYTES: usize = 11;
 /// The option that asks for the server's name (RFC 5001).
 pub(crate) const NSID: [u8; 2] = [0, 3];
 
+/// The cookie option (RFC 7873).
+pub(crate) const COOKIE: [u8; 2] = [0, 10];
+
 /// The first four octets of a query and its counts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Header {
     pub(crate) id: [u8; 2],
     pub(crate) opcode: u8,
     pub(crate) recursion_desired: bool,
-    questions: u16,
+    pub(crate) questions: u16,
     skipped: u16,
     additional: u16,
 }
@@ -31,6 +34,8 @@ pub(crate) struct Edns {
     pub(crate) dnssec: bool,
     /// Whether the client asks for the server's name.
     pub(crate) nsid: bool,
+    /// Where the data of the first cookie option begins and ends in the message.
+    pub(crate) cookie: Option<(usize, usize)>,
 }
 
 /// A query, once it was read without a [`Fault`].
@@ -42,6 +47,7 @@ pub(crate) struct Query {
     /// Where the question ends in the message.
     pub(crate) question_end: usize,
     pub(crate) edns: Option<Edns>,
+    pub(crate) has_tsig: bool,
 }
 
 /// Why a message is no query that we answer.
@@ -79,8 +85,8 @@ impl Query {
         let question_end = has_question.then_some(self.question_end);
         // Without a question the records begin right after the header.
         let records = question_end.or_else(|| (header.questions == 0).then_some(HEADER));
-        self.edns = None;
-        let read = records.ok_or(Broken).and_then(|at| find_edns(message, at, header, &mut self.edns));
+        (self.edns, self.has_tsig) = (None, false);
+        let read = records.ok_or(Broken).and_then(|at| find_edns(message, at, header, self));
         let fault = |rcode, edns| Err(Fault { rcode, question_end, edns });
         if header.opcode != 0 {
             return fault(Rcode::NOT_IMPLEMENTED, self.edns);
@@ -111,7 +117,8 @@ impl Query {
 struct Broken;
 
 /// Walks the records from `at`; finds the OPT record, of which there may be one.
-fn find_edns(message: &[u8], at: usize, header: Header, edns: &mut Option<Edns>) -> Result<(), Broken> {
+fn find_edns(message: &[u8], at: usize, header: Header, query: &mut Query) -> Result<(), Broken> {
+    let Query { edns, has_tsig, .. } = query;
     let mut at = at;
     // Every record takes octets of the message, which therefore bounds this, not the counts.
     for _ in 0..header.skipped {
@@ -122,6 +129,7 @@ fn find_edns(message: &[u8], at: usize, header: Header, edns: &mut Option<Edns>)
         if record.rtype == rtype::OPT && (edns.is_some() || record.edns(message, edns).is_err()) {
             return Err(Broken);
         }
+        *has_tsig |= record.rtype == rtype::TSIG;
         at = record.end;
     }
     Ok(())
@@ -156,12 +164,16 @@ impl Record {
         if !self.rooted {
             return Err(Broken);
         }
-        let edns = Edns { payload: self.class, version, dnssec: flags & 0x80 != 0, nsid: false };
+        let edns =
+            Edns { payload: self.class, version, dnssec: flags & 0x80 != 0, nsid: false, cookie: None };
         let mut options = message.get(self.data..self.end).ok_or(Broken)?;
         let edns = to.insert(edns);
         while let Some((&[c0, c1, l0, l1], rest)) = options.split_first_chunk::<4>() {
             options = rest.get(usize::from(u16::from_be_bytes([l0, l1]))..).ok_or(Broken)?;
             edns.nsid |= [c0, c1] == NSID;
+            if [c0, c1] == COOKIE && edns.cookie.is_none() {
+                edns.cookie = Some((self.end - rest.len(), self.end - options.len()));
+            }
         }
         if options.is_empty() { Ok(()) } else { Err(Broken) }
     }

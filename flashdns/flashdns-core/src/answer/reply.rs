@@ -2,7 +2,7 @@
 
 use super::{
     OUR_UDP_BYTES, Rcode, Transport,
-    query::{Edns, HEADER, Header, NSID, OPT_BYTES, Query},
+    query::{COOKIE, Edns, HEADER, Header, NSID, OPT_BYTES, Query},
 };
 use crate::{
     labels::{Labels, POINTER_END},
@@ -37,6 +37,9 @@ pub(crate) struct Reply<'a> {
     edns: Option<Edns>,
     /// The server's name, where the client asks for it in EDNS.
     nsid: &'a [u8],
+    cookie: &'a [u8],
+    /// A name's hash and a type. Responses with the same pair share a rate limit.
+    pub(crate) flow: (u32, u16),
     rcode: Rcode,
     authoritative: bool,
     truncated: bool,
@@ -49,9 +52,10 @@ impl<'a> Reply<'a> {
         query: &Query,
         transport: Transport,
         identity: &'a [u8],
+        cookie: &'a [u8],
         out: &'a mut [u8],
     ) -> Option<Reply<'a>> {
-        let mut reply = Reply::bare(message, Some(query.question_end), query.edns, out)?;
+        let mut reply = Reply::bare(message, Some(query.question_end), query.edns, cookie, out)?;
         if query.edns.is_some_and(|edns| edns.nsid) {
             reply.nsid = identity;
         }
@@ -64,6 +68,7 @@ impl<'a> Reply<'a> {
         message: &[u8],
         question_end: Option<usize>,
         edns: Option<Edns>,
+        cookie: &'a [u8],
         out: &'a mut [u8],
     ) -> Option<Reply<'a>> {
         let length = question_end.unwrap_or(HEADER);
@@ -76,6 +81,8 @@ impl<'a> Reply<'a> {
             counts: [0; 3],
             edns,
             nsid: &[],
+            cookie,
+            flow: (0, 0),
             rcode: Rcode::NO_ERROR,
             authoritative: false,
             truncated: false,
@@ -84,8 +91,20 @@ impl<'a> Reply<'a> {
 
     /// Octets of the reply's OPT record.
     fn opt_bytes(&self) -> usize {
-        let option = if self.nsid.is_empty() { 0 } else { OPTION_HEAD + self.nsid.len() };
-        if self.edns.is_some() { OPT_BYTES + option } else { 0 }
+        let option = |data: &[u8]| if data.is_empty() { 0 } else { OPTION_HEAD + data.len() };
+        if self.edns.is_some() { OPT_BYTES + option(self.nsid) + option(self.cookie) } else { 0 }
+    }
+
+    /// Whether the client set the DO bit.
+    pub(crate) fn dnssec_ok(&self) -> bool {
+        self.edns.is_some_and(|edns| edns.dnssec)
+    }
+
+    /// Drops all records and tells the client to retry with the cookie, or else over TCP.
+    pub(crate) fn slip(self, query: &Query) -> Self {
+        let truncated = self.cookie.is_empty();
+        let rcode = if truncated { Rcode::NO_ERROR } else { Rcode::BAD_COOKIE };
+        Reply { length: query.question_end, counts: [0; 3], nsid: &[], rcode, truncated, ..self }
     }
 
     pub(crate) fn set_authoritative(&mut self) {
@@ -163,6 +182,28 @@ impl<'a> Reply<'a> {
         Ok(start)
     }
 
+    /// Appends one compiled record without compressed data. Its owner is `labels` below the ancestor of `name` at `depth`.
+    pub(crate) fn put_record(
+        &mut self,
+        section: Section,
+        (labels, name, depth): (&[u8], &Labels, usize),
+        record: &[u8],
+        ttl: u32,
+    ) -> Result<(), Full> {
+        let place = name.place(depth);
+        let pointer = (0xc000 | place).to_be_bytes();
+        let suffix = if usize::from(place) < POINTER_END { &pointer } else { name.suffix(depth) };
+        let record = record.get(TO_QUESTION.len()..).ok_or(Full)?;
+        let owner_bytes = labels.len() + suffix.len();
+        let (owner, rest) = self.room(owner_bytes + record.len())?.split_at_mut(owner_bytes);
+        owner[..labels.len()].copy_from_slice(labels);
+        owner[labels.len()..].copy_from_slice(suffix);
+        rest.copy_from_slice(record);
+        rest.get_mut(4..8).ok_or(Full)?.copy_from_slice(&ttl.to_be_bytes());
+        self.count(section, 1);
+        Ok(())
+    }
+
     /// Appends the alias that a DNAME makes of `name` (RFC 6672 §3.1); returns where its target is.
     ///
     /// `dname` is where the DNAME's target is in the reply; `depth` is its owner's.
@@ -235,12 +276,17 @@ impl<'a> Reply<'a> {
             let end = self.length + self.opt_bytes();
             let [l0, l1] = u16::try_from(self.opt_bytes() - OPT_BYTES).unwrap_or(0).to_be_bytes();
             let opt = [0, 0, 41, p0, p1, extended, 0, flags, 0, l0, l1];
-            let (to, option) = self.out.get_mut(self.length..end)?.split_at_mut(OPT_BYTES);
+            let (to, mut options) = self.out.get_mut(self.length..end)?.split_at_mut(OPT_BYTES);
             to.copy_from_slice(&opt);
-            if let Some((head, name)) = option.split_first_chunk_mut::<OPTION_HEAD>() {
-                let [n0, n1] = u16::try_from(name.len()).unwrap_or(0).to_be_bytes();
-                *head = [NSID[0], NSID[1], n0, n1];
-                name.copy_from_slice(self.nsid);
+            for (code, data) in [(NSID, self.nsid), (COOKIE, self.cookie)] {
+                if data.is_empty() {
+                    continue;
+                }
+                let (option, rest) = options.split_at_mut_checked(OPTION_HEAD + data.len())?;
+                write(option, 0, code);
+                write(option, 2, u16::try_from(data.len()).ok()?.to_be_bytes());
+                option[OPTION_HEAD..].copy_from_slice(data);
+                options = rest;
             }
             self.length = end;
             self.count(Section::Additional, 1);

@@ -6,6 +6,7 @@
 
 use super::{
     Rcode, additional,
+    proofs::Proofs,
     query::Query,
     reply::{Full, Reply, Section},
 };
@@ -14,11 +15,17 @@ use crate::{
     labels::Labels,
     name::NAME_BYTES_MAX,
     rtype,
-    zone::{blob::RECORD_HEAD, node::Node},
+    zone::{
+        blob::{Blob, RECORD_HEAD},
+        node::Node,
+    },
 };
 
 /// Links of a chain of aliases that are followed.
 pub(crate) const CHAIN_MAX: usize = 16;
+
+/// A chain also ends at this size, so that compression pointers reach all of the next link. Only signed chains get so long.
+const CHAIN_BYTES_MAX: usize = 11 << 10;
 
 /// What comes after a step.
 pub(crate) enum Next {
@@ -43,18 +50,22 @@ pub(crate) fn resolve(catalog: &Catalog, query: &Query, reply: &mut Reply<'_>) {
     let Some(zone) = zone_of(catalog, &query.name, query.rtype) else { return reply.fail(Rcode::REFUSED) };
     reply.set_authoritative();
     let (rtype, mut trail) = (query.rtype, Trail::default());
-    let mut step = Step { zone, name: &query.name, rtype, first: true, reply, trail: &mut trail };
-    let mut next = step.run();
+    let proofs = &mut Proofs::new(catalog, rtype);
+    let mut next =
+        Step { zone, name: &query.name, rtype, first: true, reply, trail: &mut trail, proofs }.run();
     trail.note(&query.name);
     while let Ok(Next::Follow(at)) = next {
-        let Some(name) = Labels::of(reply.written(), at) else { return };
-        if trail.has(&name, reply.written()) || trail.note(&name) {
-            return;
+        if reply.written().len() > CHAIN_BYTES_MAX {
+            break;
         }
-        let Some(zone) = zone_of(catalog, &name, rtype) else { return };
-        next = Step { zone, name: &name, rtype, first: false, reply, trail: &mut trail }.run();
+        let Some(name) = Labels::of(reply.written(), at) else { break };
+        if trail.has(&name, reply.written()) || trail.note(&name) {
+            break;
+        }
+        let Some(zone) = zone_of(catalog, &name, rtype) else { break };
+        next = Step { zone, name: &name, rtype, first: false, reply, trail: &mut trail, proofs }.run();
     }
-    if next.is_err() {
+    if next.is_err() || proofs.put_expansions(reply).is_err() {
         reply.truncate();
     }
 }
@@ -107,9 +118,40 @@ pub(crate) struct Step<'a, 'b, 'o> {
     pub(crate) first: bool,
     pub(crate) reply: &'b mut Reply<'o>,
     trail: &'b mut Trail,
+    proofs: &'b mut Proofs<'a>,
 }
 
 impl<'a> Step<'a, '_, '_> {
+    /// Whether the reply gets signatures and proofs from this zone.
+    pub(crate) fn is_signed(&self) -> bool {
+        self.zone.is_signed() && self.reply.dnssec_ok()
+    }
+
+    /// Appends a set of `node` with its signatures, and returns where it begins.
+    fn put(
+        &mut self,
+        section: Section,
+        depth: usize,
+        node: Node<'_>,
+        rtype: u16,
+        set: Blob<'_>,
+    ) -> Result<usize, Full> {
+        let start = self.reply.put(section, self.name, depth, set)?;
+        if self.is_signed() {
+            for rrsig in node.signatures(rtype) {
+                self.reply.put_record(section, (&[], self.name, depth), rrsig, set.ttl())?;
+            }
+        }
+        Ok(start)
+    }
+
+    /// Charges the reply to an existing name and type, so that random labels or types do not evade the rate limit.
+    fn charge(&mut self, depth: usize, rtype: u16) {
+        if self.first {
+            self.reply.flow = (self.name.hash_at(depth), rtype);
+        }
+    }
+
     fn run(&mut self) -> Result<Next, Full> {
         let depth = self.name.depth();
         for above in self.zone.depth()..depth {
@@ -117,6 +159,7 @@ impl<'a> Step<'a, '_, '_> {
                 continue;
             }
             let Some(node) = self.zone.find(self.name, above) else { break };
+            self.charge(above, rtype::NS);
             if node.is_cut() {
                 return self.refer(node, above);
             }
@@ -124,6 +167,7 @@ impl<'a> Step<'a, '_, '_> {
                 return self.redirect(node, above);
             }
         }
+        self.charge(depth, 0);
         match self.zone.find(self.name, depth) {
             Some(node) if node.is_cut() && self.rtype != rtype::DS => self.refer(node, depth),
             Some(node) => self.serve(node, depth),
@@ -133,9 +177,18 @@ impl<'a> Step<'a, '_, '_> {
 
     /// The name does not exist: a wildcard may stand for it (RFC 4592 §3.3).
     fn expand(&mut self) -> Result<Next, Full> {
-        match self.zone.wildcard_for(self.name) {
+        let wildcard = self.zone.wildcard_for(self.name);
+        let source =
+            if wildcard.is_some() { self.zone.closest_encloser(self.name) } else { self.zone.depth() };
+        self.charge(source, rtype::ANY);
+        match wildcard {
             Some(wildcard) if wildcard.is_cut() => self.refer(wildcard, self.name.depth()),
-            Some(wildcard) => self.serve(wildcard, self.name.depth()),
+            Some(wildcard) => {
+                if self.is_signed() {
+                    self.proofs.note_expansion(self.name);
+                }
+                self.serve(wildcard, self.name.depth())
+            }
             None => {
                 self.reply.fail(Rcode::NAME_ERROR);
                 self.deny()
@@ -149,14 +202,18 @@ impl<'a> Step<'a, '_, '_> {
             return self.serve_any(node, depth);
         }
         if let Some(set) = node.set(self.rtype) {
-            let start = self.reply.put(Section::Answer, self.name, depth, set)?;
+            if self.first {
+                self.reply.flow.1 = self.rtype;
+            }
+            let start = self.put(Section::Answer, depth, node, self.rtype, set)?;
+            self.proofs.put_expansions(self.reply)?;
             additional::for_answer(self, self.rtype, set, start);
             return Ok(Next::Done);
         }
         if node.is_alias()
             && let Some(alias) = node.set(rtype::CNAME)
         {
-            let start = self.reply.put(Section::Answer, self.name, depth, alias)?;
+            let start = self.put(Section::Answer, depth, node, rtype::CNAME, alias)?;
             return Ok(Next::Follow(start + RECORD_HEAD));
         }
         self.deny()
@@ -164,9 +221,10 @@ impl<'a> Step<'a, '_, '_> {
 
     /// One record set stands for all (RFC 8482 §4.1).
     fn serve_any(&mut self, node: Node<'a>, depth: usize) -> Result<Next, Full> {
-        match node.all_sets().next() {
-            Some((_, set)) => {
-                self.reply.put(Section::Answer, self.name, depth, set)?;
+        let is_generated = |rtype| self.zone.is_signed() && matches!(rtype, rtype::RRSIG | rtype::NSEC);
+        match node.all_sets().find(|(rtype, _)| !is_generated(*rtype)) {
+            Some((rtype, set)) => {
+                self.put(Section::Answer, depth, node, rtype, set)?;
                 Ok(Next::Done)
             }
             None => self.deny(),
@@ -177,7 +235,10 @@ impl<'a> Step<'a, '_, '_> {
     fn deny(&mut self) -> Result<Next, Full> {
         match self.zone.negative() {
             Some(soa) => {
-                self.reply.put(Section::Authority, self.name, self.zone.depth(), soa)?;
+                self.put(Section::Authority, self.zone.depth(), self.zone.apex(), rtype::SOA, soa)?;
+                if self.is_signed() {
+                    self.proofs.put_denial(self.zone, self.name, self.reply)?;
+                }
             }
             None => self.reply.fail(Rcode::SERVER_FAILURE),
         }
@@ -189,7 +250,7 @@ impl<'a> Step<'a, '_, '_> {
         let Some(set) = node.set(rtype::DNAME) else { return self.deny() };
         let start = match self.trail.redirection(self.name, depth, self.reply.written()) {
             Some(start) => start,
-            None => self.reply.put(Section::Answer, self.name, depth, set)?,
+            None => self.put(Section::Answer, depth, node, rtype::DNAME, set)?,
         };
         self.trail.note_redirection(start);
         let target = start + RECORD_HEAD;
@@ -210,6 +271,14 @@ impl<'a> Step<'a, '_, '_> {
             self.reply.set_referral();
         }
         let start = self.reply.put(Section::Authority, self.name, depth, set)?;
+        if self.is_signed() {
+            // The DS, or the proof that there is none (RFC 4035 §3.1.4).
+            match node.set(rtype::DS) {
+                Some(ds) => drop(self.put(Section::Authority, depth, node, rtype::DS, ds)?),
+                None => self.proofs.put_nsec(self.zone, self.name, Some(node), self.reply)?,
+            }
+        }
+        self.proofs.put_expansions(self.reply)?;
         additional::for_referral(self, depth, set, start)?;
         Ok(Next::Done)
     }

@@ -24,7 +24,7 @@ const GENERIC: &str = "\\#";
 
 /// Why a text is not the data of its type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{rtype} data {text:?}: {reason}; accepted is {accepted}")]
+#[error("{rtype} data {text:?}: {reason}; expected {accepted}")]
 pub struct DataError {
     /// The type's name.
     pub rtype: String,
@@ -43,12 +43,12 @@ pub(super) const fn accepted(rtype: u16) -> &'static str {
         rtype::AAAA => "an IPv6 address, as in 2001:db8::1",
         rtype::NS | rtype::CNAME | rtype::PTR | rtype::DNAME => "a name, as in host.example.org.",
         rtype::MX => "preference and host, as in 10 mail.example.org.",
-        rtype::TXT => "text as it is, or strings in quotes, as in \"v=spf1 -all\"",
+        rtype::TXT => "plain text or quoted strings, as in \"v=spf1 -all\"",
         rtype::SRV => "priority, weight, port and host, as in 0 5 443 web.example.org.",
         rtype::CAA => "flags, tag and value, as in 0 issue \"ca.example.net\"",
         rtype::DS => "key tag, algorithm, digest type and digest in hex, as in 12345 13 2 49fd46e6...",
         // LOC.
-        29 => "where it is, as in 52 22 23.000 N 4 53 32.000 E -2.00m",
+        29 => "coordinates, as in 52 22 23.000 N 4 53 32.000 E -2.00m",
         rtype::SOA => "server, mailbox, serial, and refresh, retry, expire and minimum in seconds",
         _ => "the type's presentation form, or \\# LENGTH HEX (RFC 3597)",
     }
@@ -149,19 +149,18 @@ pub(super) fn read(rtype: u16, words: &[Token<'_>], naming: Naming<'_>) -> Resul
     let fields = types::fields(rtype);
     let mut data = Vec::with_capacity(32);
     match words {
-        [] if !matches!(naming, Naming::Stored) => return Err("nothing is there".into()),
+        [] if !matches!(naming, Naming::Stored) => return Err("the data is empty".into()),
         [first, rest @ ..] if first.is(GENERIC) => {
-            data = generic_octets(rest)
-                .ok_or("accepted is \\# LENGTH HEX, with as many octets as LENGTH says")?;
+            data = generic_octets(rest).ok_or("expected \\# LENGTH HEX, with LENGTH octets")?;
         }
-        _ if fields.is_empty() => return Err("this type has only the form for unknown types".into()),
+        _ if fields.is_empty() => return Err("this type supports only the generic form (RFC 3597)".into()),
         _ => {
             let mut words = Words::new(words, naming);
             for field in fields {
                 field.read(&mut words, &mut data)?;
             }
             if let Some(left) = words.peek() {
-                return Err(format!("{:?} is more than there should be", left.shown()).into());
+                return Err(format!("unexpected trailing field {:?}", left.shown()).into());
             }
         }
     }
@@ -177,7 +176,7 @@ fn generic_octets(words: &[Token<'_>]) -> Option<Vec<u8>> {
 
 /// Whether `data` is data of its type: uncompressed, complete, nothing behind it.
 pub(super) fn check(rtype: u16, data: &[u8]) -> Result<(), &'static str> {
-    const WRONG: &str = "not the data of this type";
+    const WRONG: &str = "invalid data for this type";
     if data.len() > usize::from(u16::MAX) {
         return Err("more than 65,535 octets");
     }

@@ -18,7 +18,7 @@ pub(super) fn text_of(file: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?.into(),
         [0, 0, 0, 1..=3, 0, 0, 0, _, ..] => {
             return Err(
-                "is a zone in BIND's raw form; make text of it: named-compilezone -f raw -F text -o NEW ZONE FILE",
+                "is in BIND's raw format; convert it: named-compilezone -f raw -F text -o NEW ZONE FILE",
             );
         }
         [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => return Err("is compressed; unpack it first"),
@@ -30,7 +30,7 @@ pub(super) fn text_of(file: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
         }
     };
     if text.contains(&0) {
-        return Err("holds octets of value 0, so it is no text file");
+        return Err("contains NUL bytes, so it is not a text file");
     }
     Ok(with_line_ends(text))
 }
@@ -39,10 +39,8 @@ pub(super) fn text_of(file: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
 /// characters, so this says only why a file could not be read.
 pub(super) fn other_format(text: &[u8]) -> Option<&'static str> {
     match text.trim_ascii_start() {
-        [b'{' | b'[', ..] => Some("is JSON; export the zone as a zone file, which many call BIND format"),
-        [b'<', ..] => {
-            Some("is a web page or XML; export the zone as a zone file, which many call BIND format")
-        }
+        [b'{' | b'[', ..] => Some("is JSON; export the zone in BIND format"),
+        [b'<', ..] => Some("is a web page or XML; export the zone in BIND format"),
         _ => None,
     }
 }
@@ -98,7 +96,7 @@ mod tests {
             (&b"\0\0\0\x02\0\0\0\x01k"[..], "BIND's raw form"),
             (b"\x1f\x8b\x08\0", "compressed"),
             (b"PK\x03\x04", "compressed"),
-            (b"abc\0", "no text file"),
+            (b"abc\0", "not a text file"),
             (b"\xff\xfea\0b", "damaged UTF-16"),
         ] {
             assert!(text_of(file).unwrap_err().contains(told), "{told}");

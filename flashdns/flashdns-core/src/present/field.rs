@@ -100,7 +100,7 @@ impl<'w, 'a> Words<'w, 'a> {
     }
 
     fn next(&mut self) -> Result<Token<'a>, Reason> {
-        let (first, left) = self.left.split_first().ok_or("something is missing at the end")?;
+        let (first, left) = self.left.split_first().ok_or("a field is missing at the end")?;
         self.left = left;
         Ok(*first)
     }
@@ -113,7 +113,7 @@ impl<'w, 'a> Words<'w, 'a> {
     /// A decimal number.
     fn number<T: TryFrom<u64>>(&mut self) -> Result<T, Reason> {
         let word = self.next()?;
-        let wrong = || format!("{:?} is no number of {} bits", word.shown(), 8 * size_of::<T>());
+        let wrong = || format!("{:?} is not a {}-bit number", word.shown(), 8 * size_of::<T>());
         number(word.text).ok_or_else(|| wrong().into())
     }
 
@@ -126,7 +126,7 @@ impl<'w, 'a> Words<'w, 'a> {
         let word = self.next()?;
         let mut octets = Vec::with_capacity(word.text.len());
         if !word.quoted && octets::unescaped(word.text).any(|(_, octet)| octet == b'"') {
-            return Err("a quote is inside a word; put all of the string in quotes".into());
+            return Err("a quote is inside a word; quote the whole string".into());
         }
         octets::unescape(word.text, &mut octets)?;
         Ok(octets)
@@ -176,7 +176,7 @@ impl Field {
             Field::Type => data.extend(parsed(words, "a type", types::number)?.to_be_bytes()),
             Field::Algorithm => data.push(parsed(words, "an algorithm", |text| named(&ALGORITHMS, text))?),
             Field::Certificate => {
-                let kind = parsed(words, "a kind of certificate", |text| named(&CERTIFICATES, text))?;
+                let kind = parsed(words, "a certificate type", |text| named(&CERTIFICATES, text))?;
                 data.extend(kind.to_be_bytes());
             }
             Field::Address4 => data.extend(parsed(words, "an IPv4 address", address::<Ipv4Addr>)?.octets()),
@@ -193,7 +193,7 @@ impl Field {
             Field::Tag => {
                 let tag = words.octets()?;
                 if tag.is_empty() || !tag.iter().all(u8::is_ascii_alphanumeric) {
-                    return Err("the tag is of letters and digits".into());
+                    return Err("the tag must be alphanumeric".into());
                 }
                 push_string(&tag, data)?;
             }
@@ -329,7 +329,7 @@ fn parsed<'a, T>(
 /// Keys and digests are not empty, except those that the first release has stored.
 fn filled(octets: Option<Vec<u8>>, naming: Naming<'_>, accepted: &str) -> Result<Vec<u8>, Reason> {
     let is_taken = |octets: &Vec<u8>| !octets.is_empty() || matches!(naming, Naming::Stored);
-    octets.filter(is_taken).ok_or_else(|| format!("the end is not {accepted}").into())
+    octets.filter(is_taken).ok_or_else(|| format!("the last field is not {accepted}").into())
 }
 
 fn address<A: std::str::FromStr>(text: &[u8]) -> Option<A> {
@@ -337,7 +337,7 @@ fn address<A: std::str::FromStr>(text: &[u8]) -> Option<A> {
 }
 
 fn texts(words: &mut Words<'_, '_>, data: &mut Vec<u8>) -> Result<(), Reason> {
-    words.peek().ok_or("nothing is there")?;
+    words.peek().ok_or("the data is empty")?;
     while words.peek().is_some() {
         let octets = words.octets()?;
         if octets.is_empty() {

@@ -164,7 +164,7 @@ impl<'a> Reader<'a> {
             [origin] if name.is("$ORIGIN") => self.origin = self.origin_of(line, *origin)?,
             [ttl] if name.is("$TTL") => {
                 let wrong =
-                    || wrong(line, format!("{:?} is no time; accepted is $TTL 3600 or $TTL 1h", ttl.shown()));
+                    || wrong(line, format!("invalid TTL {:?}; expected $TTL 3600 or $TTL 1h", ttl.shown()));
                 self.ttl_default = Some(seconds(ttl.text).ok_or_else(wrong)?);
             }
             [file, origin @ ..] if name.is("$INCLUDE") && origin.len() < 2 => {
@@ -172,9 +172,8 @@ impl<'a> Reader<'a> {
             }
             [range, template @ ..] if name.is("$GENERATE") => self.generate(start, *range, template)?,
             _ => {
-                let accepted =
-                    "accepted are $ORIGIN NAME, $TTL TIME, $INCLUDE FILE and $GENERATE RANGE RECORD";
-                return Err(wrong(line, format!("{} is not understood; {accepted}", name.shown())));
+                let accepted = "expected $ORIGIN NAME, $TTL TIME, $INCLUDE FILE and $GENERATE RANGE RECORD";
+                return Err(wrong(line, format!("invalid directive {}; {accepted}", name.shown())));
             }
         }
         Ok(())
@@ -201,7 +200,7 @@ impl<'a> Reader<'a> {
         let included = self.included;
         let Some(text) = included.get(&name) else { return Err(FileError::NotIncluded { line, name }) };
         if self.depth == DEPTH_MAX {
-            return Err(wrong(line, "the files include each other more than 8 deep"));
+            return Err(wrong(line, "$INCLUDE is nested more than 8 deep"));
         }
         let inside = origin.map(|origin| self.origin_of(line, origin)).transpose()?;
         let before = (self.origin.clone(), self.owner.clone());
@@ -216,19 +215,19 @@ impl<'a> Reader<'a> {
     fn generate(&mut self, start: Start, range: Token<'_>, template: &[Token<'_>]) -> Result<(), FileError> {
         let line = start.line;
         let range = Range::read(range).ok_or_else(|| {
-            wrong(line, format!("{:?} is no range; accepted is 1-100 or 0-255/2", range.shown()))
+            wrong(line, format!("invalid range {:?}; expected 1-100 or 0-255/2", range.shown()))
         })?;
         self.generated = self.generated.saturating_add(range.len());
         if self.generated > GENERATED_MAX {
             return Err(wrong(
                 line,
-                format!("$GENERATE makes more than {GENERATED_MAX} records; that many are accepted"),
+                format!("$GENERATE produces more than {GENERATED_MAX} records, which is the limit"),
             ));
         }
         for number in range.numbers() {
             let filled: Option<Vec<Vec<u8>>> = template.iter().map(|word| fill(word.text, number)).collect();
             let filled =
-                filled.ok_or_else(|| wrong(line, "accepted in $GENERATE are $ and ${OFFSET,WIDTH,BASE}"))?;
+                filled.ok_or_else(|| wrong(line, "$GENERATE supports only $ and ${OFFSET,WIDTH,BASE}"))?;
             let words: Vec<Token<'_>> =
                 filled.iter().zip(template).map(|(text, word)| Token { text, quoted: word.quoted }).collect();
             self.record(start, &words)?;
@@ -252,9 +251,7 @@ impl<'a> Reader<'a> {
             }
         };
         let owner = self.owner.clone();
-        let mut owner = owner.ok_or_else(|| {
-            wrong(line, "there is no owner yet; the first record has to begin with its owner")
-        })?;
+        let mut owner = owner.ok_or_else(|| wrong(line, "the first record has no owner name"))?;
         if rtype == rtype::SOA {
             owner = self.whole(line, owner);
             self.owner = Some(owner.clone());

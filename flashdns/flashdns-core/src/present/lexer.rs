@@ -83,7 +83,7 @@ impl<'a> Entries<'a> {
                     self.at += 1;
                 }
                 b')' => {
-                    open = open.checked_sub(1).ok_or("a parenthesis is closed that was not opened")?;
+                    open = open.checked_sub(1).ok_or("unmatched closing parenthesis")?;
                     self.at += 1;
                 }
                 b'"' => words.push(self.quoted()?),
@@ -124,7 +124,7 @@ impl<'a> Entries<'a> {
                 }
                 0..0x20 | 0x7f => return Err("a control character, which has to be written as \\DDD"),
                 0xc2 if self.text.get(self.at + 1) == Some(&0xa0) => {
-                    return Err("a no-break space; accepted are spaces and tabs");
+                    return Err("a no-break space; expected spaces and tabs");
                 }
                 _ => self.at += 1,
             }

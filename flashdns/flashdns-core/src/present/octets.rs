@@ -23,7 +23,7 @@ pub(super) fn unescape(text: &[u8], into: &mut Vec<u8>) -> Result<(), &'static s
 
 /// The octet that the characters after a backslash stand for, and what follows.
 fn escaped(text: &[u8]) -> Result<(u8, &[u8]), &'static str> {
-    const WRONG: &str = "a backslash is followed by a character, or by three digits up to 255";
+    const WRONG: &str = "a backslash must be followed by a character, or by three digits up to 255";
     match text {
         [a @ b'0'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', rest @ ..] => {
             let number = [a, b, c].iter().fold(0, |sum, digit| sum * 10 + u16::from(**digit - b'0'));

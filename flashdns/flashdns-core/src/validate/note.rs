@@ -44,7 +44,7 @@ pub enum Note {
         meant: Option<Name>,
     },
     /// RFC 2181 §10.3.
-    #[error("{owner} {rtype}: {target} is an alias; name the host that it stands for")]
+    #[error("{owner} {rtype}: {target} is an alias; use its canonical name")]
     Alias {
         /// Owner of the set.
         owner: Name,
@@ -54,9 +54,7 @@ pub enum Note {
         target: Name,
     },
     /// Only the servers that it is delegated to answer for it.
-    #[error(
-        "{owner}: is below the delegation of {cut} and no address of its name servers; it is never answered"
-    )]
+    #[error("{owner}: is below the delegation of {cut} and is not glue, so it is never served")]
     Hidden {
         /// The name.
         owner: Name,
@@ -76,7 +74,7 @@ pub enum Note {
         meant: Name,
     },
     /// A name with dots inside was typed for a record, and may have been meant whole.
-    #[error("{typed} was taken for {owner}, since records of a zone are inside it")]
+    #[error("{typed} was read as {owner}, relative to the zone")]
     Completed {
         /// The name as it would be whole.
         typed: Name,
@@ -85,7 +83,7 @@ pub enum Note {
     },
     /// Strings of a record are joined without a space (RFC 7208 §3.3).
     #[error(
-        "{owner} {rtype}: {text:?} is no SPF record; a space is missing after v=spf1, where two strings meet"
+        "{owner} {rtype}: {text:?} is not a valid SPF record; a space is missing after v=spf1, between two strings"
     )]
     Spf {
         /// Owner of the set.
@@ -104,9 +102,7 @@ pub enum Note {
         found: usize,
     },
     /// A shell ends a word at a space and a command at `;`, and a zone file begins a comment there.
-    #[error(
-        "{owner} {rtype}: {text:?} is only the beginning of such a record; put all of its text in quotes"
-    )]
+    #[error("{owner} {rtype}: {text:?} looks truncated; quote the whole text")]
     Cut {
         /// Owner of the set.
         owner: Name,
@@ -116,7 +112,7 @@ pub enum Note {
         text: String,
     },
     /// Quotes of a word processor, no-break spaces of a web page, quotes that a shell did not take off.
-    #[error("{owner} {rtype}: {text:?}: programs that read such a record do not understand {found:?} in it")]
+    #[error("{owner} {rtype}: {text:?}: {found:?} is not valid in this kind of record")]
     Stray {
         /// Owner of the set.
         owner: Name,
@@ -128,7 +124,7 @@ pub enum Note {
         found: char,
     },
     /// This server does not sign.
-    #[error("{owner} {rtype}: answers do not carry records of DNSSEC; without them it is of no use")]
+    #[error("{owner} {rtype}: adding DNSSEC records does not sign a zone; use photon dns dnssec enable")]
     Unsigned {
         /// Owner of the set.
         owner: Name,

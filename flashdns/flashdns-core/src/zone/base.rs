@@ -69,11 +69,11 @@ impl Base {
         filled.find(|slot| slot.hash == hash).map(|slot| slot.place)
     }
 
-    /// Reads from the lines of memory that a usual node at `place` takes.
-    pub(crate) fn touch(&self, place: u32) -> u8 {
+    /// Reads from the first cache lines of the node at `place`.
+    pub(crate) fn touch(&self, place: u32, lines: usize) -> u8 {
         let at = place as usize * ALIGN;
         let octet = |at: usize| self.arena.get(at).copied().unwrap_or(0);
-        octet(at) ^ octet(at + LINE)
+        (0..lines).fold(0, |sum, line| sum ^ octet(at + line * LINE))
     }
 
     fn node(&self, place: u32) -> Option<Node<'_>> {

@@ -92,6 +92,11 @@ impl<'a> Blob<'a> {
         DataRanges { records: self.records, at: 0 }
     }
 
+    /// Each record, with its placeholder owner.
+    pub(crate) fn each(self) -> impl Iterator<Item = &'a [u8]> {
+        self.data().filter_map(move |(from, to)| self.records.get(from - RECORD_HEAD..to))
+    }
+
     fn fixup_at(&self, at: usize) -> Option<Target> {
         let (mut low, mut high) = (0, self.fixups.len() / FIXUP);
         while low < high {

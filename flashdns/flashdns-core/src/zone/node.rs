@@ -6,7 +6,10 @@
 //! as [`Blob`]s. Integers little-endian. A name without sets that has names below it (an empty non-terminal, RFC
 //! 4592 §2.2.2) is a node as well.
 
-use crate::{rtype, zone::blob::Blob};
+use crate::{
+    rtype,
+    zone::blob::{Blob, RECORD_HEAD},
+};
 
 const HEAD: usize = 12;
 const ENTRY: usize = 8;
@@ -118,6 +121,12 @@ impl<'a> Node<'a> {
             }
         }
         None
+    }
+
+    /// The RRSIG records that cover a type.
+    pub(crate) fn signatures(self, covered: u16) -> impl Iterator<Item = &'a [u8]> {
+        let all = self.set(rtype::RRSIG).into_iter().flat_map(Blob::each);
+        all.filter(move |record| record.get(RECORD_HEAD..RECORD_HEAD + 2) == Some(&covered.to_be_bytes()))
     }
 
     /// All sets by type.

@@ -82,7 +82,7 @@ fn record_of_another_zone_is_left_out_and_told() {
     let (lines, notes) = read("ns.other.example. 1 A 192.0.2.1\n 1 AAAA ::1\na 1 A 192.0.2.2\n");
     assert_eq!(lines, "a.example.org. 1 IN A 192.0.2.2\n");
     assert!(
-        notes.starts_with("line 1: ns.other.example. is outside the zone and was left out\nline 2:"),
+        notes.starts_with("line 1: ns.other.example. is outside the zone and was skipped\nline 2:"),
         "{notes}"
     );
     let many: String = (0..60).map(|number| format!("a{number}. 1 A 192.0.2.1\n")).collect();
@@ -100,7 +100,7 @@ fn export_of_cloudflare_is_read_as_it_is_meant() {
     );
     assert!(lines.ends_with("b.example.org. 2 IN A 192.0.2.1\n"), "{lines}");
     assert!(
-        notes.contains("line 3: example.org. has no final dot") && notes.contains("records with it: 1"),
+        notes.contains("line 3: example.org. has no final dot") && notes.contains("affected records: 1"),
         "{notes}"
     );
     assert!(self::lines("a 1 A 192.0.2.1\n").contains(" 1 IN A"), "elsewhere 1 is 1");
@@ -120,14 +120,18 @@ fn hosts_in_exports_of_godaddy_are_whole() {
     ] {
         assert!(lines.contains(part), "{part}: {lines}");
     }
-    assert!(notes.starts_with("hosts without a final dot are whole") && notes.ends_with(": 2"), "{notes}");
+    assert!(
+        notes.starts_with("host names without a final dot were read as fully qualified")
+            && notes.ends_with(": 2"),
+        "{notes}"
+    );
 }
 
 #[test]
 fn files_of_windows_are_read() {
     let (lines, notes) = read("pc [AGE:3633973] 1200 A 192.0.2.77\n@ 0 WINS L2 C900 ( 192.0.2.1 )\n");
     assert_eq!(lines, "pc.example.org. 1200 IN A 192.0.2.77\n");
-    assert!(notes.starts_with("line 2: a look-up by WINS was left out"), "{notes}");
+    assert!(notes.starts_with("line 2: a WINS record was skipped"), "{notes}");
 }
 
 #[test]

@@ -37,16 +37,13 @@ fn zones_that_make_sense_are_accepted() {
 #[test]
 fn broken_rules_are_told_with_what_would_be_accepted() {
     for (text, message) in [
-        ("a CNAME b\na A 192.0.2.1\n", "a.example. CNAME: cannot be together with A of the same name"),
-        (
-            "@ CNAME b\n",
-            "example. CNAME: cannot be together with NS of the same name, which a zone's own name always has",
-        ),
-        ("a CNAME b\na CNAME c\n", "a.example. CNAME: 2 records; accepted is 1 to 1"),
-        ("a DNAME b.\na DNAME c.\n", "a.example. DNAME: 2 records; accepted is 1 to 1"),
-        ("@ SOA a b 1 2 3 4 5\n", "example. SOA: 2 records; accepted is 1 to 1"),
-        ("a SOA a b 1 2 3 4 5\n", "a.example. SOA: accepted is the zone's own name only, example."),
-        ("a 2147483648 A 192.0.2.1\n", "a.example. A: TTL 2147483648; accepted is 0 to 2147483647 seconds"),
+        ("a CNAME b\na A 192.0.2.1\n", "a.example. CNAME: cannot coexist with A at the same name"),
+        ("@ CNAME b\n", "example. CNAME: cannot coexist with NS at the zone apex"),
+        ("a CNAME b\na CNAME c\n", "a.example. CNAME: 2 records; expected 1 to 1"),
+        ("a DNAME b.\na DNAME c.\n", "a.example. DNAME: 2 records; expected 1 to 1"),
+        ("@ SOA a b 1 2 3 4 5\n", "example. SOA: 2 records; expected 1 to 1"),
+        ("a SOA a b 1 2 3 4 5\n", "a.example. SOA: only allowed at the zone apex, example."),
+        ("a 2147483648 A 192.0.2.1\n", "a.example. A: TTL 2147483648; expected 0 to 2147483647 seconds"),
         ("*.a NS b\n", "*.a.example. NS: a wildcard cannot have this type"),
         ("*.a DNAME b.\n", "*.a.example. DNAME: a wildcard cannot have this type"),
         ("d DNAME org.\nx.y.d A 192.0.2.1\n", "x.y.d.example. A: is below the DNAME of d.example."),
@@ -58,12 +55,9 @@ fn broken_rules_are_told_with_what_would_be_accepted() {
 #[test]
 fn zone_without_soa_or_name_servers_is_none() {
     let missing = |text: &str| validate::zone(&apex(), &sets(text)).unwrap_err().to_string();
-    assert_eq!(
-        missing("@ 1 NS ns\n"),
-        "example.: no SOA record of the zone's own name; accepted is at least one"
-    );
+    assert_eq!(missing("@ 1 NS ns\n"), "example.: no SOA record at the zone apex");
     let soa = "@ 1 SOA ns host 1 2 3 4 5\nsub NS ns\n";
-    assert_eq!(missing(soa), "example.: no NS record of the zone's own name; accepted is at least one");
+    assert_eq!(missing(soa), "example.: no NS record at the zone apex");
 }
 
 #[test]
@@ -77,9 +71,9 @@ fn record_set_alone_is_checked() {
     };
     assert!(validate::record_set(&apex(), &good).is_ok());
     let twice = refused(&|set| set.data.push(set.data[0].clone()));
-    assert_eq!(twice, "a.example. A: 1.2.3.4 is there twice; accepted is each record once");
-    assert!(refused(&|set| set.data.clear()).contains("0 records; accepted is 1 to 4000"));
-    assert!(refused(&|set| set.data = vec![Box::new([1])]).contains(r"\# 1 01 is not data of this type"));
+    assert_eq!(twice, "a.example. A: 1.2.3.4 appears twice");
+    assert!(refused(&|set| set.data.clear()).contains("0 records; expected 1 to 4000"));
+    assert!(refused(&|set| set.data = vec![Box::new([1])]).contains(r"\# 1 01 is invalid for this type"));
     assert!(refused(&|set| set.owner = "a.other".parse().unwrap()).contains("is not in zone example."));
     assert!(refused(&|set| set.rtype = 255).contains("cannot be in a zone"));
 }
@@ -89,7 +83,7 @@ fn names_that_differ_in_case_only_are_the_same_record() {
     let data = |text| present::parse_data(2, text, &apex()).unwrap();
     let set = RrSet { owner: apex(), rtype: 2, ttl: 1, data: vec![data("NS"), data("ns")] };
     assert!(
-        validate::record_set(&apex(), &set).unwrap_err().to_string().contains("ns.example. is there twice")
+        validate::record_set(&apex(), &set).unwrap_err().to_string().contains("ns.example. appears twice")
     );
 }
 
@@ -118,20 +112,14 @@ fn odd_zones_get_notes() {
         ),
         ("a RP h.example .\n", "a.example. RP: h.example.example. has the zone's name twice"),
         ("a.example A 192.0.2.1\n", "a.example.example. A: a.example.example. has the zone's name twice"),
-        ("@ TXT v=spf1 -all\n", "example. TXT: \"v=spf1-all\" is no SPF record"),
+        ("@ TXT v=spf1 -all\n", "example. TXT: \"v=spf1-all\" is not a valid SPF record"),
         ("@ TXT \"v=spf1 -all\"\n@ TXT \"v=spf1 mx\"\n", "example. TXT: 2 SPF records"),
-        (
-            "_dmarc TXT v=DMARC1; p=none\n",
-            "_dmarc.example. TXT: \"v=DMARC1\" is only the beginning of such a record",
-        ),
+        ("_dmarc TXT v=DMARC1; p=none\n", "_dmarc.example. TXT: \"v=DMARC1\" looks truncated"),
         (
             "@ TXT \"\u{201c}v=spf1 -all\u{201d}\"\n",
-            "example. TXT: \"\u{201c}v=spf1 -all\u{201d}\": programs that read such a record do not understand '\u{201c}'",
+            "example. TXT: \"\u{201c}v=spf1 -all\u{201d}\": '\u{201c}' is not valid",
         ),
-        (
-            "@ TXT \"v=spf1 mx\u{a0}-all\"\n",
-            "example. TXT: \"v=spf1 mx\\u{a0}-all\": programs that read such a record do not understand '\\u{a0}'",
-        ),
+        ("@ TXT \"v=spf1 mx\u{a0}-all\"\n", "example. TXT: \"v=spf1 mx\\u{a0}-all\": '\\u{a0}' is not valid"),
         ("@ MX 1 b.example\n", "example. MX: b.example.example. has the zone's name twice"),
         (
             "@ MX 1 mx.out.test\n",
@@ -144,7 +132,7 @@ fn odd_zones_get_notes() {
              shops.out.test.?",
         ),
         ("a PTR b\n", "a.example. PTR: b.example. is inside the zone, but does not exist"),
-        ("a NSEC b A\n", "a.example. NSEC: answers do not carry records of DNSSEC"),
+        ("a NSEC b A\n", "a.example. NSEC: adding DNSSEC records does not sign a zone"),
     ] {
         let notes = notes(text);
         assert!(notes.len() == 1 && notes[0].starts_with(part), "{text}: {notes:?}");
@@ -177,7 +165,7 @@ fn name_that_may_be_meant_whole_is_told_as_it_was_completed() {
     };
     assert_eq!(
         told("www.else.test").as_deref(),
-        Some("www.else.test. was taken for www.else.test.example., since records of a zone are inside it")
+        Some("www.else.test. was read as www.else.test.example., relative to the zone")
     );
     for clear in ["a", "@", "a.example", "a.example.", "a.www", "_sip._tcp", "*"] {
         assert_eq!(told(clear), None, "{clear}");
@@ -197,7 +185,9 @@ fn nothing_new_goes_below_a_dname() {
         validate::below_dname(&zone, &after, changes).map_err(|error| error.to_string())
     };
     assert!(
-        verdict(&[put("old.example", "DNAME", "out.org.")]).unwrap_err().contains("there are names below it")
+        verdict(&[put("old.example", "DNAME", "out.org.")])
+            .unwrap_err()
+            .contains("would hide the names below it")
     );
     assert!(
         verdict(&[put("a.b.d.example", "A", "192.0.2.1")])

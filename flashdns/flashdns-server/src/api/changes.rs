@@ -54,7 +54,7 @@ fn from(token: &str, newest: u64) -> Result<u64, Status> {
     if token.is_empty() {
         return Ok(newest);
     }
-    let wrong = || Status::invalid_argument("page_token: not one of this list; begin again without it");
+    let wrong = || Status::invalid_argument("page_token: invalid for this list; start again without it");
     let sequence: u64 = token.parse().map_err(|_malformed| wrong())?;
     if (1..=newest).contains(&sequence) { Ok(sequence) } else { Err(wrong()) }
 }

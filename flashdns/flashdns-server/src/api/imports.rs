@@ -3,15 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use flashdns_core::present::Included;
+use flashdns_core::{Name, present::Included, tsig};
 use flashdns_proto::v1;
 use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use tonic::Status;
 
-use super::{Api, status, zone_name};
+use super::{Api, settings, status, tsig_keys, zone_name};
 use crate::{
     adopt::{Apex, ApexRecords},
-    clock,
+    client, clock,
     editor::{EditError, Stored, ZoneName},
     import::{self, Progress, ZoneFile},
     plan::{self, Author},
@@ -31,10 +31,16 @@ const TOLD_EVERY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) name: ZoneName,
-    file: Bytes,
+    source: Source,
     included: Included,
     apex: Apex,
     served_within: Duration,
+}
+
+#[derive(Debug)]
+enum Source {
+    File(Bytes),
+    Transfer { primary: String, key: Option<Box<tsig::Key>> },
 }
 
 /// What became of it.
@@ -49,20 +55,63 @@ pub(super) struct Imported {
 impl Asked {
     /// As the first release has it: the file's records are the zone's, whoever wrote them.
     pub(super) fn plain(name: &str, zone_file: String) -> Result<Asked, Status> {
-        let (name, file) = (zone_name(name)?, zone_file.into());
-        Ok(Asked { name, file, included: Included::new(), apex: Apex::File, served_within: SERVED_WITHIN })
+        let (name, source) = (zone_name(name)?, Source::File(zone_file.into()));
+        Ok(Asked { name, source, included: Included::new(), apex: Apex::File, served_within: SERVED_WITHIN })
     }
 
     pub(super) fn watched(request: v1::ImportZoneFileRequest) -> Result<Asked, Status> {
-        let apex = match v1::Apex::try_from(request.apex) {
-            Ok(v1::Apex::Auto) => Apex::Auto,
-            Ok(v1::Apex::Zone) => Apex::Zone,
-            Ok(v1::Apex::File) => Apex::File,
-            Err(_unknown) => return Err(status::invalid("apex", request.apex, "0, 1 or 2")),
-        };
+        let apex = apex(request.apex)?;
         let included = request.included.into_iter().map(|file| (file.name, file.text.into())).collect();
-        let (name, file) = (zone_name(&request.name)?, request.zone_file);
-        Ok(Asked { name, file, included, apex, served_within: WATCHED_SERVED_WITHIN })
+        let (name, source) = (zone_name(&request.name)?, Source::File(request.zone_file));
+        Ok(Asked { name, source, included, apex, served_within: WATCHED_SERVED_WITHIN })
+    }
+
+    pub(super) fn transfer(request: v1::ImportZoneTransferRequest) -> Result<Asked, Status> {
+        let primary = match settings::address(&request.primary) {
+            Ok(address) => address.to_string(),
+            Err(_) => {
+                let (host, port) = request.primary.split_once(':').unwrap_or((&request.primary, "53"));
+                if Name::parse(host).is_err() || !matches!(port.parse::<u16>(), Ok(1..)) {
+                    return Err(status::invalid(
+                        "primary",
+                        status::quoted(&request.primary),
+                        "HOST or HOST:PORT",
+                    ));
+                }
+                format!("{host}:{port}")
+            }
+        };
+        let key = request.key.as_ref().map(tsig_keys::parse).transpose()?.map(|parsed| Box::new(parsed.key));
+        let (name, source) = (zone_name(&request.name)?, Source::Transfer { primary, key });
+        Ok(Asked {
+            name,
+            source,
+            included: Included::new(),
+            apex: apex(request.apex)?,
+            served_within: WATCHED_SERVED_WITHIN,
+        })
+    }
+}
+
+fn apex(number: i32) -> Result<Apex, Status> {
+    match v1::Apex::try_from(number) {
+        Ok(v1::Apex::Auto) => Ok(Apex::Auto),
+        Ok(v1::Apex::Zone) => Ok(Apex::Zone),
+        Ok(v1::Apex::File) => Ok(Apex::File),
+        Err(_unknown) => Err(status::invalid("apex", number, "0, 1 or 2")),
+    }
+}
+
+impl Source {
+    async fn fetch(self, zone: &ZoneName) -> Result<Bytes, Status> {
+        let (primary, key) = match self {
+            Source::File(file) => return Ok(file),
+            Source::Transfer { primary, key } => (primary, key.map(|key| *key)),
+        };
+        let zone = Name::from_wire(&zone.wire).map_err(|error| status::bad_text("name", &error.into()))?;
+        let text = client::axfr(&primary, &zone, key).await;
+        text.map(Bytes::from)
+            .map_err(|error| Status::failed_precondition(format!("AXFR from {primary} failed: {error:#}")))
     }
 }
 
@@ -73,15 +122,16 @@ pub(super) async fn run(
     author: &Author,
     progress: &Progress,
 ) -> Result<Imported, Status> {
-    let Asked { name, file, included, apex, served_within } = asked;
+    let Asked { name, source, included, apex, served_within } = asked;
     let _turn = api.import_turn().await?;
+    let file = source.fetch(&name).await?;
     let standing = standing(api, &name).await?;
     let (file, notes) = parse(name.clone(), FileToRead { file, included, apex, standing }).await?;
     // It begins now, after its turn and after the file was read.
     let author = Author { at_unix_ms: clock::unix_ms(), ..author.clone() };
     let stored = import::import(&api.editor, &name, &file, &author, progress).await?;
     api.sweep.notify_one();
-    api.wait_served_within(stored.version, served_within).await;
+    api.wait_served_within(&name, stored.version, served_within).await;
     Ok(Imported { name, stored, records: file.records, notes })
 }
 
@@ -102,7 +152,8 @@ async fn standing(api: &Api, name: &ZoneName) -> Result<Option<ApexRecords>, Edi
 async fn parse(name: ZoneName, wanted: FileToRead) -> Result<(ZoneFile, Vec<String>), Status> {
     let parsed: Result<Result<_, TextError>, _> =
         tokio::task::spawn_blocking(move || text::zone_file(&name, &wanted)).await;
-    let parsed = parsed.map_err(|error| Status::internal(format!("the zone file's parser died: {error}")))?;
+    let parsed =
+        parsed.map_err(|error| Status::internal(format!("the zone file parser crashed: {error}")))?;
     parsed.map_err(|error| status::bad_text("zone_file", &error))
 }
 

@@ -1,5 +1,7 @@
 //! The `OwnedNames` service. A name is noted as owned before its records are written, and until they are deleted.
 
+mod acme;
+
 use std::collections::BTreeMap;
 
 use flashdns_proto::v1::{self, owned_names_server::OwnedNames};
@@ -149,6 +151,14 @@ fn tolerate<T>(result: Result<T, Status>, problems: &mut Vec<String>) -> Result<
 
 #[tonic::async_trait]
 impl OwnedNames for Api {
+    async fn set_acme_challenge(
+        &self,
+        request: Request<v1::SetAcmeChallengeRequest>,
+    ) -> Result<Response<v1::SetAcmeChallengeResponse>, Status> {
+        let author = author(&request, &request.get_ref().owner)?;
+        acme::set_challenge(self, request.into_inner(), author).await.map(Response::new)
+    }
+
     async fn check_owned_name(
         &self,
         request: Request<v1::CheckOwnedNameRequest>,

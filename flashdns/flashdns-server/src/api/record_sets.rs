@@ -90,7 +90,7 @@ impl RecordSets for RecordSetsApi {
         let notes = self.preview(&name, &changes, &typed)?;
         let wanted = Wanted { changes, soa: None, expected: Version(0), author, repeat };
         let changed = self.0.editor.change(&name, &wanted).await?;
-        self.0.wait_served(changed.version).await;
+        self.0.wait_served(&name, changed.version).await;
         let set = |set| wire::record_set(set, changed.version);
         Ok(Response::new(v1::ChangeRecordSetsResponse {
             serial: changed.serial,
@@ -189,7 +189,7 @@ fn data_change(change: &SetChange) -> Option<Change> {
 
 fn changes(zone: &ZoneName, asked: Vec<v1::RecordSetChange>) -> Result<Vec<SetChange>, Status> {
     if asked.is_empty() || asked.len() > CHANGES_MAX {
-        return Err(status::invalid("changes", asked.len(), "1 to 500 of them"));
+        return Err(status::invalid("changes", asked.len(), "1 to 500"));
     }
     let mut seen = BTreeSet::new();
     let mut changes = Vec::with_capacity(asked.len());
@@ -209,7 +209,7 @@ pub(super) fn change(zone: &ZoneName, asked: v1::RecordSetChange) -> Result<SetC
     let precondition = precondition(&asked)?;
     let target = target(zone, &asked.name, &asked.r#type)?;
     if target.set.rtype == "SOA" {
-        let accepted = "any other; the start of authority is changed with the zone (UpdateZone)";
+        let accepted = "another type; change the SOA with photon dns zone update (UpdateZone)";
         return Err(status::invalid("type", "SOA", accepted));
     }
     if asked.data.is_empty() {

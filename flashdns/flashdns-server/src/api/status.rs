@@ -8,11 +8,11 @@ use photon_records::code;
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
-use crate::{editor::EditError, plan::Refused, text::TextError};
+use crate::{editor::EditError, plan::Refused, secrets::SecretError, text::TextError};
 
 /// A request that can never succeed as it is.
 pub(super) fn invalid(field: &str, found: impl std::fmt::Display, accepted: &str) -> Status {
-    Status::invalid_argument(format!("{field}: found {found}, accepted is {accepted}"))
+    Status::invalid_argument(format!("{field}: found {found}, expected {accepted}"))
 }
 
 /// A text that is no name, no type or no record.
@@ -50,4 +50,15 @@ fn refused_code(refused: &Refused) -> Code {
 /// A failure of the store while reading.
 pub(super) fn store(error: &StoreError) -> Status {
     Status::new(code(error), chain(error).to_string())
+}
+
+impl From<SecretError> for Status {
+    fn from(error: SecretError) -> Status {
+        Status::failed_precondition(chain(&error).to_string())
+    }
+}
+
+/// The beginning of a caller's text, escaped.
+pub(super) fn quoted(text: &str) -> String {
+    format!("{:?}", text.chars().take(64).collect::<String>())
 }

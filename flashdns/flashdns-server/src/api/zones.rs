@@ -22,7 +22,7 @@ use crate::{
         records::{RecordSetRecord, SoaRecord, ZoneRecord},
     },
     page::PageToken,
-    plan::{self, Request as Wanted},
+    plan::{self, Author, Request as Wanted},
     text,
 };
 
@@ -44,6 +44,7 @@ pub(crate) struct ZonesApi(pub(crate) Api);
 #[tonic::async_trait]
 impl Zones for ZonesApi {
     type ExportZoneStream = BoxStream<'static, Result<v1::ExportZoneResponse, Status>>;
+    type ImportZoneTransferStream = Self::ImportZoneFileStream;
     type ImportZoneFileStream = BoxStream<'static, Result<v1::ImportZoneFileResponse, Status>>;
 
     async fn create_zone(
@@ -53,7 +54,7 @@ impl Zones for ZonesApi {
         let author = writer(&request, &request.get_ref().comment)?;
         let new = new_zone(request.into_inner())?;
         let stored = self.0.editor.create(&new, &author).await?;
-        self.0.wait_served(stored.version).await;
+        self.0.wait_served(&new.name, stored.version).await;
         Ok(Response::new(self.show(&new.name, stored)))
     }
 
@@ -93,7 +94,7 @@ impl Zones for ZonesApi {
         let expected = Version(expected_version);
         let wanted = Wanted { changes: Vec::new(), soa: Some(soa), expected, author, repeat: None };
         let changed = self.0.editor.change(&name, &wanted).await?;
-        self.0.wait_served(changed.version).await;
+        self.0.wait_served(&name, changed.version).await;
         let stored = self.0.editor.zone(&name).await?;
         Ok(Response::new(self.show(&name, stored)))
     }
@@ -108,7 +109,7 @@ impl Zones for ZonesApi {
         let version = self.0.editor.delete(&name, Version(expected_version), author.at_unix_ms).await?;
         tracing::info!(zone = name.text, actor = author.actor, "zone deleted");
         self.0.sweep.notify_one();
-        self.0.wait_served(version).await;
+        self.0.wait_served(&name, version).await;
         Ok(Response::new(v1::DeleteZoneResponse { version: version.0 }))
     }
 
@@ -131,16 +132,15 @@ impl Zones for ZonesApi {
     ) -> Result<Response<Self::ImportZoneFileStream>, Status> {
         let author = writer(&request, &request.get_ref().comment)?;
         let asked = Asked::watched(request.into_inner())?;
-        let (api, progress) = (self.clone(), Arc::new(Progress::default()));
-        let watched = Arc::clone(&progress);
-        let work = async move {
-            let Imported { name, stored, records, notes } =
-                imports::run(&api.0, asked, &author, &watched).await?;
-            let (stored_sets, record_sets) = watched.now();
-            let zone = Some(api.shown(&name.key(), stored));
-            Ok(v1::ImportZoneFileResponse { stored: stored_sets, record_sets, zone, records, notes })
-        };
-        Ok(Response::new(imports::told(Box::pin(work), progress)))
+        Ok(Response::new(self.import_with_progress(asked, author)))
+    }
+
+    async fn import_zone_transfer(
+        &self,
+        request: Request<v1::ImportZoneTransferRequest>,
+    ) -> Result<Response<Self::ImportZoneTransferStream>, Status> {
+        let author = writer(&request, &request.get_ref().comment)?;
+        Ok(Response::new(self.import_with_progress(Asked::transfer(request.into_inner())?, author)))
     }
 
     async fn export_zone(
@@ -163,6 +163,19 @@ impl Zones for ZonesApi {
 }
 
 impl ZonesApi {
+    fn import_with_progress(&self, asked: Asked, author: Author) -> <Self as Zones>::ImportZoneFileStream {
+        let (api, progress) = (self.clone(), Arc::new(Progress::default()));
+        let watched = Arc::clone(&progress);
+        let work = async move {
+            let Imported { name, stored, records, notes } =
+                imports::run(&api.0, asked, &author, &watched).await?;
+            let (stored_sets, record_sets) = watched.now();
+            let zone = Some(api.shown(&name.key(), stored));
+            Ok(v1::ImportZoneFileResponse { stored: stored_sets, record_sets, zone, records, notes })
+        };
+        imports::told(Box::pin(work), progress)
+    }
+
     fn listed(&self, record: &metadata_store::Record) -> Result<v1::Zone, Status> {
         let zone: ZoneRecord = decode(record).map_err(|error| status::store(&error))?;
         Ok(self.shown(&record.key, Stored { zone, version: record.version }))
@@ -198,7 +211,9 @@ impl ZonesApi {
         let message = match served.problem {
             Some(problem) => problem,
             None if current => format!("serial {}", served.serial),
-            None => format!("still serial {}; the data plane is behind", served.serial),
+            None => {
+                format!("still serial {}; this node has not applied the latest change yet", served.serial)
+            }
         };
         let lame = served.lame;
         let names = if lame.is_empty() {

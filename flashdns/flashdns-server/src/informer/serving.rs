@@ -9,17 +9,16 @@ use flashdns_core::{Change, Name, RrSet, Zone, rtype};
 use metadata_store::Version;
 
 use crate::{
+    directory::ZoneVersion,
     metadata::{
         keys,
         records::{Id, ZoneRecord},
+        settings::Settings,
     },
     plan,
     serving_status::ZoneStatus,
     text,
 };
-
-/// An overlay is merged when it has more names than this, and more than a 16th of the zone.
-const OVERLAY_MAX: usize = 1024;
 
 /// A zone with what is served of it.
 #[derive(Debug)]
@@ -106,8 +105,7 @@ impl ZoneState {
     /// What is to be merged, when it is time for that.
     pub(super) fn begin_merge(&mut self) -> Option<Arc<Zone>> {
         let zone = self.zone.as_ref()?;
-        let is_time = zone.overlay_len() > OVERLAY_MAX.max(zone.rrset_count() / 16);
-        if is_time { self.force_merge() } else { None }
+        if zone.needs_merge() { self.force_merge() } else { None }
     }
 
     /// What is to be merged, unless that is under way.
@@ -127,16 +125,12 @@ impl ZoneState {
         true
     }
 
-    pub(super) fn zone(&self) -> Option<&Arc<Zone>> {
-        self.zone.as_ref()
-    }
-
     pub(super) fn root(&self) -> Id {
         self.record.root
     }
 
-    pub(super) fn name(&self) -> &str {
-        &self.record.name
+    pub(super) fn id(&self) -> Id {
+        self.record.id
     }
 
     /// The key of the zone's record.
@@ -144,9 +138,14 @@ impl ZoneState {
         Name::parse(&self.record.name).map(|name| keys::zone(name.as_wire())).unwrap_or_default()
     }
 
-    /// What a checkpoint keeps of it.
-    pub(super) fn saved(&self) -> Option<(ZoneRecord, Version, Arc<Zone>)> {
-        self.zone.as_ref().map(|zone| (self.record.clone(), self.version, Arc::clone(zone)))
+    /// The compiled zone with its settings.
+    pub(super) fn snapshot(&self, settings: Arc<Settings>) -> Option<ZoneVersion> {
+        Some(ZoneVersion {
+            record: self.record.clone(),
+            version: self.version,
+            zone: self.zone.clone()?,
+            settings,
+        })
     }
 }
 
@@ -179,6 +178,8 @@ pub(super) fn status(state: &ZoneState, unreadable: Option<&BTreeMap<String, Str
     ZoneStatus {
         serial: state.zone.as_ref().map_or(0, |zone| zone.serial()),
         version: state.version,
+        awaits_first_signing: false,
+        signatures_expire_s: None,
         problem: problem(state, unreadable),
         lame: state.zone.as_ref().map(|zone| lame(zone)).unwrap_or_default(),
     }

@@ -10,16 +10,18 @@ use std::{
     sync::Arc,
 };
 
-use flashdns_core::{Catalog, Change, Name, RrSet, Zone};
+use flashdns_core::{Change, Name, RrSet, Zone};
 use metadata_store::{Event, Record, Revision, Version};
 use photon_runtime::errors::chain;
 
 use super::serving::{self, ZoneState};
 use crate::{
     checkpoint::{Checkpoint, SavedZone},
+    directory::ZoneVersion,
     metadata::{
         decode_value, keys,
         records::{Id, RecordSetRecord, ZoneRecord},
+        settings::Settings,
     },
     serving_status::ZoneStatus,
     text,
@@ -46,7 +48,8 @@ pub(crate) struct State {
     staged: BTreeMap<Id, Rows>,
     /// Why rows cannot be read, by key.
     unreadable: BTreeMap<Id, BTreeMap<String, String>>,
-    catalog: Catalog,
+    /// Settings by key, or why they cannot be read.
+    settings: BTreeMap<String, Result<Arc<Settings>, String>>,
 }
 
 /// A list that is not complete yet. Nothing is compiled before it is, since no half of it may be served.
@@ -87,6 +90,8 @@ impl Loading {
     pub(crate) fn add(&mut self, record: Record) {
         if record.key.starts_with(keys::ZONES) {
             self.zones.push(record);
+        } else if record.key.starts_with(keys::SETTINGS) {
+            self.state.put_settings(&record.key, Some(&record.value));
         } else if record.key.starts_with(keys::RECORD_SETS) {
             let change = self.state.row(&record.key, Some(&record.value));
             debug_assert!(change.is_none(), "no generation is live before the list is complete");
@@ -100,8 +105,7 @@ impl Loading {
             state.put_zone(&record.key, &record.value, record.version, &mut Changes::new());
         }
         state.version = version;
-        let keys: Vec<String> = state.zones.keys().cloned().collect();
-        state.publish(keys);
+
         state
     }
 }
@@ -110,13 +114,13 @@ impl State {
     /// What a checkpoint was made of.
     pub(crate) fn restore(checkpoint: Checkpoint) -> State {
         let mut state = State { version: checkpoint.revision, ..State::default() };
-        for SavedZone { record, version, sets } in checkpoint.zones {
+        for SavedZone { record, version, sets, settings } in checkpoint.zones {
+            state.settings.insert(keys::settings(record.id), Ok(Arc::new(settings)));
             let rows = sets.into_iter().filter_map(|set| set.into_rrset().ok()).collect();
             let zone = ZoneState::compile(record, version, rows);
             state.zones.insert(zone.key(), zone);
         }
-        let keys: Vec<String> = state.zones.keys().cloned().collect();
-        state.publish(keys);
+
         state
     }
 
@@ -125,19 +129,26 @@ impl State {
         self.version
     }
 
-    /// What is to be served.
-    pub(crate) fn catalog(&self) -> Catalog {
-        self.catalog.clone()
+    /// A compiled zone. `None` also if its settings cannot be read, because it might have to be signed.
+    pub(crate) fn zone(&self, key: &str) -> Option<ZoneVersion> {
+        let zone = self.zones.get(key)?;
+        let settings = self.settings.get(&keys::settings(zone.id())).cloned().transpose().ok()?;
+        zone.snapshot(settings.unwrap_or_default())
     }
 
-    /// The zones as a checkpoint keeps them.
-    pub(crate) fn zones(&self) -> Vec<(ZoneRecord, Version, Arc<Zone>)> {
-        self.zones.values().filter_map(ZoneState::saved).collect()
+    /// Settings change only together with their zone's record, which is what marks the zone as touched.
+    fn put_settings(&mut self, key: &str, value: Option<&[u8]>) {
+        let decode =
+            |value| decode_value(key, value).map(Arc::new).map_err(|error| chain(&error).to_string());
+        match value {
+            Some(value) => self.settings.insert(key.to_owned(), decode(value)),
+            None => self.settings.remove(key),
+        };
     }
 
     /// The status of every zone.
     pub(crate) fn statuses(&self) -> Touched {
-        self.zones.keys().map(|key| (key.clone(), self.status(key))).collect()
+        self.statuses_of(self.zones.keys().cloned())
     }
 
     /// Whether applying this revision takes long.
@@ -159,6 +170,9 @@ impl State {
                 changes.entry(zone).or_default().extend(change);
             }
         }
+        for Event { key, value, .. } in under(keys::SETTINGS) {
+            self.put_settings(key, value.as_deref());
+        }
         let mut touched = BTreeSet::new();
         for Event { key, value, .. } in under(keys::ZONES) {
             touched.insert(key.clone());
@@ -174,7 +188,7 @@ impl State {
             touched.insert(key);
         }
         self.version = revision.version;
-        self.publish(touched)
+        self.statuses_of(touched)
     }
 
     /// Zones whose overlay has grown so much that they should be merged. Each is handed out once, until it is
@@ -189,17 +203,16 @@ impl State {
     }
 
     /// Takes a merged zone back, with what changed meanwhile put over it.
-    pub(crate) fn finish_merge(&mut self, merged: Merged) {
+    pub(crate) fn finish_merge(&mut self, merged: Merged) -> Touched {
         let Merged { key, from, zone } = merged;
-        if self.zones.get_mut(&key).is_some_and(|state| state.finish_merge(&from, zone)) {
-            self.publish([key]);
-        }
+        let is_current = self.zones.get_mut(&key).is_some_and(|state| state.finish_merge(&from, zone));
+        self.statuses_of(is_current.then_some(key))
     }
 
     /// Notes one row; the change that it is for the zone which serves it, if one does.
     fn row(&mut self, key: &str, value: Option<&[u8]>) -> Option<(String, Option<Change>)> {
         let Some(keys::RowKey { root, owner, mnemonic }) = keys::parse_row(key) else {
-            tracing::warn!(key, "not a key of a record set; passed over");
+            tracing::warn!(key, "skipping an invalid record set key");
             return None;
         };
         let change = change_of(key, &owner, mnemonic, value);
@@ -247,7 +260,7 @@ impl State {
     }
 
     fn unreadable_zone(&mut self, key: &str, why: &str) {
-        tracing::warn!(key, why, "zone cannot be read; what it had is still served");
+        tracing::warn!(key, why, "could not read the zone; serving its previous version");
         if let Some(zone) = self.zones.get_mut(key) {
             zone.fail(format!("the zone's record cannot be read: {why}"));
         }
@@ -258,33 +271,21 @@ impl State {
         if let Some(zone) = self.zones.remove(key) {
             self.live.remove(&zone.root());
             self.unreadable.remove(&zone.root());
-            self.forget(&zone);
         }
     }
 
-    fn forget(&mut self, zone: &ZoneState) {
-        if let Ok(name) = Name::parse(zone.name()) {
-            self.catalog = self.catalog.without_zone(&name);
-        }
-    }
-
-    /// Puts the zones into the catalog, and says what they are now.
-    fn publish(&mut self, touched: impl IntoIterator<Item = String>) -> Touched {
-        let mut statuses = Vec::new();
-        for key in touched {
-            if let Some(zone) = self.zones.get(&key).and_then(ZoneState::zone) {
-                self.catalog = self.catalog.with_zone(Arc::clone(zone));
-            }
-            let status = self.status(&key);
-            statuses.push((key, status));
-        }
-        statuses
+    fn statuses_of(&self, keys: impl IntoIterator<Item = String>) -> Touched {
+        keys.into_iter().map(|key| (key.clone(), self.status(&key))).collect()
     }
 
     fn status(&self, key: &str) -> Option<ZoneStatus> {
         let zone = self.zones.get(key)?;
         let unreadable = self.unreadable.get(&zone.root());
-        Some(serving::status(zone, unreadable))
+        let mut status = serving::status(zone, unreadable);
+        if let Some(Err(error)) = self.settings.get(&keys::settings(zone.id())) {
+            status.problem = Some(format!("could not read the zone's settings: {error}"));
+        }
+        Some(status)
     }
 }
 

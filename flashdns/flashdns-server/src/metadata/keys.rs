@@ -3,6 +3,7 @@
 //! ```text
 //! /flashdns/zones/{zone}                       one zone; the commit point of every change of it
 //! /flashdns/rr/{root}/{owner}/{TYPE}           one record set; `root` names one generation of a zone's rows
+//! /flashdns/settings/{zone id}                 a zone's TSIG keys, secondaries and DNSSEC keys
 //! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
 //! /flashdns/done/{zone id}/{idempotency id}    the answer to a change that its caller may ask for again
 //! /flashdns/owned/{service}                    the names whose address records another service keeps
@@ -37,6 +38,14 @@ pub fn zone(apex: &[u8]) -> String {
         key.push('.');
     }
     key
+}
+
+/// The settings of all zones.
+pub const SETTINGS: &str = "/flashdns/settings/";
+
+/// Key of a zone's settings.
+pub fn settings(zone: Id) -> String {
+    format!("{SETTINGS}{zone}")
 }
 
 /// Prefix of a generation's rows.

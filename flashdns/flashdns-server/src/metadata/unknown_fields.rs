@@ -5,7 +5,10 @@ use std::collections::HashSet;
 use futures::future::try_join_all;
 use metadata_store::{Commit, MetadataStore, StoreError, Version, Write, decode, rewrite};
 
-use super::records::{RecordSetRecord, ZoneRecord};
+use super::{
+    records::{RecordSetRecord, ZoneRecord},
+    settings::Settings,
+};
 
 /// Records that are read at once.
 const READS_MAX: usize = 64;
@@ -32,6 +35,8 @@ async fn merge(store: &impl MetadataStore, write: &mut Write) -> Result<(), Stor
         *value = rewrite(key, &zone, &before.value)?;
     } else if let Ok(set) = decode::<RecordSetRecord>(key, value) {
         *value = rewrite(key, &set, &before.value)?;
+    } else if let Ok(settings) = decode::<Settings>(key, value) {
+        *value = rewrite(key, &settings, &before.value)?;
     }
     Ok(())
 }

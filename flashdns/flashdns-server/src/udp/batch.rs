@@ -12,6 +12,7 @@
 
 use std::{
     fmt, io,
+    net::{SocketAddr, SocketAddrV6},
     os::fd::{AsRawFd, BorrowedFd},
     ptr,
 };
@@ -51,6 +52,16 @@ impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Batch").field("pending", &self.pending).finish_non_exhaustive()
     }
+}
+
+/// Where a datagram came from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Source<'a> {
+    /// Its position in the batch.
+    pub(crate) index: usize,
+    pub(crate) address: SocketAddr,
+    /// The ancillary data that makes a reply leave from the address that was asked.
+    pub(crate) control: &'a [u8],
 }
 
 /// What became of the replies of a batch.
@@ -134,13 +145,13 @@ impl Batch {
         slots.map(|(query, header)| whole(query, header))
     }
 
-    /// Calls `answer(index, query, reply buffer)` for each of the first `received` datagrams, in order, and notes
+    /// Calls `answer(source, query, reply buffer)` for each of the first `received` datagrams, in order, and notes
     /// the replies for [`Batch::send`]. Those that the kernel cut, or that come from port 0, are dropped unseen.
     /// Returns how many were dropped, by us or by `answer`.
     pub(crate) fn answer(
         &mut self,
         received: usize,
-        mut answer: impl FnMut(usize, &[u8], &mut [u8]) -> Option<usize>,
+        mut answer: impl FnMut(Source<'_>, &[u8], &mut [u8]) -> Option<usize>,
     ) -> usize {
         let received = received.min(BATCH);
         self.pending = 0;
@@ -149,10 +160,14 @@ impl Batch {
         for slot in 0..received {
             let (Some(query), Some(reply)) = (queries.next(), replies.next()) else { break };
             let header = &mut self.receives[slot];
-            if header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0 || port(&self.addresses[slot]) == 0 {
+            let address = socket_address(&self.addresses[slot]);
+            if header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0 || address.port() == 0 {
                 continue;
             }
-            let Some(length) = answer(slot, whole(query, header), reply) else { continue };
+            let control_bytes = header.msg_hdr.msg_controllen.min(CONTROL_BYTES);
+            clear_interface(&mut self.controls[slot], control_bytes);
+            let source = Source { index: slot, address, control: &self.controls[slot].0[..control_bytes] };
+            let Some(length) = answer(source, whole(query, header), reply) else { continue };
             // The vector of this slot has served its receive; it now carries the reply.
             let vector = &mut self.vectors[slot];
             vector.iov_base = reply.as_mut_ptr().cast();
@@ -160,9 +175,7 @@ impl Batch {
             let send = &mut self.sends[self.pending].msg_hdr;
             *send = header.msg_hdr;
             send.msg_flags = 0;
-            if self.packet_info {
-                clear_interface(&mut self.controls[slot], header.msg_hdr.msg_controllen);
-            }
+
             self.pending += 1;
         }
         received - self.pending
@@ -203,11 +216,16 @@ const ADDRESS_BYTES: libc::socklen_t = 128;
 const _: () =
     assert!(size_of::<libc::sockaddr_storage>() == 128, "the length told to the kernel is the true one");
 
-/// The sender's port; `sockaddr_in` and `sockaddr_in6` have it in the same place.
-fn port(address: &libc::sockaddr_storage) -> u16 {
+fn socket_address(address: &libc::sockaddr_storage) -> SocketAddr {
+    if i32::from(address.ss_family) == libc::AF_INET6 {
+        // SAFETY: `sockaddr_storage` is larger than `sockaddr_in6`, at least as aligned, and any bytes are a valid one.
+        let address = unsafe { &*ptr::from_ref(address).cast::<libc::sockaddr_in6>() };
+        let port = u16::from_be(address.sin6_port);
+        return SocketAddrV6::new(address.sin6_addr.s6_addr.into(), port, 0, address.sin6_scope_id).into();
+    }
     // SAFETY: `sockaddr_storage` is larger than `sockaddr_in`, at least as aligned, and any bytes are a valid one.
     let address = unsafe { &*ptr::from_ref(address).cast::<libc::sockaddr_in>() };
-    u16::from_be(address.sin_port)
+    (address.sin_addr.s_addr.to_ne_bytes(), u16::from_be(address.sin_port)).into()
 }
 
 /// Leaves the source address in a received packet-info message and takes the interface out, so that the reply is
@@ -312,8 +330,9 @@ mod tests {
             let received = batch.receive(server.as_fd()).unwrap();
             let queries: Vec<Vec<u8>> = batch.queries(received).map(<[u8]>::to_vec).collect();
             assert_eq!(queries.len(), received);
-            let dropped = batch.answer(received, |index, query, _reply| {
-                assert_eq!(queries[index], query);
+            let dropped = batch.answer(received, |source, query, _reply| {
+                assert_eq!(queries[source.index], query);
+                assert_eq!(source.address, client.local_addr().unwrap());
                 None
             });
             assert_eq!(dropped, received);

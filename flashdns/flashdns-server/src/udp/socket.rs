@@ -72,7 +72,7 @@ fn ignore_path_mtu(socket: &Socket, address: SocketAddr) {
         SocketAddr::V6(_) => setsockopt(socket, PathMtu6, &libc::IPV6_PMTUDISC_OMIT),
     };
     if let Err(error) = ignored {
-        tracing::debug!(%address, %error, "path MTU messages are heeded");
+        tracing::debug!(%address, %error, "could not disable path MTU discovery");
     }
 }
 

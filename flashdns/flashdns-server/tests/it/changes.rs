@@ -151,7 +151,7 @@ async fn what_people_type_is_published_as_they_mean_it() {
     assert_eq!(node.dig("_sip._tcp.example.org", "SRV"), ["0 5 5060 sip.example.org."]);
     let notes = changed.notes.join("\n");
     for told in [
-        "www.example.com. was taken for www.example.com.example.org.",
+        "www.example.com. was read as www.example.com.example.org.",
         "sip.example.org. is inside the zone, but has no A",
     ] {
         assert!(notes.contains(told), "{notes}");
@@ -194,6 +194,6 @@ async fn dname_above_names_is_refused() {
     let status =
         node.change("example.org", vec![set("old", "DNAME", &["new.example.net."])]).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    assert!(status.message().contains("there are names below it"), "{status:?}");
+    assert!(status.message().contains("would hide the names below it"), "{status:?}");
     node.stop().await;
 }

@@ -79,7 +79,7 @@ async fn file_that_is_no_zone_is_refused_with_its_line_and_changes_nothing() {
         (format!("{FILE}bad IN A 192.0.2\n"), "line"),
         (format!("{FILE}alias IN A 192.0.2.1\n"), "CNAME"),
         ("@ 60 IN NS ns1\n".to_owned(), "SOA"),
-        (format!("{FILE}$INCLUDE /etc/passwd\n"), "was not sent along"),
+        (format!("{FILE}$INCLUDE /etc/passwd\n"), "is not in the request"),
     ] {
         let status = node.import("example.org", &file).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");

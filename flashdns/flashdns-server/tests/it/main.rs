@@ -14,6 +14,7 @@ mod files;
 mod lifecycle;
 mod node;
 mod restart;
+mod settings;
 mod transport;
 
 #[test]

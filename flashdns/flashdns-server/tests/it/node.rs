@@ -62,6 +62,11 @@ impl Home {
         };
         let tokens = entry("admin", &home.admin) + &entry("viewer", &home.viewer);
         fs::write(home.folder.path().join("tokens.toml"), tokens).unwrap();
+        fs::write(
+            home.folder.path().join("sealing.toml"),
+            photon_runtime::add_sealing_key("", "first").unwrap(),
+        )
+        .unwrap();
         home
     }
 
@@ -73,6 +78,7 @@ impl Home {
             metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
             dns: DnsConfig { listen: vec![self.dns], workers: 2, pin_workers: false, ..DnsConfig::default() },
             data_dir: path("data"),
+            sealing_keys_file: Some(path("sealing.toml")),
             ..Config::default()
         }
     }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// A configuration whose database is away.
-fn without_database(home: &Home) -> Config {
+pub(crate) fn without_database(home: &Home) -> Config {
     let config = home.config();
     let metadata = MetadataConfig {
         backend: Backend::Flaredb,

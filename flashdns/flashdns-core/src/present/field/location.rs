@@ -31,8 +31,7 @@ pub(super) fn read(words: &mut Words<'_, '_>, data: &mut Vec<u8>) -> Result<(), 
 
 /// Degrees, minutes and seconds up to the letter that ends them.
 fn angle(words: &mut Words<'_, '_>, letters: [&str; 2], most: u32) -> Result<u32, Reason> {
-    const WRONG: &str =
-        "accepted are degrees, minutes and seconds, as in 52 22 23.000 N 4 53 32.000 E -2.00m";
+    const WRONG: &str = "expected degrees, minutes and seconds, as in 52 22 23.000 N 4 53 32.000 E -2.00m";
     let limits = [(DEGREE, most + 1), (60_000, 60), (1000, 60)];
     let mut sum = 0;
     for place in 0..=limits.len() {
@@ -71,7 +70,8 @@ fn decimal(text: &[u8], places: usize) -> Option<i64> {
 fn metres(words: &mut Words<'_, '_>) -> Result<Option<i64>, Reason> {
     let Some(word) = words.peek() else { return Ok(None) };
     let text = word.text.strip_suffix(b"m").or_else(|| word.text.strip_suffix(b"M")).unwrap_or(word.text);
-    let centimetres = decimal(text, 2).ok_or_else(|| format!("{:?} are no metres", word.shown()))?;
+    let centimetres =
+        decimal(text, 2).ok_or_else(|| format!("{:?} is not a distance in metres", word.shown()))?;
     words.next()?;
     Ok(Some(centimetres))
 }

@@ -15,15 +15,15 @@ pub(super) fn read(words: &mut Words<'_, '_>, key: bool, data: &mut Vec<u8>) -> 
         data.extend([first, second]);
     } else {
         // Whether a client may begin without asking, then the kind.
-        let discovery = [0, 0x80].get(usize::from(first)).ok_or("the second number is 0 or 1")?;
+        let discovery = [0, 0x80].get(usize::from(first)).ok_or("the second number must be 0 or 1")?;
         data.push(discovery | second);
     }
     match kind {
-        0 => parsed(words, "'.', as no gateway is written", |text| (text == b".").then_some(()))?,
+        0 => parsed(words, "'.', which means no gateway", |text| (text == b".").then_some(()))?,
         1 => data.extend(parsed(words, "an IPv4 address", address::<Ipv4Addr>)?.octets()),
         2 => data.extend(parsed(words, "an IPv6 address", address::<Ipv6Addr>)?.octets()),
         3 => data.extend(words.name()?.as_wire()),
-        _ => return Err("the kind of the gateway is 0 to 3".into()),
+        _ => return Err("the gateway type must be 0 to 3".into()),
     }
     if key && words.peek().is_some() {
         let key = octets::unbase64(words.rest());

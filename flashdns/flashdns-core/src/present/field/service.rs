@@ -48,12 +48,12 @@ pub(super) fn read(words: &mut Words<'_, '_>, data: &mut Vec<u8>) -> Result<(), 
         let (key, written) = word.text.split_at(at.unwrap_or(word.text.len()));
         let name = || String::from_utf8_lossy(key).chars().take(64).collect::<String>();
         let number = key_number(key, words.naming);
-        let number = number.ok_or_else(|| format!("{:?} is no key of a parameter", name()))?;
+        let number = number.ok_or_else(|| format!("unknown parameter key {:?}", name()))?;
         let kind = kind(key, number);
         let value = value(kind, written.get(1..).unwrap_or_default(), words.naming)
             .ok_or_else(|| format!("{:?} cannot have the value {:?}", name(), word.shown()))?;
         if parameters.insert(number, value).is_some() {
-            return Err(format!("{:?} is there twice", name()).into());
+            return Err(format!("{:?} appears twice", name()).into());
         }
     }
     for (key, value) in parameters {

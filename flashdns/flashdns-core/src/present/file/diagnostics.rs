@@ -10,7 +10,7 @@ const NOTES_MAX: usize = 50;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// It is too large to be read.
-    #[error("the zone file has {found} bytes; accepted are at most {FILE_BYTES_MAX}")]
+    #[error("the zone file has {found} bytes; expected at most {FILE_BYTES_MAX}")]
     TooLarge {
         /// Bytes.
         found: usize,
@@ -22,7 +22,7 @@ pub enum FileError {
         reason: &'static str,
     },
     /// It has too many records.
-    #[error("line {line}: more than {FILE_RECORDS_MAX} records; that many are accepted")]
+    #[error("line {line}: more than {FILE_RECORDS_MAX} records, which is the limit")]
     TooMany {
         /// Where.
         line: usize,
@@ -36,7 +36,7 @@ pub enum FileError {
         reason: String,
     },
     /// Somebody took the wrong file, or typed another name.
-    #[error("line {line}: this is the file of zone {found}, and not of {zone}")]
+    #[error("line {line}: the file is for zone {found}, not {zone}")]
     OtherZone {
         /// Where.
         line: usize,
@@ -46,7 +46,7 @@ pub enum FileError {
         zone: Name,
     },
     /// The data is not of its type.
-    #[error("line {line}: {owner} {rtype}: {reason}; accepted is {accepted}")]
+    #[error("line {line}: {owner} {rtype}: {reason}; expected {accepted}")]
     Data {
         /// Where.
         line: usize,
@@ -61,8 +61,7 @@ pub enum FileError {
     },
     /// The server opens no files.
     #[error(
-        "line {line}: $INCLUDE {name}: this file was not sent along; photon dns zone import sends it, else put its \
-         text in place of the line"
+        "line {line}: $INCLUDE {name}: the file is not in the request; use photon dns zone import, or inline its contents"
     )]
     NotIncluded {
         /// Where.
@@ -84,7 +83,7 @@ pub enum FileError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileNote {
     /// Other servers leave such data out as well.
-    #[error("line {line}: {owner} is outside the zone and was left out")]
+    #[error("line {line}: {owner} is outside the zone and was skipped")]
     OutOfZone {
         /// Where.
         line: usize,
@@ -92,7 +91,7 @@ pub enum FileNote {
         owner: Name,
     },
     /// As in Cloudflare's exports.
-    #[error("line {line}: {zone} has no final dot there, and was read as the zone's own name")]
+    #[error("line {line}: {zone} has no final dot and was read as the zone apex")]
     NoDot {
         /// Where.
         line: usize,
@@ -100,9 +99,7 @@ pub enum FileNote {
         zone: Name,
     },
     /// As in GoDaddy's exports.
-    #[error(
-        "line {line}: {owner}: '@' is the zone only where it stands alone; leave it out, with the dot before it"
-    )]
+    #[error("line {line}: {owner}: '@' means the zone apex only on its own; remove the '.@'")]
     AtSign {
         /// Where.
         line: usize,
@@ -118,22 +115,21 @@ pub enum FileNote {
         owner: Name,
     },
     /// Only servers of Windows know it.
-    #[error("line {line}: a look-up by WINS was left out; only Windows's servers know it")]
+    #[error("line {line}: a WINS record was skipped; only Windows DNS supports it")]
     Wins {
         /// Where.
         line: usize,
     },
     /// Cloudflare's "automatic".
-    #[error(
-        "a TTL of 1 is Cloudflare's word for automatic, and became 300 seconds; records with it: {records}"
-    )]
+    #[error("TTL 1 means automatic at Cloudflare and became 300 seconds; affected records: {records}")]
     AutomaticTtl {
         /// How many.
         records: usize,
     },
     /// As in GoDaddy's older exports.
     #[error(
-        "hosts without a final dot are whole in GoDaddy's exports, and were read so; records with them: {records}"
+        "host names without a final dot were read as fully qualified, as usual in GoDaddy exports; affected records: \
+         {records}"
     )]
     Undotted {
         /// How many.

@@ -29,7 +29,7 @@ pub(super) fn read<'w, 'a>(line: usize, words: &'w [Token<'a>]) -> Result<Head<'
             ttl = own;
         } else if !has_class && let Some(is_in) = class(*word) {
             if !is_in {
-                return Err(wrong(line, format!("class {}; accepted is the class IN", word.shown())));
+                return Err(wrong(line, format!("class {}; only class IN is supported", word.shown())));
             }
             has_class = true;
         } else if !is_age(*word) {
@@ -37,10 +37,7 @@ pub(super) fn read<'w, 'a>(line: usize, words: &'w [Token<'a>]) -> Result<Head<'
             return Ok(Head { ttl, kind: kind(line, *word)?, data });
         }
     }
-    Err(wrong(
-        line,
-        "a type is missing; accepted are a TTL and the class IN, each once or not at all, then a type",
-    ))
+    Err(wrong(line, "a type is missing; expected an optional TTL and class, then a type"))
 }
 
 fn time(word: Token<'_>) -> Option<u32> {

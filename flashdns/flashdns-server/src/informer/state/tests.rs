@@ -124,7 +124,7 @@ fn served(state: &State) -> BTreeMap<String, Vec<RrSet>> {
         sets.sort_by(|one, other| (&one.owner, one.rtype).cmp(&(&other.owner, other.rtype)));
         sets
     };
-    state.catalog().zones().map(|zone| (zone.name().to_string(), sets(zone))).collect()
+    state.zones().iter().map(|ZoneVersion { zone, .. }| (zone.name().to_string(), sets(zone))).collect()
 }
 
 fn assert_same(followed: &State, listed: &State) {
@@ -172,18 +172,22 @@ proptest! {
                 }
                 Step::Merge => match merges.pop() {
                     None => merges = followed.force_merges(),
-                    Some(merge) => followed.finish_merge(Merge::run(merge)),
+                    Some(merge) => drop(followed.finish_merge(Merge::run(merge))),
                 },
             }
         }
         followed.apply(&store.revision());
         assert_same(&followed, &store.listed());
-        merges.into_iter().for_each(|merge| followed.finish_merge(merge.run()));
+        merges.into_iter().for_each(|merge| drop(followed.finish_merge(merge.run())));
         assert_same(&followed, &store.listed());
     }
 }
 
 impl State {
+    fn zones(&self) -> Vec<ZoneVersion> {
+        self.zones.keys().filter_map(|key| self.zone(key)).collect()
+    }
+
     /// As if every overlay had grown.
     fn force_merges(&mut self) -> Vec<Merge> {
         let zones = self.zones.iter_mut();

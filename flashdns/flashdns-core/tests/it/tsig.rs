@@ -1,0 +1,71 @@
+//! TSIG rejects what was altered, replayed late or reordered. Scenarios check interoperability with BIND and Knot.
+
+use flashdns_core::{
+    message::{Message, Rcode, Record, opcode},
+    rtype,
+    tsig::{Key, Session, TsigError},
+};
+use proptest::prelude::*;
+
+use crate::ask::zone;
+
+fn key(secret: u8) -> Option<Key> {
+    Key::new("key".parse().unwrap(), "hmac-sha256", &[secret; 32])
+}
+
+fn request() -> (Session, Vec<u8>, Message) {
+    let mut message = Message::request(7, opcode::UPDATE, "example".parse().unwrap(), rtype::SOA);
+    message.authority.extend(zone("example", "Mail MX 1 Ns\n").rrsets().flat_map(Record::from_set));
+    message.authority.sort_by_key(|record| record.rtype);
+    let (mut client, mut wire) = (Session::new(key(1).unwrap()), message.encode());
+    client.sign(&mut wire, 1000);
+    assert_eq!(wire.len(), message.encode().len() + client.overhead());
+    let parsed = Message::parse(&wire).unwrap();
+    assert_eq!(parsed.authority, message.authority);
+    (client, wire, parsed)
+}
+
+#[test]
+fn both_ends_learn_why_a_request_is_rejected() {
+    for (key, now_s, expected) in [
+        (None, 1000, TsigError::BadKey),
+        (key(2), 1000, TsigError::BadSig),
+        (key(1), 1301, TsigError::BadTime),
+    ] {
+        let (mut client, wire, request) = request();
+        let (error, response) = Session::accept(key, &wire, &request, now_s).unwrap_err();
+        assert_eq!(
+            (error, client.verify(&response, &Message::parse(&response).unwrap(), 1000)),
+            (expected, Err(expected))
+        );
+    }
+}
+
+#[test]
+fn responses_verify_only_signed_and_in_order() {
+    for (order, is_valid) in
+        [(&[0, 1, 2][..], true), (&[0, 2], false), (&[3], false), (&[0, 3], false), (&[0, 3, 1], false)]
+    {
+        let (mut client, wire, request) = request();
+        let mut server = Session::accept(key(1), &wire, &request, 1300).unwrap();
+        let mut responses = vec![request.response(Rcode::NoError).encode(); 4];
+        responses[..3].iter_mut().for_each(|response| server.sign(response, 1000));
+        let verified = order
+            .iter()
+            .all(|&at| client.verify(&responses[at], &Message::parse(&responses[at]).unwrap(), 1000).is_ok());
+        assert_eq!(verified && client.is_complete(), is_valid, "{order:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4000))]
+
+    #[test]
+    fn altered_request_is_rejected_or_means_the_same(at: prop::sample::Index, byte: u8) {
+        let (_, mut wire, original) = request();
+        *at.get_mut(&mut wire) = byte;
+        if let Some(altered) = Message::parse(&wire) && Session::accept(key(1), &wire, &altered, 1000).is_ok() {
+            prop_assert_eq!(&altered.encode()[2..], &original.encode()[2..]);
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! The `ZoneSettings` service.
+
+use std::net::{IpAddr, SocketAddr};
+
+use flashdns_proto::v1::{self, zone_settings_server::ZoneSettings};
+use metadata_store::Version;
+use tonic::{Request, Response, Status};
+
+use super::{Api, dnssec, reader, status, tsig_keys, writer, zone_name};
+use crate::{
+    editor::{Stored, ZoneName},
+    metadata::settings::{Secondary, Settings},
+    plan::Author,
+    primary::notify::Progress,
+};
+
+const TSIG_KEYS_MAX: usize = 256;
+const SECONDARIES_MAX: usize = 32;
+/// Bytes of name patterns in all keys of a zone. DNSSEC keys share the record, and must always fit.
+const PATTERN_BYTES_MAX: usize = 128 << 10;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// Parses the address of a name server.
+pub(super) fn address(text: &str) -> Result<SocketAddr, Status> {
+    let address = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53))).ok();
+    let address = address.filter(|address| {
+        address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
+    });
+    address.ok_or_else(|| status::invalid("address", status::quoted(text), "a unicast IP or IP:PORT"))
+}
+
+fn describe_secondary(secondary: Secondary, progress: Progress) -> v1::Secondary {
+    v1::Secondary {
+        address: secondary.address.to_string(),
+        key: secondary.key.unwrap_or_default(),
+        notified_serial: progress.acknowledged,
+        error: progress.error,
+    }
+}
+
+impl Api {
+    async fn read_settings(&self, zone: &str) -> Result<(Stored, Settings), Status> {
+        let stored = self.editor.zone(&zone_name(zone)?).await?;
+        let (settings, _) = self.editor.settings(&stored).await?;
+        Ok((stored, settings))
+    }
+
+    async fn change_settings(
+        &self,
+        zone: &str,
+        author: Author,
+        change: impl Fn(&mut Settings) -> Result<(), Status>,
+    ) -> Result<(Settings, Version), Status> {
+        let zone = zone_name(zone)?;
+        let (settings, version) = self.editor.change_settings(&zone, &author, change).await?;
+        self.wait_served(&zone, version).await;
+        Ok((settings, version))
+    }
+
+    async fn change_dnssec(
+        &self,
+        zone: &str,
+        author: Author,
+        change: impl Fn(&mut Settings) -> Result<(), Status>,
+    ) -> Reply<v1::Dnssec> {
+        let (settings, version) = self.change_settings(zone, author, change).await?;
+        Ok(self.dnssec_status(&zone_name(zone)?, &settings, version))
+    }
+
+    fn dnssec_status(&self, zone: &ZoneName, settings: &Settings, version: Version) -> Response<v1::Dnssec> {
+        let served = self.served.zone(&zone.key()).unwrap_or_default();
+        let behind = (served.version.0 < version.0)
+            .then(|| "this node has not applied the latest change yet".to_owned());
+        Response::new(dnssec::describe(
+            zone,
+            settings.dnssec.as_ref(),
+            served.problem.or(behind).unwrap_or_default(),
+        ))
+    }
+}
+
+#[tonic::async_trait]
+impl ZoneSettings for Api {
+    async fn create_tsig_key(&self, request: Request<v1::CreateTsigKeyRequest>) -> Reply<v1::TsigKey> {
+        let author = writer(&request, "")?;
+        let v1::CreateTsigKeyRequest { zone, key } = request.into_inner();
+        let (key, secret) = tsig_keys::create(&self.secrets, &zone_name(&zone)?, key.unwrap_or_default())?;
+        let add = |settings: &mut Settings| {
+            if settings.tsig_key(&key.name).is_some() {
+                return Err(Status::already_exists(format!("TSIG key {} already exists", key.name)));
+            }
+            settings.tsig_keys.push(key.clone());
+            let pattern_bytes: usize =
+                settings.tsig_keys.iter().flat_map(|key| &key.names).map(String::len).sum();
+            if settings.tsig_keys.len() > TSIG_KEYS_MAX || pattern_bytes > PATTERN_BYTES_MAX {
+                return Err(Status::resource_exhausted(
+                    "a zone can have at most 256 TSIG keys, with 128 KiB of names in total",
+                ));
+            }
+            Ok(())
+        };
+        self.change_settings(
+            &zone,
+            Author { comment: format!("TSIG key {} created", key.name), ..author },
+            add,
+        )
+        .await?;
+        Ok(Response::new(v1::TsigKey { secret, ..tsig_keys::describe(key) }))
+    }
+
+    async fn list_tsig_keys(
+        &self,
+        request: Request<v1::ListTsigKeysRequest>,
+    ) -> Reply<v1::ListTsigKeysResponse> {
+        reader(&request)?;
+        let (_, settings) = self.read_settings(&request.get_ref().zone).await?;
+        Ok(Response::new(v1::ListTsigKeysResponse {
+            keys: settings.tsig_keys.into_iter().map(tsig_keys::describe).collect(),
+        }))
+    }
+
+    async fn delete_tsig_key(
+        &self,
+        request: Request<v1::DeleteTsigKeyRequest>,
+    ) -> Reply<v1::DeleteTsigKeyResponse> {
+        let author = writer(&request, "")?;
+        let v1::DeleteTsigKeyRequest { zone, name } = request.into_inner();
+        let name = tsig_keys::name(&name)?.to_string();
+        let delete = |settings: &mut Settings| {
+            settings.tsig_key(&name).ok_or_else(|| no_key(&name))?;
+            if let Some(Secondary { address, .. }) =
+                settings.secondaries.iter().find(|secondary| secondary.key.as_ref() == Some(&name))
+            {
+                return Err(Status::failed_precondition(format!(
+                    "secondary {address} uses this key; remove the secondary first"
+                )));
+            }
+            settings.tsig_keys.retain(|key| key.name != name);
+            Ok(())
+        };
+        self.change_settings(&zone, Author { comment: format!("TSIG key {name} deleted"), ..author }, delete)
+            .await?;
+        Ok(Response::new(v1::DeleteTsigKeyResponse {}))
+    }
+
+    async fn add_secondary(&self, request: Request<v1::AddSecondaryRequest>) -> Reply<v1::Secondary> {
+        let author = writer(&request, "")?;
+        let request = request.into_inner();
+        let key = (!request.key.is_empty()).then(|| tsig_keys::name(&request.key)).transpose()?;
+        let secondary =
+            Secondary { address: address(&request.address)?, key: key.map(|name| name.to_string()) };
+        let add = |settings: &mut Settings| {
+            if let Some(name) = &secondary.key {
+                settings.tsig_key(name).ok_or_else(|| no_key(name))?;
+            }
+            settings.secondaries.retain(|other| other.address != secondary.address);
+            if settings.secondaries.len() >= SECONDARIES_MAX {
+                return Err(Status::resource_exhausted("a zone can have at most 32 secondaries"));
+            }
+            settings.secondaries.push(secondary.clone());
+            settings.secondaries.sort_by_key(|secondary| secondary.address);
+            Ok(())
+        };
+        let comment = format!("secondary {} added", secondary.address);
+        self.change_settings(&request.zone, Author { comment, ..author }, add).await?;
+        Ok(Response::new(describe_secondary(secondary, Progress::default())))
+    }
+
+    async fn list_secondaries(
+        &self,
+        request: Request<v1::ListSecondariesRequest>,
+    ) -> Reply<v1::ListSecondariesResponse> {
+        reader(&request)?;
+        let (stored, settings) = self.read_settings(&request.get_ref().zone).await?;
+        let describe = |secondary| {
+            let progress = self.notifier.progress(stored.zone.id, &secondary);
+            describe_secondary(secondary, progress)
+        };
+        Ok(Response::new(v1::ListSecondariesResponse {
+            secondaries: settings.secondaries.into_iter().map(describe).collect(),
+        }))
+    }
+
+    async fn remove_secondary(
+        &self,
+        request: Request<v1::RemoveSecondaryRequest>,
+    ) -> Reply<v1::RemoveSecondaryResponse> {
+        let author = writer(&request, "")?;
+        let (zone, address) = (&request.get_ref().zone, address(&request.get_ref().address)?);
+        let remove = |settings: &mut Settings| {
+            let removed =
+                settings.secondaries.extract_if(.., |secondary| secondary.address == address).next();
+            removed.map(drop).ok_or_else(|| Status::not_found(format!("the zone has no secondary {address}")))
+        };
+        self.change_settings(
+            zone,
+            Author { comment: format!("secondary {address} removed"), ..author },
+            remove,
+        )
+        .await?;
+        Ok(Response::new(v1::RemoveSecondaryResponse {}))
+    }
+
+    async fn enable_dnssec(&self, request: Request<v1::EnableDnssecRequest>) -> Reply<v1::Dnssec> {
+        let author = writer(&request, "DNSSEC enabled or reconfigured")?;
+        let v1::EnableDnssecRequest { zone, policy } = request.into_inner();
+        self.change_dnssec(&zone, author, |settings| {
+            dnssec::enable(&self.secrets, settings, policy.unwrap_or_default())
+        })
+        .await
+    }
+
+    async fn get_dnssec(&self, request: Request<v1::GetDnssecRequest>) -> Reply<v1::Dnssec> {
+        reader(&request)?;
+        let (stored, settings) = self.read_settings(&request.get_ref().zone).await?;
+        Ok(self.dnssec_status(&zone_name(&stored.zone.name)?, &settings, stored.version))
+    }
+
+    async fn roll_dnssec_key(&self, request: Request<v1::RollDnssecKeyRequest>) -> Reply<v1::Dnssec> {
+        let author = writer(&request, "key rollover started")?;
+        let v1::RollDnssecKeyRequest { zone, role } = request.into_inner();
+        self.change_dnssec(&zone, author, |settings| dnssec::roll(&self.secrets, settings, &role)).await
+    }
+
+    async fn confirm_ds(&self, request: Request<v1::ConfirmDsRequest>) -> Reply<v1::Dnssec> {
+        let author = writer(&request, "DS change confirmed")?;
+        self.change_dnssec(&request.get_ref().zone, author, dnssec::confirm_ds).await
+    }
+
+    async fn disable_dnssec(&self, request: Request<v1::DisableDnssecRequest>) -> Reply<v1::Dnssec> {
+        let v1::DisableDnssecRequest { zone, now } = request.get_ref();
+        let author = writer(&request, if *now { "DNSSEC disabled" } else { "DS removal requested" })?;
+        let disable = |settings: &mut Settings| {
+            dnssec::disable(settings, *now);
+            Ok(())
+        };
+        self.change_dnssec(zone, author, disable).await
+    }
+}
+
+fn no_key(name: &str) -> Status {
+    Status::not_found(format!("the zone has no TSIG key {name}; see: photon dns key list"))
+}

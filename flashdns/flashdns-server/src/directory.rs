@@ -1,0 +1,88 @@
+//! The served zones that have settings, for transfers, updates, NOTIFY and key rollover. Only the publisher writes here.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, PoisonError, RwLock},
+};
+
+use flashdns_core::{Name, Zone};
+use metadata_store::Version;
+
+use crate::{
+    editor::ZoneName,
+    metadata::{records::ZoneRecord, settings::Settings},
+    plan,
+};
+
+/// Versions that IXFR can start from.
+const HISTORY_MAX: usize = 256;
+
+/// One version of a zone.
+#[derive(Debug, Clone)]
+pub(crate) struct ZoneVersion {
+    pub(crate) record: ZoneRecord,
+    pub(crate) version: Version,
+    pub(crate) zone: Arc<Zone>,
+    pub(crate) settings: Arc<Settings>,
+}
+
+/// A zone as this node serves it.
+#[derive(Debug, Clone)]
+pub(crate) struct ServedZone {
+    /// Signed with the keys in its settings, if there are any.
+    pub(crate) current: ZoneVersion,
+    /// What was signed; `None` for an unsigned zone, or one from the checkpoint.
+    pub(crate) unsigned: Option<Arc<Zone>>,
+    /// Earlier versions by serial, newest first. They share most of their memory.
+    history: Vec<(u32, Arc<Zone>)>,
+}
+
+impl ServedZone {
+    pub(crate) fn new(
+        current: ZoneVersion,
+        unsigned: Option<Arc<Zone>>,
+        before: Option<&ServedZone>,
+    ) -> ServedZone {
+        let mut history = Vec::new();
+        if let Some(before) = before.filter(|_| current.settings.tsig_keys.iter().any(|key| key.transfer)) {
+            let last = (before.current.record.serial, Arc::clone(&before.current.zone));
+            history.extend(std::iter::once(&last).chain(&before.history).take(HISTORY_MAX).cloned());
+            history.retain(|(serial, _)| plan::is_newer(current.record.serial, *serial));
+            // At most one more full copy of the zone stays in memory.
+            let other =
+                history.iter().map(|(_, zone)| zone).find(|zone| !zone.shares_base(&current.zone)).cloned();
+            history
+                .retain(|(_, zone)| other.iter().chain([&current.zone]).any(|kept| zone.shares_base(kept)));
+        }
+        ServedZone { current, unsigned, history }
+    }
+
+    pub(crate) fn at_serial(&self, serial: u32) -> Option<Arc<Zone>> {
+        self.history.iter().find(|(known, _)| *known == serial).map(|(_, zone)| Arc::clone(zone))
+    }
+
+    pub(crate) fn name(&self) -> ZoneName {
+        ZoneName { text: self.current.record.name.clone(), wire: self.current.zone.name().as_wire().to_vec() }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Directory(Arc<RwLock<HashMap<Name, Arc<ServedZone>>>>);
+
+impl Directory {
+    pub(crate) fn get(&self, zone: &Name) -> Option<Arc<ServedZone>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(zone).cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<ServedZone>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
+    pub(crate) fn set(&self, name: Name, zone: Option<Arc<ServedZone>>) {
+        let mut zones = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match zone.filter(|zone| !zone.current.settings.is_empty()) {
+            Some(zone) => zones.insert(name, zone),
+            None => zones.remove(&name),
+        };
+    }
+}

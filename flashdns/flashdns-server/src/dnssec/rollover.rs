@@ -1,0 +1,217 @@
+//! The key state machine: pre-publication ZSK rollover and double-KSK rollover (RFC 7583 §3.2.1, §3.3.1). Pure.
+
+use crate::metadata::settings::{Dnssec, DnssecKey, KeyState, Policy, Role};
+
+const VALIDITY_S: u32 = 28 * 86_400;
+/// So a zone stays valid for at least 21 days without the metadata store.
+const REFRESH_S: u64 = 7 * 86_400;
+
+impl Policy {
+    /// When no cache holds a record with this TTL that is replaced now.
+    fn expired_from_caches(self, ttl_s: u32, now_s: u64) -> u64 {
+        now_s + 1 + u64::from(self.propagation_s) + u64::from(ttl_s.min(VALIDITY_S))
+    }
+}
+
+impl Dnssec {
+    pub(crate) fn new(policy: Policy, ksk: DnssecKey, zsk: DnssecKey, now_s: u64) -> Dnssec {
+        let keys = vec![
+            DnssecKey { state: KeyState::Ready, ..ksk },
+            DnssecKey { state: KeyState::Active { since_s: now_s }, ..zsk },
+        ];
+        Dnssec { policy, keys, signed_at_s: now_s, disabling: false, unsign_at_s: None }
+    }
+
+    pub(crate) fn expires_at_s(&self) -> u64 {
+        self.signed_at_s + u64::from(VALIDITY_S)
+    }
+
+    fn keys_of(&self, role: Role) -> impl Iterator<Item = &DnssecKey> {
+        self.keys.iter().filter(move |key| key.role == role)
+    }
+
+    /// Every KSK signs, but only the active ZSK.
+    pub(crate) fn signing_keys(&self, role: Role) -> impl Iterator<Item = &DnssecKey> {
+        self.keys_of(role).filter(|key| key.role == Role::Ksk || matches!(key.state, KeyState::Active { .. }))
+    }
+
+    /// The KSK that the parent should have a DS for.
+    pub(crate) fn parent_key(&self) -> Option<&DnssecKey> {
+        let usable = self
+            .keys_of(Role::Ksk)
+            .filter(|key| matches!(key.state, KeyState::Ready | KeyState::Active { .. }));
+        usable.last().filter(|_| !self.disabling)
+    }
+
+    /// The KSK whose DS is not confirmed yet.
+    pub(crate) fn awaiting_ds(&self) -> Option<&DnssecKey> {
+        self.parent_key().filter(|key| key.state == KeyState::Ready)
+    }
+
+    /// Whether no rollover of this role is in progress.
+    pub(crate) fn can_roll(&self, role: Role) -> bool {
+        !self.disabling && self.keys_of(role).all(|key| matches!(key.state, KeyState::Active { .. }))
+    }
+
+    /// Starts a rollover to `key`.
+    pub(crate) fn roll(&mut self, key: DnssecKey, now_s: u64) {
+        let until_s = self.policy.expired_from_caches(self.policy.dnskey_ttl_s, now_s);
+        self.keys.push(DnssecKey { state: KeyState::Published { until_s }, ..key });
+    }
+
+    /// Records that the parent has made the requested change.
+    pub(crate) fn confirm_ds(&mut self, now_s: u64) {
+        let until_s = self.policy.expired_from_caches(self.policy.parent_ds_ttl_s, now_s);
+        if self.disabling {
+            self.unsign_at_s.get_or_insert(until_s);
+        } else if self.awaiting_ds().is_some() {
+            self.activate(Role::Ksk, now_s, until_s);
+        }
+    }
+
+    /// Cancels disabling. The parent may have removed the DS already, so it has to be confirmed again.
+    pub(crate) fn resume(&mut self) {
+        self.unsign_at_s = None;
+        if std::mem::take(&mut self.disabling) && self.can_roll(Role::Ksk) {
+            self.keys
+                .iter_mut()
+                .filter(|key| key.role == Role::Ksk)
+                .for_each(|key| key.state = KeyState::Ready);
+        }
+    }
+
+    /// Activates the new key of a role and retires the old one.
+    fn activate(&mut self, role: Role, now_s: u64, until_s: u64) {
+        for key in self.keys.iter_mut().filter(|key| key.role == role) {
+            key.state = match key.state {
+                KeyState::Published { .. } | KeyState::Ready => KeyState::Active { since_s: now_s },
+                KeyState::Active { .. } | KeyState::Retired { .. } => KeyState::Retired { until_s },
+            };
+        }
+    }
+
+    /// When the key's next automatic transition is due.
+    pub(crate) fn next_transition_s(&self, key: &DnssecKey) -> Option<u64> {
+        let lifetime_s =
+            if key.role == Role::Ksk { self.policy.ksk_lifetime_s } else { self.policy.zsk_lifetime_s };
+        match key.state {
+            KeyState::Published { until_s } | KeyState::Retired { until_s } => Some(until_s),
+            KeyState::Active { since_s } if lifetime_s > 0 && self.can_roll(key.role) => {
+                Some(since_s + u64::from(lifetime_s))
+            }
+            KeyState::Active { .. } | KeyState::Ready => None,
+        }
+    }
+
+    /// Takes one step, if one is due.
+    pub(crate) fn advance<E>(
+        &self,
+        now_s: u64,
+        max_ttl_s: impl FnOnce() -> u32,
+        generate: impl FnOnce(Role) -> Result<DnssecKey, E>,
+    ) -> Result<Option<Step>, E> {
+        let is_due = |at_s: Option<u64>| at_s.is_some_and(|at_s| at_s <= now_s);
+        if is_due(self.unsign_at_s) {
+            return Ok(Some(Step { next: None, comment: "DNSSEC disabled" }));
+        }
+        if is_due(Some(self.signed_at_s + REFRESH_S)) {
+            let next = Some(Dnssec { signed_at_s: now_s, ..self.clone() });
+            return Ok(Some(Step { next, comment: "signatures refreshed" }));
+        }
+        let Some(index) = self.keys.iter().position(|key| is_due(self.next_transition_s(key))) else {
+            return Ok(None);
+        };
+        let mut next = self.clone();
+        let comment = match (self.keys[index].state, self.keys[index].role) {
+            (KeyState::Published { .. }, Role::Zsk) => {
+                next.activate(Role::Zsk, now_s, self.policy.expired_from_caches(max_ttl_s(), now_s));
+                "new ZSK activated"
+            }
+            (KeyState::Published { .. }, Role::Ksk) => {
+                next.keys[index].state = KeyState::Ready;
+                "new KSK is ready for its DS"
+            }
+            (KeyState::Retired { .. }, _) => {
+                next.keys.remove(index);
+                "retired key removed"
+            }
+            (KeyState::Active { .. } | KeyState::Ready, role) => {
+                next.roll(generate(role)?, now_s);
+                "scheduled key rollover started"
+            }
+        };
+        Ok(Some(Step { next: Some(next), comment }))
+    }
+}
+
+/// A transition with its comment for the change log.
+#[derive(Debug)]
+pub(crate) struct Step {
+    /// `None`: the zone becomes unsigned.
+    pub(crate) next: Option<Dnssec>,
+    pub(crate) comment: &'static str,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::metadata::records::Id;
+
+    fn key(role: Role) -> DnssecKey {
+        DnssecKey {
+            id: Id::random(),
+            role,
+            state: KeyState::Ready,
+            dnskey: Box::default(),
+            sealed_secret: String::new(),
+        }
+    }
+
+    fn advance(dnssec: Dnssec, now_s: u64, max_ttl_s: u32) -> Option<Dnssec> {
+        dnssec
+            .advance(now_s, || max_ttl_s, |role| Ok::<_, ()>(key(role)))
+            .unwrap()
+            .map_or(Some(dnssec), |step| step.next)
+    }
+
+    #[test]
+    fn signatures_stay_valid_for_three_weeks_until_the_ds_is_gone() {
+        let mut dnssec = Dnssec::new(Policy::default(), key(Role::Ksk), key(Role::Zsk), 0);
+        let day = 86_400;
+        for today in 0..400 {
+            dnssec.disabling = today > 300;
+            dnssec = advance(dnssec, today * day, 300).unwrap();
+            assert!(dnssec.expires_at_s() >= (today + 21) * day);
+        }
+        dnssec.confirm_ds(400 * day);
+        assert_eq!(advance(advance(dnssec, 401 * day, 300).unwrap(), 402 * day, 300), None);
+    }
+
+    proptest! {
+        #[test]
+        fn any_cached_ds_dnskey_and_signature_validate_together(
+            [dnskey_ttl_s, propagation_s, parent_ds_ttl_s, max_ttl_s, zsk_lifetime_s, ksk_lifetime_s] in prop::array::uniform6(1_u32..8),
+            parent_period_s in 1_u64..20,
+        ) {
+            let policy = Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s };
+            let mut dnssec = Dnssec::new(policy, key(Role::Ksk), key(Role::Zsk), 0);
+            let (mut ds, mut past) = (dnssec.keys[0].id, Vec::new());
+            for now_s in 0..100 {
+                dnssec = advance(dnssec, now_s, max_ttl_s).unwrap();
+                if now_s % parent_period_s == 0 {
+                    ds = dnssec.parent_key().unwrap().id;
+                    dnssec.confirm_ds(now_s);
+                }
+                past.push((dnssec.clone(), ds, dnssec.signing_keys(Role::Zsk).next().unwrap().id));
+                let cached = |ttl_s: u32| past.iter().rev().take((ttl_s + propagation_s + 1) as usize);
+                for (dnskeys, ..) in cached(dnskey_ttl_s) {
+                    prop_assert!(cached(parent_ds_ttl_s).all(|(_, ds, _)| dnskeys.signing_keys(Role::Ksk).any(|key| key.id == *ds)));
+                    prop_assert!(cached(max_ttl_s).all(|(.., zsk)| dnskeys.keys.iter().any(|key| key.id == *zsk)));
+                }
+            }
+            prop_assert!(dnssec.keys.iter().all(|key| key.id != past[0].1 && key.id != past[0].2));
+        }
+    }
+}

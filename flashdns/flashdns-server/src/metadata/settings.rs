@@ -1,0 +1,120 @@
+//! The stored settings of a zone: TSIG keys, secondaries and DNSSEC keys. Times are Unix seconds.
+//!
+//! They are not part of the zone's record, because older releases rewrite that and would erase the keys.
+
+use std::net::SocketAddr;
+
+use metadata_store::Entity;
+use serde::{Deserialize, Serialize};
+
+use super::records::Id;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub(crate) tsig_keys: Vec<TsigKey>,
+    pub(crate) secondaries: Vec<Secondary>,
+    pub(crate) dnssec: Option<Dnssec>,
+}
+
+impl Entity for Settings {
+    const KIND: &'static str = "ZoneSettings";
+    const SCHEMA: u32 = 1;
+}
+
+impl Settings {
+    pub(crate) fn tsig_key(&self, name: &str) -> Option<&TsigKey> {
+        self.tsig_keys.iter().find(|key| key.name.eq_ignore_ascii_case(name))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Settings::default()
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TsigKey {
+    pub(crate) id: Id,
+    /// Absolute, lower case.
+    pub(crate) name: String,
+    pub(crate) algorithm: String,
+    pub(crate) sealed_secret: String,
+    pub(crate) transfer: bool,
+    pub(crate) update: bool,
+    /// Absolute name patterns that it may update; empty allows all.
+    pub(crate) names: Vec<String>,
+    /// Types that it may update; empty allows all.
+    pub(crate) types: Vec<u16>,
+}
+
+/// A server that receives NOTIFY.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Secondary {
+    pub(crate) address: SocketAddr,
+    /// The name of the TSIG key that signs the NOTIFY.
+    pub(crate) key: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dnssec {
+    pub(crate) policy: Policy,
+    pub(crate) keys: Vec<DnssecKey>,
+    /// The validity of all signatures counts from here.
+    pub(crate) signed_at_s: u64,
+    /// The parent is asked to remove the DS.
+    pub(crate) disabling: bool,
+    /// When the removed DS will have left all caches.
+    pub(crate) unsign_at_s: Option<u64>,
+}
+
+/// Documented in the API's `DnssecPolicy`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Policy {
+    pub(crate) zsk_lifetime_s: u32,
+    pub(crate) ksk_lifetime_s: u32,
+    pub(crate) dnskey_ttl_s: u32,
+    pub(crate) propagation_s: u32,
+    pub(crate) parent_ds_ttl_s: u32,
+}
+
+impl Default for Policy {
+    fn default() -> Policy {
+        Policy {
+            zsk_lifetime_s: 90 * 86_400,
+            ksk_lifetime_s: 0,
+            dnskey_ttl_s: 3600,
+            propagation_s: 3600,
+            parent_ds_ttl_s: 86_400,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DnssecKey {
+    pub(crate) id: Id,
+    pub(crate) role: Role,
+    pub(crate) state: KeyState,
+    /// The data of its DNSKEY record.
+    pub(crate) dnskey: Box<[u8]>,
+    pub(crate) sealed_secret: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Role {
+    Ksk,
+    Zsk,
+}
+
+/// The states of RFC 7583 §3.1. A key is in the DNSKEY set in all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum KeyState {
+    /// Resolvers may still cache a DNSKEY set without it.
+    Published { until_s: u64 },
+    /// A KSK that waits for its DS.
+    Ready,
+    /// In use.
+    Active { since_s: u64 },
+    /// Resolvers may still cache its signatures or its DS.
+    Retired { until_s: u64 },
+}

@@ -1,0 +1,140 @@
+//! The primary server role: authenticates a message by TSIG and dispatches it to transfers, updates or the query path.
+//!
+//! Keys belong to one zone, and nothing is transferred or updated without one.
+
+pub(crate) mod notify;
+mod transfer;
+mod update;
+
+use std::{iter, net::IpAddr, sync::Arc};
+
+use flashdns_core::{
+    Name, Transport,
+    message::{Message, Rcode, opcode},
+    rtype,
+    tsig::{self, Session},
+};
+use photon_runtime::errors::chain;
+use tokio::sync::Semaphore;
+
+use crate::{
+    clock,
+    directory::{Directory, ServedZone},
+    editor::Editor,
+    metadata::settings::TsigKey,
+    responder::Responder,
+    secrets::Secrets,
+    serving_status::ServingStatus,
+};
+
+/// Outgoing transfers at a time; more wait.
+const TRANSFERS_MAX: usize = 16;
+/// Updates in progress; more get SERVFAIL, so that a slow store does not block other signed messages.
+const UPDATES_MAX: usize = 128;
+
+/// The messages of one response, encoded on demand.
+type Responses = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+
+/// The state that the DNS listeners and the API share.
+#[derive(Debug, Clone)]
+pub(crate) struct Primary {
+    pub(crate) responder: Responder,
+    pub(crate) directory: Directory,
+    pub(crate) secrets: Secrets,
+    pub(crate) editor: Editor,
+    pub(crate) status: ServingStatus,
+    transfers: Arc<Semaphore>,
+    updates: Arc<Semaphore>,
+}
+
+fn single(message: &Message) -> Responses {
+    Box::new(iter::once(message.encode()))
+}
+
+impl Primary {
+    pub(crate) fn new(responder: Responder, secrets: Secrets, editor: Editor) -> Primary {
+        let [transfers, updates] = [TRANSFERS_MAX, UPDATES_MAX].map(Semaphore::new).map(Arc::new);
+        Primary {
+            responder,
+            directory: Directory::default(),
+            secrets,
+            editor,
+            status: ServingStatus::new(),
+            transfers,
+            updates,
+        }
+    }
+
+    /// Responds to a message that the query path deferred.
+    pub(crate) async fn respond(&self, wire: &[u8], client: IpAddr, transport: Transport) -> Responses {
+        let parsed = Message::parse(wire).and_then(|request| Some((request.question.clone()?, request)));
+        let Some((question, request)) = parsed else {
+            return single(&Message::parse_header(wire).unwrap_or_default().response(Rcode::FormErr));
+        };
+        let Some(key_name) = tsig::key_name(&request) else {
+            return single(&request.response(Rcode::Refused));
+        };
+        let found = self.find_key(&question.owner, key_name);
+        let secret = match found.as_ref().map(|(_, key)| self.secrets.open_tsig(key)).transpose() {
+            Ok(secret) => secret,
+            Err(error) => {
+                tracing::warn!(key = %key_name, error = %chain(&error), "could not use a TSIG key");
+                return single(&request.response(Rcode::ServFail));
+            }
+        };
+        let mut session = match Session::accept(secret, wire, &request, clock::unix_s()) {
+            Ok(session) => session,
+            Err((error, response)) => {
+                tracing::debug!(%client, key = %key_name, %error, "TSIG verification failed");
+                return Box::new(iter::once(response));
+            }
+        };
+        let found = found.filter(|(zone, _)| {
+            question.owner == *zone.current.zone.name() && question.class == rtype::CLASS_IN
+        });
+        let responses = match (request.opcode(), question.rtype, found) {
+            (opcode::UPDATE, rtype::SOA, Some((zone, key))) => {
+                single(&request.response(self.update(&zone, &key, &request, client).await))
+            }
+            (opcode::UPDATE, _, Some(_)) => single(&request.response(Rcode::FormErr)),
+            (_, rtype::AXFR | rtype::IXFR, Some((zone, key))) if key.transfer => self
+                .transfer(&zone, &request, client, transport)
+                .await
+                .unwrap_or_else(|rcode| single(&request.response(rcode))),
+            (_, rtype::AXFR | rtype::IXFR, Some(_)) => single(&request.response(Rcode::Refused)),
+            (opcode::UPDATE, ..) | (_, rtype::AXFR | rtype::IXFR, _) => {
+                single(&request.response(Rcode::NotAuth))
+            }
+            _ => self.query(&request, client, transport, session.overhead()),
+        };
+        Box::new(responses.map(move |mut response| {
+            session.sign(&mut response, clock::unix_s());
+            response
+        }))
+    }
+
+    /// The key of this name in the closest enclosing zone that has one.
+    fn find_key(&self, owner: &Name, key: &Name) -> Option<(Arc<ServedZone>, TsigKey)> {
+        let key = key.to_string();
+        iter::successors(Some(owner.clone()), Name::parent).find_map(|name| {
+            let zone = self.directory.get(&name)?;
+            let key = zone.current.settings.tsig_key(&key)?.clone();
+            Some((zone, key))
+        })
+    }
+
+    /// Answers an ordinary query, such as a secondary's for the SOA, leaving space for the TSIG record.
+    fn query(&self, request: &Message, client: IpAddr, transport: Transport, reserved: usize) -> Responses {
+        let size = match transport {
+            Transport::Udp { limit } => request.udp_payload().unwrap_or(0).min(limit).max(512),
+            Transport::Tcp => u16::MAX,
+        };
+        let mut reply = vec![0; usize::from(size).saturating_sub(reserved)];
+        let Some(length) = self.responder.answer(&request.encode(), client, transport, &mut reply).length()
+        else {
+            return single(&request.response(Rcode::NoError).truncated());
+        };
+        reply.truncate(length);
+        Box::new(iter::once(reply))
+    }
+}

@@ -1,0 +1,93 @@
+//! Outgoing zone transfers: AXFR (RFC 5936), and IXFR (RFC 1995) as one condensed difference between two served versions.
+
+use std::{collections::HashSet, iter, net::IpAddr, sync::Arc};
+
+use flashdns_core::{
+    Name, Transport, Zone,
+    message::{Message, Rcode, Record},
+    rtype,
+};
+
+use super::{Primary, Responses, single};
+use crate::{directory::ServedZone, plan};
+
+/// The size of a message's records, unless a single record is larger.
+const MESSAGE_BYTES: usize = 16 << 10;
+
+type Records = Box<dyn Iterator<Item = Record> + Send>;
+
+impl Primary {
+    pub(super) async fn transfer(
+        &self,
+        served: &ServedZone,
+        request: &Message,
+        client: IpAddr,
+        transport: Transport,
+    ) -> Result<Responses, Rcode> {
+        let zone = Arc::clone(&served.current.zone);
+        let is_ixfr = request.question.as_ref().is_some_and(|question| question.rtype == rtype::IXFR);
+        let since = is_ixfr
+            .then(|| request.authority.first().and_then(Record::serial).ok_or(Rcode::FormErr))
+            .transpose()?;
+        let mut response = request.response(Rcode::NoError);
+        // A lone SOA means "up to date" or, if it is newer, "retry over TCP".
+        if since.is_some_and(|since| transport != Transport::Tcp || !plan::is_newer(zone.serial(), since)) {
+            response.answers.extend(soa(&zone));
+            return Ok(single(&response));
+        }
+        if transport != Transport::Tcp {
+            return Ok(single(&response.truncated()));
+        }
+        let permit = Arc::clone(&self.transfers).acquire_owned().await.or(Err(Rcode::ServFail))?;
+        let old = since.and_then(|serial| served.at_serial(serial));
+        tracing::info!(zone = %zone.name(), %client, serial = zone.serial(), incremental = old.is_some(), "zone transfer started");
+        let mut records =
+            tokio::task::spawn_blocking(|| records(zone, old)).await.or(Err(Rcode::ServFail))?.peekable();
+        Ok(Box::new(iter::from_fn(move || {
+            let _held = &permit;
+            let first = records.next()?;
+            let mut bytes = first.size();
+            response.answers = vec![first];
+            while let Some(record) = records.next_if(|record| bytes + record.size() <= MESSAGE_BYTES) {
+                bytes += record.size();
+                response.answers.push(record);
+            }
+            Some(response.encode())
+        })))
+    }
+}
+
+fn records(zone: Arc<Zone>, old: Option<Arc<Zone>>) -> Records {
+    let current = soa(&zone);
+    let body: Records = match old {
+        Some(old) => {
+            let names = Vec::from_iter(zone.changed_names(&old));
+            Box::new(
+                difference(Arc::clone(&old), Arc::clone(&zone), names.clone())
+                    .chain(difference(zone, old, names)),
+            )
+        }
+        None => {
+            let mut names: Vec<Name> = zone.names().collect();
+            names.sort_unstable();
+            Box::new(names.into_iter().flat_map(move |name| records_at(&zone, &name)))
+        }
+    };
+    Box::new(current.clone().into_iter().chain(body).chain(current))
+}
+
+/// The SOA of `zone`, then its records at `names` that `other` lacks.
+fn difference(zone: Arc<Zone>, other: Arc<Zone>, names: Vec<Name>) -> impl Iterator<Item = Record> {
+    soa(&zone).into_iter().chain(names.into_iter().flat_map(move |name| {
+        let common: HashSet<Record> = records_at(&other, &name).collect();
+        records_at(&zone, &name).filter(move |record| !common.contains(record))
+    }))
+}
+
+fn soa(zone: &Zone) -> Option<Record> {
+    Record::from_set(zone.rrset(zone.name(), rtype::SOA)?).next()
+}
+
+fn records_at(zone: &Zone, name: &Name) -> impl Iterator<Item = Record> + use<> {
+    zone.rrsets_at(name).into_iter().filter(|set| set.rtype != rtype::SOA).flat_map(Record::from_set)
+}

@@ -1,0 +1,72 @@
+//! Hands updates, transfer requests and signed queries from the UDP workers to the async runtime, so that queries never wait
+//! for the metadata store. When the queue is full, the datagram is dropped and the client retries.
+
+use std::{io::IoSlice, net::SocketAddr, sync::Arc};
+
+use flashdns_core::Transport;
+use futures::StreamExt as _;
+use socket2::{MsgHdr, SockRef};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::{batch::Source, socket::Bound};
+use crate::{
+    counters::{Counters, Tally},
+    primary::Primary,
+};
+
+const QUEUED_MAX: usize = 1024;
+const CONCURRENT_MAX: usize = 256;
+
+#[derive(Debug)]
+struct Datagram {
+    bound: Arc<Bound>,
+    client: SocketAddr,
+    control: Box<[u8]>,
+    message: Box<[u8]>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Queue(mpsc::Sender<Datagram>);
+
+impl Queue {
+    /// A queue and the task that serves it, which ends when all workers have.
+    pub(crate) fn new(
+        primary: Primary,
+        limit: u16,
+        counters: Arc<Counters>,
+    ) -> (Queue, impl Future<Output = ()>) {
+        let (sender, receiver) = mpsc::channel(QUEUED_MAX);
+        let task = async move {
+            let serve = |datagram| respond(&primary, datagram, limit, &counters);
+            ReceiverStream::new(receiver).for_each_concurrent(CONCURRENT_MAX, serve).await;
+        };
+        (Queue(sender), task)
+    }
+
+    /// Returns whether the message was queued.
+    pub(super) fn push(&self, bound: &Arc<Bound>, source: Source<'_>, message: &[u8]) -> bool {
+        let Ok(permit) = self.0.try_reserve() else { return false };
+        permit.send(Datagram {
+            bound: Arc::clone(bound),
+            client: source.address,
+            control: source.control.into(),
+            message: message.into(),
+        });
+        true
+    }
+}
+
+async fn respond(primary: &Primary, datagram: Datagram, limit: u16, counters: &Counters) {
+    let Datagram { bound, client, control, message } = datagram;
+    let Some(reply) = primary.respond(&message, client.ip(), Transport::Udp { limit }).await.next() else {
+        return;
+    };
+    let (address, buffers) = (client.into(), [IoSlice::new(&reply)]);
+    let header = MsgHdr::new().with_addr(&address).with_buffers(&buffers).with_control(&control);
+    let sent = SockRef::from(&bound.socket).sendmsg(&header, libc::MSG_DONTWAIT);
+    let mut tally = Tally::default();
+    tally.reply(&reply);
+    tally.received(0, 0, usize::from(sent.is_err()));
+    counters.add(&tally);
+}
