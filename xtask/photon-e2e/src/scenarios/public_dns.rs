@@ -1,0 +1,17 @@
+//! FlashDNS as the primary of a public zone, with real secondaries, update clients and a validating resolver.
+
+use anyhow::Result;
+
+use super::{Run, scripts::script};
+
+pub(super) async fn knot_and_bind_follow_a_changing_zone(run: Run) -> Result<()> {
+    script(run, "public_dns/secondaries.sh").await
+}
+
+pub(super) async fn nsupdate_and_certbot_stay_within_their_keys(run: Run) -> Result<()> {
+    script(run, "public_dns/updates.sh").await
+}
+
+pub(super) async fn unbound_validates_through_rollovers_and_an_outage(run: Run) -> Result<()> {
+    script(run, "public_dns/dnssec.sh").await
+}

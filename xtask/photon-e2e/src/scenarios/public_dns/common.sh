@@ -1,0 +1,35 @@
+# shellcheck shell=bash
+# A cloud on the mock LAN that serves port 53, and a zone with every kind of answer.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../scripts/lan.sh"
+
+start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10 --port dns=53
+cat > example.zone << 'END'
+$TTL 2
+@ SOA ns hostmaster 1 86400 7200 3600000 2
+@ NS ns
+@ MX 10 Mail
+ns A 192.168.1.10
+Mail A 192.0.2.25
+www A 192.0.2.1
+www HTTPS 1 Mail alpn=h2
+www CAA 0 issue "ca.test"
+_sip._tcp SRV 0 0 5060 Mail
+sip NAPTR 1 1 "S" "SIP+D2T" "" _Sip._tcp
+*.wild A 192.0.2.2
+m.wild TXT "not a wildcard"
+*.alias CNAME x.wild
+dangling CNAME missing
+old DNAME wild
+child NS ns.child
+ns.child A 192.168.1.20
+END
+photon dns zone import example.test example.zone
+
+primary() { at pc dig @192.168.1.10 +norecurse "$@"; }
+serial() { primary +short example.test SOA | cut -d' ' -f3; }
+# update KEY COMMANDS...: one nsupdate message, over UDP if it is small.
+update() { printf '%s\n' 'server 192.168.1.10' "${@:2}" send | at pc nsupdate ${1:+-k "$1.key"}; }
+secret() { awk -F'"' '/secret/ { print $2 }' "$1.key"; }
+# dnssec FILTER [ZONE]
+dnssec() { photon -o json dns dnssec show "${2:-example.test}" | jq -er "$1"; }
