@@ -64,7 +64,7 @@ pub(crate) struct LightningStor {
 /// FiberLB's control API.
 #[derive(Clone, Debug)]
 pub(crate) struct FiberLb {
-    caller: Caller,
+    pub(crate) caller: Caller,
     timeout: Duration,
 }
 
