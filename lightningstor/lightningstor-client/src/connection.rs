@@ -26,6 +26,8 @@ pub(crate) type Http = Client<HttpsConnector<HttpConnector>, Sent>;
 pub enum Trusted {
     /// Those of the authorities in this file (PEM), and no others.
     Ca(PathBuf),
+    /// The same, with the contents of the file.
+    Pem(String),
     /// Those that this machine believes.
     System,
 }
@@ -34,7 +36,7 @@ pub enum Trusted {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// It is something else, or has a path.
-    #[error("{0:?} is no address of S3, expected https://host:port")]
+    #[error("{0:?} is not a valid S3 endpoint, expected https://host:port")]
     Address(String),
     /// The file has no certificate of an authority, or cannot be read.
     #[error("{} cannot be used as a CA: {why}", file.display())]
@@ -75,12 +77,16 @@ pub(crate) fn explain(words: &str, advice: &str) -> String {
 
 fn roots(trusted: &Trusted) -> Result<RootCertStore, OpenError> {
     let mut roots = RootCertStore::empty();
-    let Trusted::Ca(file) = trusted else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok(roots);
+    let (file, pem) = match trusted {
+        Trusted::Ca(file) => (file.clone(), fs::read(file)),
+        Trusted::Pem(text) => ("the PEM text".into(), Ok(text.clone().into_bytes())),
+        Trusted::System => {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            return Ok(roots);
+        }
     };
     let wrong = |why: &dyn Display| OpenError::Ca { file: file.clone(), why: why.to_string() };
-    let pem = fs::read(file).map_err(|error| wrong(&error))?;
+    let pem = pem.map_err(|error| wrong(&error))?;
     for certificate in CertificateDer::pem_slice_iter(&pem) {
         roots.add(certificate.map_err(|error| wrong(&error))?).map_err(|error| wrong(&error))?;
     }

@@ -23,7 +23,7 @@ pub enum S3Error {
         message: String,
     },
     /// No connection, or one that broke.
-    #[error("{at} does not answer: {why}")]
+    #[error("{at} is unreachable: {why}")]
     Unreached {
         /// The address.
         at: String,
@@ -33,22 +33,22 @@ pub enum S3Error {
         is_known: bool,
     },
     /// Neither side said anything.
-    #[error("{at} has been silent for {} s", SILENCE.as_secs())]
+    #[error("{at} timed out after {} s", SILENCE.as_secs())]
     Silent {
         /// The address.
         at: String,
     },
     /// The bucket is at another address, which is known from now on.
-    #[error("the server sends from one address to the next")]
+    #[error("too many redirects")]
     Elsewhere,
     /// Data on its way from a server.
-    #[error("the answer broke off")]
+    #[error("the response was interrupted")]
     Broken(#[source] io::Error),
     /// Data that came is not what it should be.
-    #[error("the data was changed on its way")]
+    #[error("the data was corrupted in transit")]
     Changed,
     /// An answer that S3 does not give.
-    #[error("the answer cannot be understood: {0}")]
+    #[error("invalid response: {0}")]
     Strange(String),
     /// Data of this machine.
     #[error("the data cannot be read")]
@@ -65,7 +65,7 @@ impl S3Error {
             StatusCode::PRECONDITION_FAILED => "PreconditionFailed",
             _ => status.as_str(),
         };
-        let reason = status.canonical_reason().unwrap_or("the server refuses");
+        let reason = status.canonical_reason().unwrap_or("request rejected");
         let (code, message) = (or(told.text_of("Code"), code), or(told.text_of("Message"), reason));
         Self::Refused { status, code, message }
     }

@@ -4,7 +4,7 @@
 //! in parts ([`S3::begin`]). Data comes and goes in pieces ([`Data`]), and is never held whole. Many tasks may use one client at once.
 //!
 //! # Invariants
-//! - Nothing is stored that is not what was sent: a checksum stands behind all data, and the server compares it.
+//! - Nothing is stored that is not what was sent: all data goes with a checksum, and the server compares it.
 //! - What may pass is tried again by [`patiently`]: here, where a request is small, and by the caller where its data comes from somewhere
 //!   and has to be opened again.
 //! - Nobody waits without end: a server that is silent for a minute is taken for dead.
@@ -14,9 +14,12 @@
 
 mod checksum;
 mod connection;
+pub mod copy;
 mod endpoint;
 mod error;
 mod lists;
+mod meter;
+pub mod multipart;
 mod objects;
 mod payload;
 mod request;
@@ -45,6 +48,7 @@ pub use self::{
     connection::{OpenError, Trusted},
     error::S3Error,
     lists::{Bucket, Listed, Pages},
+    meter::{Attempt, Meter},
     objects::{At, Found, text},
     payload::Data,
     uploads::{Part, Upload},
@@ -185,7 +189,7 @@ impl S3 {
 impl Answer {
     fn xml(&self) -> Result<Element, S3Error> {
         let document = Element::parse(&self.text);
-        document.ok_or_else(|| S3Error::Strange("it is no XML".to_owned()))
+        document.ok_or_else(|| S3Error::Strange("it is not XML".to_owned()))
     }
 }
 

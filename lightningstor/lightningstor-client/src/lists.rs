@@ -91,7 +91,7 @@ impl Page {
             ("version-id-marker", told.text_of("NextVersionIdMarker").to_owned()),
         ]);
         if next.0.is_empty() {
-            return Err(S3Error::Strange("a list has more, and does not say where".to_owned()));
+            return Err(S3Error::Strange("a truncated listing has no continuation marker".to_owned()));
         }
         Ok(Self { listed, next: Some(next) })
     }

@@ -10,11 +10,13 @@ use lightningstor_sigv4::encode_value;
 
 use crate::{
     Data, S3, S3Error,
-    checksum::CRC64,
+    checksum::{self, CRC64},
     payload::{self, Payload},
     request::Ask,
     xml::Element,
 };
+
+pub(crate) const MD5: HeaderName = HeaderName::from_static("content-md5");
 
 /// Names an object, or a version of one.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +54,7 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 /// How long an answer says that its data is.
 fn length(headers: &HeaderMap) -> Result<u64, S3Error> {
     let length = text(headers, "content-length").and_then(|length| length.parse().ok());
-    length.ok_or_else(|| S3Error::Strange("it does not say how long the object is".to_owned()))
+    length.ok_or_else(|| S3Error::Strange("Content-Length is missing".to_owned()))
 }
 
 impl<'a> At<'a> {
@@ -73,24 +75,43 @@ impl S3 {
     /// # Errors
     /// Any, of either side.
     pub async fn copy_tags(&self, at: At<'_>, from: &Self, source: At<'_>) -> Result<(), S3Error> {
-        let wanted = from.tag_set(source).await?;
-        if wanted != self.tag_set(at).await? {
-            let mut ask = at.ask(Method::PUT);
-            ask.query.push(("tagging", ""));
-            self.ask(&ask, &format!("<Tagging><TagSet>{}</TagSet></Tagging>", wanted.concat())).await?;
-        }
-        Ok(())
+        self.set_tags(at, from.tag_set(source).await?).await
     }
 
-    /// The tags of an object as XML elements, in order.
-    async fn tag_set(&self, at: At<'_>) -> Result<Vec<String>, S3Error> {
+    /// Replaces the tags of an object, unless it has these already.
+    ///
+    /// # Errors
+    /// Any.
+    pub async fn set_tags(&self, at: At<'_>, mut tags: Vec<(String, String)>) -> Result<(), S3Error> {
+        tags.sort_unstable();
+        if tags == self.tag_set(at).await? {
+            return Ok(());
+        }
+        let element = |(key, value): (String, String)| {
+            let [key, value] = [key, value].map(quick_xml::escape::escape);
+            format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>")
+        };
+        let elements: String = tags.into_iter().map(element).collect();
+        let document = format!("<Tagging><TagSet>{elements}</TagSet></Tagging>");
+        let mut ask = at.ask(Method::PUT);
+        ask.query.push(("tagging", ""));
+        // AWS requires a checksum here.
+        let mut crc = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
+        crc.update(document.as_bytes());
+        ask.headers.extend(
+            checksum::print(crc.finalize())
+                .parse::<HeaderValue>()
+                .map(|value| (HeaderName::from_static(CRC64), value)),
+        );
+        self.ask(&ask, &document).await.map(drop)
+    }
+
+    /// The tags of an object, sorted.
+    async fn tag_set(&self, at: At<'_>) -> Result<Vec<(String, String)>, S3Error> {
         let mut ask = at.ask(Method::GET);
         ask.query.push(("tagging", ""));
         let told = self.ask(&ask, "").await?.xml()?;
-        let element = |tag: &Element| {
-            let [key, value] = ["Key", "Value"].map(|name| quick_xml::escape::escape(tag.text_of(name)));
-            format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>")
-        };
+        let element = |tag: &Element| (tag.text_of("Key").to_owned(), tag.text_of("Value").to_owned());
         let mut tags: Vec<_> = told.all("TagSet").flat_map(|set| set.all("Tag")).map(element).collect();
         tags.sort_unstable();
         Ok(tags)
@@ -138,7 +159,8 @@ impl S3 {
     ) -> Result<Found, S3Error> {
         let mut ask = at.ask(Method::GET);
         let header = |text: &str| {
-            HeaderValue::from_str(text).map_err(|_bytes| S3Error::Strange(format!("{text:?} is no ETag")))
+            HeaderValue::from_str(text)
+                .map_err(|_bytes| S3Error::Strange(format!("{text:?} is not a valid ETag")))
         };
         if let Some(etag) = etag {
             ask.headers.insert(IF_MATCH, header(etag)?);
@@ -150,9 +172,7 @@ impl S3 {
         let (head, body) = self.once(&ask, Payload::text("")).await?.into_parts();
         let bytes = length(&head.headers)?;
         if range.is_some_and(|range| range.end - range.start != bytes) {
-            return Err(S3Error::Strange(
-                "a part of the object was asked for, and another one came".to_owned(),
-            ));
+            return Err(S3Error::Strange("the server returned the wrong range".to_owned()));
         }
         Ok(Found { headers: head.headers, bytes, data: payload::received(body) })
     }
@@ -166,8 +186,11 @@ impl S3 {
         self.send(ask, bytes, data).await.map(drop)
     }
 
-    /// Sends data, with its checksum behind it.
+    /// Sends data with a trailing checksum, unless the request states its MD5.
     pub(crate) async fn send(&self, mut ask: Ask<'_>, bytes: u64, data: Data) -> Result<HeaderMap, S3Error> {
+        if ask.headers.contains_key(MD5) {
+            return self.send_payload(&ask, Payload::plain(data, bytes)).await;
+        }
         let encoding = match text(&ask.headers, CONTENT_ENCODING.as_str()) {
             Some(own) => HeaderValue::try_from(format!("aws-chunked,{own}")).ok(),
             None => Some(HeaderValue::from_static("aws-chunked")),
@@ -182,7 +205,11 @@ impl S3 {
                 ask.headers.insert(name, value);
             }
         }
-        let answer = self.once(&ask, Payload::framed(data, bytes)).await?;
+        self.send_payload(&ask, Payload::framed(data, bytes)).await
+    }
+
+    async fn send_payload(&self, ask: &Ask<'_>, payload: Payload) -> Result<HeaderMap, S3Error> {
+        let answer = self.once(ask, payload).await?;
         let (head, body) = answer.into_parts();
         // The connection is used again once its answer was read.
         payload::read(body).await?;

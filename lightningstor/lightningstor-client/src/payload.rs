@@ -78,6 +78,11 @@ impl Payload {
         Self { hash, sent: Sent { data, bytes, pulse: Pulse::new() } }
     }
 
+    /// Data that a signed `Content-MD5` header protects.
+    pub(crate) fn plain(data: Data, bytes: u64) -> Self {
+        Self { hash: "UNSIGNED-PAYLOAD".to_owned(), sent: Sent { data, bytes, pulse: Pulse::new() } }
+    }
+
     /// Data with its checksum behind it (`aws-chunked`): nothing is stored that is not what was sent.
     ///
     /// All of it is one chunk, so that none has to be held, and the length of the body is known beforehand.
@@ -110,7 +115,7 @@ impl Framing {
         let piece = self.data.try_next().await?;
         self.passed += piece.as_ref().map_or(0, |piece| piece.len() as u64);
         if self.passed > self.bytes || (piece.is_none() && self.passed < self.bytes) {
-            let words = format!("{} bytes were announced, and {} came", self.bytes, self.passed);
+            let words = format!("expected {} bytes, got {}", self.bytes, self.passed);
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, words));
         }
         if let Some(piece) = piece {

@@ -7,7 +7,7 @@ use http::{
 use lightningstor_sigv4::{Endpoint, Signer, encode_path, encode_value};
 use time::OffsetDateTime;
 
-use crate::{Account, S3Error, endpoint::BucketEndpoint, payload::Payload};
+use crate::{Account, At, S3, S3Error, endpoint::BucketEndpoint, payload::Payload};
 
 /// What S3 is asked.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +79,37 @@ pub(crate) fn signed(
     *request.method_mut() = ask.method.clone();
     *request.headers_mut() = headers;
     Ok(request)
+}
+
+impl S3 {
+    /// A presigned URL that downloads an object for so many seconds.
+    ///
+    /// # Errors
+    /// When that is not between a second and seven days.
+    pub fn presign(&self, at: At<'_>, lifetime_s: u32) -> Result<String, S3Error> {
+        let (place, ask) = (self.place_of(at.bucket), at.ask(Method::GET));
+        // Browsers leave a default port out of the Host header.
+        let (host, default_port) =
+            (place.authority.as_str(), if place.scheme == *"https" { ":443" } else { ":80" });
+        let (host, path) = (host.trim_end_matches(default_port), ask.path());
+        let request = lightningstor_sigv4::Request {
+            method: "GET",
+            path: &path,
+            query: &ask.query(),
+            headers: &[("host", host.as_bytes())],
+        };
+        let Account { access_key, secret_key, session_token, .. } = &self.account;
+        let signer = Signer {
+            access_key,
+            secret_key,
+            session_token: session_token.as_deref(),
+            endpoint: &Endpoint::s3(&place.region),
+            now: OffsetDateTime::now_utc(),
+        };
+        let query =
+            signer.sign_query(&request, lifetime_s).map_err(|error| S3Error::Strange(error.to_string()))?;
+        Ok(format!("{}://{host}{path}?{query}", place.scheme))
+    }
 }
 
 #[cfg(test)]

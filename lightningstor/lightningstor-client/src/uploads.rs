@@ -2,14 +2,15 @@
 
 use std::{mem, time::Duration};
 
-use http::{HeaderMap, Method};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use http::{HeaderMap, Method, StatusCode};
 use tokio::time::timeout;
 
 use crate::{
     At, Crc, Data, S3, S3Error,
     checksum::{self, CRC64},
     lock,
-    objects::text,
+    objects::{MD5, text},
     request::Ask,
 };
 
@@ -66,8 +67,22 @@ impl S3 {
         bytes: u64,
         data: Data,
     ) -> Result<Part, S3Error> {
+        self.put_part_with_md5(upload, number, bytes, data, None).await
+    }
+
+    pub(crate) async fn put_part_with_md5(
+        &self,
+        upload: &Upload,
+        number: usize,
+        bytes: u64,
+        data: Data,
+        md5: Option<[u8; 16]>,
+    ) -> Result<Part, S3Error> {
         let number = number.to_string();
         let mut ask = upload.ask(Method::PUT);
+        if let Some(md5) = md5.and_then(|md5| STANDARD.encode(md5).parse().ok()) {
+            ask.headers.insert(MD5, md5);
+        }
         ask.query.push(("partNumber", number.as_str()));
         let headers = self.send(ask, bytes, data).await?;
         let etag = text(&headers, "etag").unwrap_or_default().to_owned();
@@ -88,6 +103,10 @@ impl S3 {
              </CompleteMultipartUpload>"
         );
         let told = self.ask(&upload.ask(Method::POST), &document).await?.xml()?;
+        // S3 sends the status first, so a completion can fail with 200 OK.
+        if told.name == "Error" {
+            return Err(S3Error::refused(StatusCode::INTERNAL_SERVER_ERROR, &told));
+        }
         lock(&self.begun).retain(|begun| begun != upload);
         let sums: Option<Vec<_>> = parts.iter().map(|part| Some((part.crc?, part.bytes))).collect();
         let value = checksum::parse(told.text_of("ChecksumCRC64NVME"));

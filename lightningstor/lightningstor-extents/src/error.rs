@@ -23,7 +23,7 @@ pub enum OpenError {
         path: PathBuf,
     },
     /// Another version has written it. It stays as it is.
-    #[error("{}: of format {found}, this program knows {known}; use the version that wrote it", path.display())]
+    #[error("{}: has format {found}, but this release supports {known}; use the version that wrote it", path.display())]
     Format {
         /// The extent.
         path: PathBuf,
@@ -41,7 +41,7 @@ pub enum WriteError {
     #[error("no space on the disk")]
     NoSpace,
     /// The block is larger than a block can be. Nothing was written.
-    #[error("a block of {bytes} bytes; accepted are 1 to {}", crate::BLOCK_BYTES_MAX)]
+    #[error("a block of {bytes} bytes; expected 1 to {}", crate::BLOCK_BYTES_MAX)]
     Size {
         /// Its size.
         bytes: usize,

@@ -82,7 +82,7 @@ impl Extent {
     fn new(number: u32, nonce: u64, file: File) -> Self {
         // Otherwise the file system notes when a file was read first after each write, and a read may wait for its journal.
         if let Err(error) = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NOATIME)) {
-            tracing::debug!(%error, extent = number, "the file system notes when the extent is read");
+            tracing::debug!(%error, extent = number, "could not disable access times for the extent");
         }
         Self { number, nonce, file: Arc::new(file), hidden: Arc::default(), waits: true }
     }

@@ -120,7 +120,7 @@ impl Writer {
         if let Some(Open { extent, end, .. }) = self.open
             && let Err(error) = extent.cut(end)
         {
-            tracing::debug!(%error, "the last extent keeps the room behind its end");
+            tracing::debug!(%error, "could not release the preallocated space of the last extent");
         }
     }
 
@@ -135,7 +135,7 @@ impl Writer {
             Ok(noted_in) => {
                 self.index.write().unwrap_or_else(PoisonError::into_inner).note(noted_in, ids.len());
             }
-            Err(error) => tracing::warn!(%error, "blocks that were never finished are not noted"),
+            Err(error) => tracing::warn!(%error, "could not record incomplete blocks"),
         }
     }
 
@@ -364,7 +364,7 @@ impl Writer {
     }
 
     fn fail(&mut self, error: io::Error) -> WriteError {
-        tracing::error!(%error, folder = %self.folder.display(), "the disk is not written any more; restart");
+        tracing::error!(%error, folder = %self.folder.display(), "writes to the disk are disabled until a restart");
         WriteError::Failed(Arc::clone(self.failed.get_or_init(|| Arc::new(error))))
     }
 }

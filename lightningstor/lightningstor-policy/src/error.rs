@@ -26,9 +26,9 @@ pub(crate) enum Fault {
     Missing,
     #[error("is empty")]
     Empty,
-    #[error("is unknown; there can be {}", .known.join(", "))]
+    #[error("is unknown; expected {}", .known.join(", "))]
     Unknown { known: &'static [&'static str] },
-    #[error("stands beside {other}; leave one of them out")]
+    #[error("cannot be combined with {other}")]
     Both { other: &'static str },
     #[error("is {found:?}; write \"2012-10-17\"")]
     Version { found: String },
@@ -38,21 +38,21 @@ pub(crate) enum Fault {
         "is {found:?}; write \"*\", an account's 12 digits, or arn:aws:iam::123456789012:user/ and the name of an access key"
     )]
     Principal { found: String },
-    #[error("would let in everybody else; name who is allowed as Principal")]
+    #[error("would allow everyone else; list the allowed callers in Principal")]
     AllOthers,
-    #[error("is {found:?}, which is no action on a bucket or an object; write one such as \"s3:GetObject\"")]
+    #[error("is {found:?}, which is not a bucket or object action; write one such as \"s3:GetObject\"")]
     Action { found: String },
     #[error(
-        "holds {action:?}, which is for none of the resources; buckets are named without a slash, their objects with one"
+        "contains {action:?}, which applies to none of the resources; buckets are named without a slash, their objects with one"
     )]
     Idle { action: String },
     #[error(
         "is {found:?}; write \"arn:aws:s3:::{bucket}\" for the bucket, or \"arn:aws:s3:::{bucket}/*\" for its objects"
     )]
     Resource { found: String, bucket: String },
-    #[error("is no operator of conditions; write one such as \"StringEquals\"")]
+    #[error("is not a condition operator; write one such as \"StringEquals\"")]
     Operator,
-    #[error("is no condition key of S3; write one such as \"aws:SourceIp\" or \"s3:prefix\"")]
+    #[error("is not an S3 condition key; write one such as \"aws:SourceIp\" or \"s3:prefix\"")]
     Key,
     #[error("is {found:?}; write {expected}")]
     Value { found: String, expected: &'static str },

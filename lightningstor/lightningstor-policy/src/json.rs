@@ -171,7 +171,7 @@ impl<'de> Visitor<'de> for Reader {
         let mut entries = BTreeMap::new();
         while let Some((name, json)) = access.next_entry::<String, Json>()? {
             if entries.contains_key(&name) {
-                return Err(A::Error::custom(format_args!("{name:?} is there twice")));
+                return Err(A::Error::custom(format_args!("{name:?} appears twice")));
             }
             entries.insert(name, json);
         }

@@ -8,12 +8,13 @@ mod disks;
 mod doctor;
 mod owned;
 mod projects;
+mod replication;
 mod signing_keys;
 
 use lightningstor_proto::v1::{
-    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, DeleteAccessKeyRequest,
-    DeleteAccessKeyResponse, GetSigningKeyRequest, GetSigningKeyResponse, ListAccessKeysRequest,
-    ListAccessKeysResponse, access_keys_server::AccessKeys,
+    self, AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
+    DeleteAccessKeyRequest, DeleteAccessKeyResponse, GetSigningKeyRequest, GetSigningKeyResponse,
+    ListAccessKeysRequest, ListAccessKeysResponse, access_keys_server::AccessKeys,
 };
 use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Version, Write};
 use photon_projects::{Project, Projects};
@@ -23,17 +24,19 @@ use tonic::{Request, Response, Status};
 use self::owned::Caller;
 pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi};
 use crate::{
-    clock,
+    access_keys, clock,
     commits::{Change, Refused},
     metadata::{
         keys,
-        records::{AccessKeyRecord, Account},
+        records::{AccessKeyRecord, Account, KeyScope},
     },
     objects::Objects,
     quota_usage::{Kind, QuotaError},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;
+const PREFIX_BYTES_MAX: usize = 1_024;
+const LIFETIME_S_MAX: u64 = 100 * 366 * 86_400;
 const PAGE_MAX: u32 = 1_000;
 /// As many characters as AWS's ids and secrets have; some clients count them.
 const ID_CHARS: usize = 20;
@@ -58,8 +61,55 @@ impl Api {
         let wanted = if named.is_empty() { caller.project() } else { named };
         let found = self.projects.find(wanted).await.map_err(|error| store_failed(&error))?;
         found.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
-            Status::not_found(format!("there is no project {wanted:?}; see all: photon project list"))
+            Status::not_found(format!("there is no project {wanted:?}; see: photon project list"))
         })
+    }
+
+    async fn create_key(
+        &self,
+        caller: &Caller,
+        request: CreateAccessKeyRequest,
+        scope: Option<KeyScope>,
+    ) -> Result<Response<CreateAccessKeyResponse>, Status> {
+        let CreateAccessKeyRequest { project, comment, is_read_only } = request;
+        let project = self.project(caller, &project).await?;
+        caller.allow(key_action(is_read_only), &project.id)?;
+        if comment.len() > COMMENT_BYTES_MAX {
+            let words = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
+            return Err(Status::invalid_argument(words));
+        }
+        let id = format!("PK{}", random(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - 2));
+        let secret = random(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS);
+        let sealed = self.objects.catalog.seal(&id, scope.is_some(), &secret);
+        let kind = match caller.allow(Action::Write, &project.id) {
+            Ok(()) => Kind::AccessKey,
+            Err(_) => Kind::ViewersKey,
+        };
+        let record = AccessKeyRecord {
+            project: project.id,
+            account: Account(project.account),
+            sealed_secret: sealed.map_err(|error| Status::internal(error.to_string()))?,
+            comment,
+            created_unix_ms: clock::unix_ms(),
+            reader: is_read_only.then(|| caller.principal().to_string()),
+            scope,
+            is_viewers: kind == Kind::ViewersKey,
+        };
+        let key = keys::access_key(&id);
+        let value = metadata_store::encode(&record).map_err(|error| store_failed(&error))?;
+        let change = Change {
+            compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
+            writes: vec![Write::Put { key, value }],
+            ..Change::default()
+        };
+        let created = self.objects.quota_usage.gain(&record.project, kind, &change).await;
+        created.map_err(|error| refused(&error))?;
+        Ok(Response::new(CreateAccessKeyResponse {
+            key: Some(self.shown(&id, record)),
+            secret_key: secret,
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+        }))
     }
 
     fn shown(&self, id: &str, record: AccessKeyRecord) -> AccessKey {
@@ -71,8 +121,41 @@ impl Api {
             comment: record.comment,
             created_unix_ms: i64::try_from(record.created_unix_ms).unwrap_or(i64::MAX),
             is_read_only: record.reader.is_some(),
+            scope: record.scope.map(|scope| v1::KeyScope {
+                bucket: scope.bucket.unwrap_or_default(),
+                prefix: scope.prefix,
+                expires_unix_ms: scope.expires_unix_ms.unwrap_or_default(),
+            }),
         }
     }
+}
+
+/// Nobody creates a key with more rights than their own.
+fn key_action(is_read_only: bool) -> Action {
+    if is_read_only { Action::Read } else { Action::Write }
+}
+
+fn key_scope(request: &CreateScopedAccessKeyRequest) -> Result<KeyScope, &'static str> {
+    let CreateScopedAccessKeyRequest { bucket, prefix, lifetime_s, is_read_only, .. } = request;
+    if bucket.is_empty() && !prefix.is_empty() {
+        return Err("prefix: requires a bucket");
+    }
+    if prefix.len() > PREFIX_BYTES_MAX || prefix.ends_with('*') {
+        return Err(
+            "prefix: expected the literal start of object keys, at most 1024 bytes, without a wildcard",
+        );
+    }
+    if *lifetime_s > LIFETIME_S_MAX {
+        return Err("lifetime_s: expected at most 100 years");
+    }
+    if bucket.is_empty() && *lifetime_s == 0 && !is_read_only {
+        return Err("at least one of is_read_only, bucket and lifetime_s is required");
+    }
+    Ok(KeyScope {
+        bucket: Some(bucket.clone()).filter(|bucket| !bucket.is_empty()),
+        prefix: prefix.clone(),
+        expires_unix_ms: (*lifetime_s > 0).then(|| clock::unix_ms() + lifetime_s * 1_000),
+    })
 }
 
 /// Random characters of an alphabet of 32, so that no one is likelier than others.
@@ -104,7 +187,7 @@ fn page_of(page_size: u32, page_token: String) -> Result<(usize, Option<Token>),
 
 fn refused(refused: &Refused) -> Status {
     match refused {
-        Refused::Conflict(_) => Status::aborted("somebody else was first; try again"),
+        Refused::Conflict(_) => Status::aborted("conflict with a concurrent change; try again"),
         Refused::Full(full) => Status::resource_exhausted(full.to_string()),
         Refused::Withheld(withheld @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. })) => {
             Status::resource_exhausted(withheld.to_string())
@@ -120,47 +203,21 @@ impl AccessKeys for Api {
         &self,
         request: Request<CreateAccessKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        // Nobody makes a key that may do more than they may.
-        let action = if request.get_ref().is_read_only { Action::Read } else { Action::Write };
-        let caller = Caller::admit(&request, action)?;
-        let CreateAccessKeyRequest { project, comment, is_read_only } = request.into_inner();
-        let project = self.project(&caller, &project).await?;
-        caller.allow(action, &project.id)?;
-        if comment.len() > COMMENT_BYTES_MAX {
-            let words = format!("comment: {} bytes, accepted are {COMMENT_BYTES_MAX}", comment.len());
-            return Err(Status::invalid_argument(words));
+        let caller = Caller::admit(&request, key_action(request.get_ref().is_read_only))?;
+        self.create_key(&caller, request.into_inner(), None).await
+    }
+
+    async fn create_scoped_access_key(
+        &self,
+        request: Request<CreateScopedAccessKeyRequest>,
+    ) -> Result<Response<CreateAccessKeyResponse>, Status> {
+        let caller = Caller::admit(&request, key_action(request.get_ref().is_read_only))?;
+        let scope = key_scope(request.get_ref()).map_err(Status::invalid_argument)?;
+        if let Some(name) = &scope.bucket {
+            buckets::find(&self.objects, name).await?;
         }
-        let id = format!("PK{}", random(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - 2));
-        let secret = random(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS);
-        let sealed = self.objects.catalog.seal(&id, &secret);
-        let kind = match caller.allow(Action::Write, &project.id) {
-            Ok(()) => Kind::AccessKey,
-            Err(_) => Kind::ViewersKey,
-        };
-        let record = AccessKeyRecord {
-            project: project.id,
-            account: Account(project.account),
-            sealed_secret: sealed.map_err(|error| Status::internal(error.to_string()))?,
-            comment,
-            created_unix_ms: clock::unix_ms(),
-            reader: is_read_only.then(|| caller.principal().to_string()),
-            is_viewers: kind == Kind::ViewersKey,
-        };
-        let key = keys::access_key(&id);
-        let value = metadata_store::encode(&record).map_err(|error| store_failed(&error))?;
-        let change = Change {
-            compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
-            writes: vec![Write::Put { key, value }],
-            ..Change::default()
-        };
-        let created = self.objects.quota_usage.gain(&record.project, kind, &change).await;
-        created.map_err(|error| refused(&error))?;
-        Ok(Response::new(CreateAccessKeyResponse {
-            key: Some(self.shown(&id, record)),
-            secret_key: secret,
-            endpoint: self.endpoint.clone(),
-            region: self.region.clone(),
-        }))
+        let CreateScopedAccessKeyRequest { project, comment, is_read_only, .. } = request.into_inner();
+        self.create_key(&caller, CreateAccessKeyRequest { project, comment, is_read_only }, Some(scope)).await
     }
 
     async fn list_access_keys(
@@ -189,7 +246,7 @@ impl AccessKeys for Api {
         let id = request.into_inner().id;
         let key = keys::access_key(&id);
         let missing =
-            || Status::not_found(format!("there is no access key {id:?}; see all: photon storage key list"));
+            || Status::not_found(format!("there is no access key {id:?}; see: photon storage key list"));
         let found = self.objects.store.get(&key, Version::ABSENT).await;
         let found = found.map_err(|error| store_failed(&error))?.ok_or_else(missing)?;
         let record = found.decode::<AccessKeyRecord>().map_err(|error| store_failed(&error))?;
@@ -199,14 +256,7 @@ impl AccessKeys for Api {
         if record.reader != Some(caller.principal().to_string()) {
             caller.allow(Action::Write, &record.project)?;
         }
-        let change = Change {
-            compares: vec![Compare { key: key.clone(), version: found.version }],
-            writes: vec![Write::Delete { key }],
-            ..Change::default()
-        };
-        let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
-        let deleted = self.objects.quota_usage.lose(&record.project, kind, &change).await;
-        deleted.map_err(|error| refused(&error))?;
+        access_keys::delete(&self.objects, found).await.map_err(|error| refused(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))
     }
 

@@ -54,18 +54,18 @@ pub(crate) struct Block {
 /// Why a block was not written or read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BlockError {
-    #[error("there are no disks for the data")]
+    #[error("no disks are available")]
     NoDisks,
-    #[error("too few disks have room to keep the data redundantly")]
+    #[error("too few disks have free space to store the data redundantly")]
     Full,
-    #[error("{there} disks have taken the data, {needed} are needed")]
+    #[error("the data was written to {there} disks, but {needed} are required")]
     TooFew {
         there: usize,
         needed: usize,
         #[source]
         last: DiskError,
     },
-    #[error("block {number} of data {data} is on no disk that answers")]
+    #[error("block {number} of data {data} is not on any reachable disk")]
     Lost { data: DataId, number: u32 },
     #[error(transparent)]
     Code(#[from] CodeError),

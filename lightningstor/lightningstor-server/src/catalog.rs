@@ -55,7 +55,7 @@ pub(crate) struct Bucket {
 pub(crate) enum KeyError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the secret of access key {id} cannot be opened")]
+    #[error("could not decrypt the secret of access key {id}")]
     Sealed {
         id: String,
         #[source]
@@ -140,10 +140,11 @@ impl Catalog {
     fn read_access_key(&self, id: &str, found: &Record) -> Result<Arc<AccessKey>, KeyError> {
         self.0.known_keys.of(found, || {
             let record: AccessKeyRecord = found.decode()?;
-            let secret = self.0.sealing.open(&found.key, &record.sealed_secret);
+            let secret =
+                self.0.sealing.open(&sealing_purpose(id, record.scope.is_some()), &record.sealed_secret);
             let secret = secret.map_err(|source| KeyError::Sealed { id: id.to_owned(), source })?;
             let owner = Owner { project: record.project, account: record.account };
-            Ok(Arc::new(AccessKey::new(owner, record.reader.is_some(), secret)))
+            Ok(Arc::new(AccessKey::new(owner, record.reader.is_some(), record.scope, secret)))
         })
     }
 
@@ -153,9 +154,15 @@ impl Catalog {
     }
 
     /// Seals the secret of an access key.
-    pub(crate) fn seal(&self, id: &str, secret: &str) -> Result<String, SealingError> {
-        self.0.sealing.seal(&keys::access_key(id), secret)
+    pub(crate) fn seal(&self, id: &str, is_scoped: bool, secret: &str) -> Result<String, SealingError> {
+        self.0.sealing.seal(&sealing_purpose(id, is_scoped), secret)
     }
+}
+
+/// Releases without scoped keys ignore the scope in a record. They cannot decrypt a secret that is sealed for another purpose, and so
+/// reject the key instead of giving it full access.
+fn sealing_purpose(id: &str, is_scoped: bool) -> String {
+    keys::access_key(id) + if is_scoped { " (scoped)" } else { "" }
 }
 
 #[cfg(test)]
@@ -185,11 +192,12 @@ mod tests {
         let record = AccessKeyRecord {
             project: photon_projects::DEFAULT_PROJECT.to_owned(),
             account: Account::default(),
-            sealed_secret: catalog.seal(id, secret).unwrap(),
+            sealed_secret: catalog.seal(id, false, secret).unwrap(),
             comment: String::new(),
             created_unix_ms: 0,
             reader: None,
             is_viewers: false,
+            scope: None,
         };
         let value = metadata_store::encode(&record).unwrap();
         catalog.0.store.compare_and_set(&keys::access_key(id), before, value).await.unwrap()
@@ -222,6 +230,16 @@ mod tests {
         let deleted = catalog.0.store.compare_and_delete(&keys::access_key("PK1"), version).await.unwrap();
         assert!(catalog.0.access_keys.wait_for(deleted, TIMEOUT).await);
         assert!(!is_taken(&catalog, "second").await);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn release_without_scopes_cannot_decrypt_the_secret_of_a_scoped_key() {
+        let folder = TempDir::new().unwrap();
+        let catalog = open(&folder, CacheLimits::default()).await;
+        for is_scoped in [false, true] {
+            let sealed = catalog.seal("PK1", is_scoped, "secret").unwrap();
+            assert_eq!(catalog.sealing().open("/lightningstor/access-keys/PK1", &sealed).is_err(), is_scoped);
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -206,7 +206,7 @@ impl Cluster {
                 written => return written.map(drop),
             }
         }
-        Err(StoreError::unavailable("too many change the disk at once"))
+        Err(StoreError::unavailable("too many concurrent changes to the disk"))
     }
 
     /// Replaces the map that the view has; `false`: somebody else was first.
@@ -230,7 +230,7 @@ impl Cluster {
                 return Ok(());
             }
         }
-        Err(StoreError::unavailable("too many change the placement at once"))
+        Err(StoreError::unavailable("too many concurrent changes to the placement"))
     }
 }
 
@@ -287,7 +287,7 @@ impl PlacementRecord {
     fn map(&self) -> Result<Map<DiskId>, StoreError> {
         use crate::placement::{SLOTS, Slot};
 
-        let wrong = || StoreError::corrupt(keys::PLACEMENT, "it names disks that it does not have");
+        let wrong = || StoreError::corrupt(keys::PLACEMENT, "it refers to unknown disks");
         let disks = self.disks.iter().map(|id| keys::parse_disk(id)).collect::<Result<Vec<_>, _>>()?;
         let disk = |number: u16| disks.get(usize::from(number)).copied().ok_or_else(wrong);
         let mut groups = vec![[None; SLOTS]; GROUPS];

@@ -60,7 +60,7 @@ pub(crate) enum Refused {
     #[error(transparent)]
     Withheld(#[from] QuotaError),
     /// The store failed.
-    #[error("the metadata store did not take the change")]
+    #[error("could not commit to the metadata store")]
     Store(#[source] Arc<StoreError>),
 }
 

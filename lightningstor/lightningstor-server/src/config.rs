@@ -5,6 +5,7 @@ use std::{
     path::PathBuf,
 };
 
+use ipnet::IpNet;
 use metadata_store::{Backend, MetadataConfig};
 use photon_registry::RegistryConfig;
 use photon_runtime::{
@@ -56,6 +57,25 @@ pub struct S3Config {
     pub region: String,
     /// Names that clients know the port by. Under each, buckets are hosts of their own.
     pub domains: Vec<String>,
+    /// Addresses or CIDR ranges of reverse proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted.
+    pub trusted_proxies: Vec<String>,
+    /// Which requests are logged.
+    pub access_log: AccessLog,
+}
+
+/// Which S3 requests are logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessLog {
+    /// None.
+    Off,
+    /// Those that created, configured or deleted a bucket.
+    #[default]
+    Buckets,
+    /// All but reads, including rejected ones.
+    Writes,
+    /// All.
+    All,
 }
 
 /// `[lifecycle]`
@@ -167,7 +187,8 @@ impl Config {
         // Other processes that share the records ask this one for its disks.
         let is_reached = !self.server.listen.ip().is_unspecified() || !self.registry.address.is_empty();
         if self.metadata.backend != Backend::Embedded && !is_reached {
-            let accepted = "where the other processes reach server.listen, which names no address";
+            let accepted =
+                "the address at which peers reach this node, since server.listen is a wildcard address";
             return Err(ConfigError::invalid("registry.address", "nothing", accepted));
         }
         Ok(())
@@ -200,6 +221,8 @@ impl Default for S3Config {
             tls_listen: None,
             region: "us-east-1".to_owned(),
             domains: Vec::new(),
+            trusted_proxies: Vec::new(),
+            access_log: AccessLog::default(),
         }
     }
 }
@@ -223,6 +246,13 @@ impl S3Config {
             let accepted = "lower-case letters, digits and hyphens, such as us-east-1";
             return Err(ConfigError::invalid("s3.region", format!("{:?}", self.region), accepted));
         }
+        if let Some(wrong) = self.trusted_proxies.iter().find(|text| parse_network(text).is_none()) {
+            return Err(ConfigError::invalid(
+                "s3.trusted_proxies",
+                format!("{wrong:?}"),
+                "IP addresses or ranges, such as 10.0.0.0/24",
+            ));
+        }
         let is_domain = |name: &String| name.split('.').all(is_label) && name.parse::<IpAddr>().is_err();
         if let Some(wrong) = self.domains.iter().find(|name| !is_domain(name)) {
             let accepted = "names of hosts in lower case, without a port, such as s3.example.com";
@@ -244,6 +274,11 @@ impl S3Config {
 fn is_label(text: &str) -> bool {
     let may_stand = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     !text.is_empty() && text.bytes().all(may_stand)
+}
+
+/// A CIDR range, or one address.
+pub(crate) fn parse_network(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.to_canonical().into()))
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ pub(crate) struct DataKey(LessSafeKey);
 
 /// Sealed data that was changed, or has another key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the data cannot be decrypted: it was changed, or its key is another one")]
+#[error("the data cannot be decrypted: it is corrupt, or the key is wrong")]
 pub(crate) struct Unopened;
 
 impl fmt::Debug for ObjectKey {

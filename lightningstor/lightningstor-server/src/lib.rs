@@ -21,6 +21,8 @@
 //! # What it refuses
 //! Requests that nobody has signed; anything that it does not do yet, by S3's `NotImplemented`, instead of passing it over.
 
+mod access_keys;
+mod acl;
 mod api;
 mod blocks;
 mod catalog;
@@ -45,6 +47,7 @@ mod placement;
 mod quota_usage;
 mod quotas;
 mod repair;
+mod replication;
 mod s3;
 mod server;
 mod shards;
@@ -55,5 +58,5 @@ mod test_cluster;
 mod throttle;
 mod usage;
 
-pub use config::{Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
+pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
 pub use server::LightningStor;

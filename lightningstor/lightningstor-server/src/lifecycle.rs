@@ -17,6 +17,9 @@ pub(crate) struct Rule {
     pub(crate) id: String,
     pub(crate) is_enabled: bool,
     pub(crate) filter: Filter,
+    /// The rule was written with a top-level `Prefix` instead of a `Filter`, and is returned that way.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_legacy_prefix: bool,
     /// Objects that are there now are deleted.
     pub(crate) expires: Option<Expiry>,
     /// A delete marker is deleted once it is the only version left.
@@ -106,6 +109,15 @@ pub(crate) fn end_of<'a>(rules: &'a [Rule], item: &Item, tags: &Tags) -> Option<
         Some((rule.id.as_str(), at))
     };
     rules.iter().filter_map(end).min_by_key(|(_, at)| *at)
+}
+
+/// Which of the rules aborts a multipart upload, and when.
+pub(crate) fn abort_of<'a>(rules: &'a [Rule], key: &str, begun_unix_ms: u64) -> Option<(&'a str, u64)> {
+    let eventually = Moment { unix_ms: u64::MAX, day_ms: DAY_MS };
+    let rules = rules.iter().filter(|rule| rule.ends_upload(key, begun_unix_ms, eventually));
+    rules
+        .filter_map(|rule| Some((rule.id.as_str(), end_of_days(begun_unix_ms, rule.upload_days?, DAY_MS))))
+        .min_by_key(|(_, at)| *at)
 }
 
 impl Rule {

@@ -78,6 +78,8 @@ pub(crate) enum Condition {
     NotEtag(String),
     /// It is still this one, and none that was written since with the same data.
     Same(Listed),
+    /// It has this size and modification time, or there is none; and `and` holds.
+    Attributes { bytes: Option<i64>, modified_unix_s: Option<i64>, and: Box<Condition> },
 }
 
 /// Why something was not done.
@@ -85,26 +87,36 @@ pub(crate) enum Condition {
 pub(crate) enum ObjectError {
     #[error("there is no bucket {0}")]
     NoBucket(String),
-    #[error("there is a bucket {0} already")]
+    #[error("bucket {0} already exists")]
     Taken(String),
     #[error("bucket {0} is not empty")]
     NotEmpty(String),
-    #[error("there is no object of this key")]
+    #[error("the specified key does not exist")]
     NoObject,
     #[error("there is no such version of the object")]
     NoVersion,
-    #[error("this version says that the object was deleted")]
+    #[error("this version is a delete marker")]
     Marker,
     #[error("Access Denied because object protected by object lock.")]
     Locked,
-    #[error("objects of this bucket cannot be locked")]
+    #[error("Object Lock is not enabled for this bucket")]
     NoLocks,
-    #[error("an Object Lock configuration is present on this bucket, so its versions cannot be suspended")]
+    #[error("an Object Lock configuration is present on this bucket, so versioning cannot be suspended")]
     Locks,
-    #[error("versions must be enabled on the bucket before its objects can be locked")]
+    #[error("Object Lock requires versioning to be enabled on the bucket")]
     NoVersions,
     #[error("public policies are blocked by the BlockPublicPolicy setting of the bucket")]
     PublicPolicy,
+    #[error("the bucket's ACL has grants; reset it to private before disabling ACLs")]
+    HasAcl,
+    #[error(
+        "The bucket does not allow ACLs; use a bucket policy, or enable them: photon storage policy acls"
+    )]
+    AclsDisabled,
+    #[error("public ACLs are blocked by the BlockPublicAcls setting of the bucket")]
+    PublicAcl,
+    #[error("Invalid version id specified")]
+    InvalidVersion,
     #[error(
         "The object was stored using a form of Server Side Encryption. The correct parameters must be provided to \
          retrieve the object."
@@ -114,23 +126,25 @@ pub(crate) enum ObjectError {
     NotSealed,
     #[error("this is not the key that the object was encrypted with")]
     WrongKey,
-    #[error("the object is not as the condition wants it")]
+    #[error("the object does not meet the precondition")]
     Condition,
-    #[error("there is no room for this in bucket {0}: {1}")]
+    #[error("quota exceeded in bucket {0}: {1}")]
     Full(String, Full),
-    #[error("the object is written by too many at once")]
+    #[error("too many concurrent writes to the object")]
     Contended,
     #[error("the upload took too long, and its data was deleted")]
     TooLate,
-    #[error("there is no upload of this id for this key")]
+    #[error("the specified multipart upload does not exist")]
     NoUpload,
-    #[error("part {0} was not uploaded, or has another ETag or checksum")]
+    #[error("part {0} was not uploaded, or its ETag or checksum does not match")]
     WrongPart(u16),
-    #[error("the parts are not in the order of their numbers")]
+    #[error("the parts must be in ascending order")]
     PartOrder,
+    #[error("the request must list at least one of the uploaded parts")]
+    NoParts,
     #[error("part {0} is smaller than 5 MiB, and not the last one")]
     SmallPart(u16),
-    #[error("the parts have {found} bytes together, and the object should have {wanted}")]
+    #[error("the parts total {found} bytes, but the specified object size is {wanted}")]
     WrongSize { found: u64, wanted: u64 },
     #[error("The checksum you specified did not match the calculated {} checksum.", .0.name())]
     WrongChecksum(ChecksumKind),
@@ -138,7 +152,7 @@ pub(crate) enum ObjectError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Refused(#[from] Refused),
-    #[error("the key of the object cannot be sealed or opened")]
+    #[error("could not encrypt or decrypt the object's data key")]
     Sealing(#[from] SealingError),
 }
 
@@ -222,7 +236,7 @@ impl Objects {
             let mut change = Change::default();
             kept.give_up(&mut change);
             if let Err(refused) = self.commits.commit(change).await {
-                tracing::debug!(%refused, "data that nobody wants stays for a day");
+                tracing::debug!(%refused, "could not release abandoned data; it will be collected in a day");
             }
         }
     }
@@ -244,7 +258,7 @@ impl Head {
         let checksum = arrived.computed.kept.value.clone().into();
         let sealed = arrived.sealer.as_ref().map(|sealer| sealer.sealed.clone());
         let details = Details { checksum, stored, sealed, ..about };
-        Self { listed, details, inline: arrived.inline.clone() }
+        Self::new(listed, details, arrived.inline.clone())
     }
 }
 
@@ -260,7 +274,7 @@ fn lock_of_new(bucket: &Bucket, given: Option<Lock>) -> Result<Option<Lock>, Obj
 impl ObjectError {
     /// Whether nothing is wrong but that there is no such object or version.
     pub(crate) fn is_absence(&self) -> bool {
-        matches!(self, Self::NoObject | Self::NoVersion | Self::Marker)
+        matches!(self, Self::NoObject | Self::NoVersion | Self::InvalidVersion | Self::Marker)
     }
 }
 

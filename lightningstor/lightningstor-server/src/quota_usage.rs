@@ -67,7 +67,7 @@ impl Entity for ProjectUsage {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QuotaError {
     #[error(
-        "the project may have {}, and has {count}; delete some, or ask an operator for more: photon project limit",
+        "quota exceeded: the project may have {}, and has {count}; delete some, or ask an operator to raise it: photon project limit",
         kind.counted(*limit)
     )]
     TooMany { kind: Kind, limit: u64, count: u64 },
@@ -234,7 +234,7 @@ impl QuotaUsage {
                 outcome => return outcome,
             }
         }
-        Err(StoreError::unavailable("too many change at once what the project has").into())
+        Err(StoreError::unavailable("too many concurrent changes to the project's quota usage").into())
     }
 
     /// The record of a project, with its version.

@@ -56,7 +56,7 @@ pub(crate) struct Repair {
 /// Why a disk is not complete yet.
 #[derive(Debug, thiserror::Error)]
 enum RepairError {
-    #[error("disk {disk} does not tell what it has")]
+    #[error("could not list the blocks of disk {disk}")]
     Silent {
         disk: DiskId,
         #[source]
@@ -64,7 +64,7 @@ enum RepairError {
     },
     #[error(transparent)]
     Block(#[from] BlockError),
-    #[error("a block cannot be kept")]
+    #[error("could not store a block")]
     Write(#[source] DiskError),
     #[error("the placement cannot be changed")]
     Store(#[from] StoreError),
@@ -117,7 +117,7 @@ impl Repair {
                 None => return,
                 Some(Ok(())) => due = Due::default(),
                 Some(Err(error)) => {
-                    tracing::info!(disk = %self.disk.id(), error = %chain(&error), "the disk is not complete yet");
+                    tracing::info!(disk = %self.disk.id(), error = %chain(&error), "disk repair is incomplete");
                     tokio::select! {
                         () = stop.cancelled() => return,
                         () = sleep(PAUSE) => {}
@@ -212,7 +212,7 @@ impl Repair {
         }
         skipped.end()?;
         if let Some(disk) = silent.first().filter(|_| !new.is_empty()) {
-            let source = DiskError::Away("its process is silent".to_owned());
+            let source = DiskError::Away("its process is not responding".to_owned());
             return Err(RepairError::Silent { disk: *disk, source });
         }
         if !new.is_empty() {
@@ -346,7 +346,7 @@ impl Repair {
                     lacking.remove(&block);
                 }
                 Err(error @ (DiskError::NoSpace | DiskError::Failed(_))) => {
-                    tracing::info!(disk = %holder, %error, "blocks that another disk is to have stay here for now");
+                    tracing::info!(disk = %holder, %error, "could not move blocks to their new disk; retrying");
                     break;
                 }
                 Err(error) => return Err(error),

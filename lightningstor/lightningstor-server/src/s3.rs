@@ -6,6 +6,7 @@
 //! A future is as large as its largest branch, and is moved with each request. So branches that few requests take are boxed.
 
 mod access;
+mod access_log;
 mod codec;
 mod failure;
 mod form;
@@ -14,13 +15,15 @@ mod identity;
 mod metering;
 mod names;
 mod normalize;
+mod opaque_headers;
 mod payload;
+mod proxies;
 
 use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, CONTENT_RANGE, EXPECT, HOST},
+    header::{CONNECTION, CONTENT_RANGE, EXPECT, HOST, VARY},
     request::Parts,
 };
 use http_body::Body as _;
@@ -45,12 +48,17 @@ use self::{
 };
 use crate::{
     catalog::{AccessKey, Catalog},
+    clock,
     config::S3Config,
     cors::{self, Asked},
     objects::Objects,
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
+/// No bucket can have this name.
+const HEALTH_PATH: &str = "/_health";
+/// What clients sign for until they know the region.
+const DEFAULT_REGION: &str = "us-east-1";
 /// Largest request of XML: a list of 1,000 keys to delete.
 const XML_BYTES_MAX: usize = 4 << 20;
 
@@ -97,6 +105,21 @@ impl S3 {
         }))
     }
 
+    fn is_health_check(&self, request: &Request<Body>) -> bool {
+        request.uri().path() == HEALTH_PATH
+            && request.method().is_safe()
+            && !self.0.domains.is_virtual_hosted(request.headers())
+    }
+
+    /// Whether a request is `GetBucketLocation` or `ListBuckets`, which clients send before they know the region.
+    fn is_region_independent(&self, request: &Parts) -> bool {
+        let (path, bucket) =
+            (request.uri.path().trim_matches('/'), self.0.domains.bucket_of(&request.uri, &request.headers));
+        let is_location = matches!(request.uri.query(), Some("location" | "location="))
+            && (path.is_empty() || path == bucket);
+        request.method == Method::GET && (is_location || bucket.is_empty())
+    }
+
     async fn answer(&self, request: Request<Body>) -> Response<s3s::Body> {
         let request_id = hex(&rand::random::<[u8; 8]>()).to_ascii_uppercase();
         let (expects, sends_nothing) = (expects_leave(&request), request.body().is_end_stream());
@@ -107,14 +130,11 @@ impl S3 {
             Ok((told, false)) => (told, self.carry_out(request).await),
             Err(error) => (HeaderMap::new(), Err(error)),
         };
-        let mut response = match answered {
-            Ok(response) => response,
-            Err(mut error) => {
-                error.set_request_id(request_id.clone());
-                // An error of a code and a message can always be written.
-                error.to_http_response().unwrap_or_default()
-            }
-        };
+        // An error of a code and a message can always be written.
+        let mut response = answered.unwrap_or_else(|error| error.to_http_response().unwrap_or_default());
+        failure::add_request_id(&mut response, &request_id);
+        // Caches must not reuse a response without CORS headers for a request that needs them.
+        response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
         response.headers_mut().extend(told);
         if let Ok(id) = HeaderValue::try_from(request_id) {
             response.headers_mut().insert(REQUEST_ID, id);
@@ -196,7 +216,7 @@ impl S3 {
         outcome: Outcome,
     ) -> Result<Response<s3s::Body>, S3Error> {
         request.extensions_mut().insert(outcome.clone());
-        form::hide_type(&mut request);
+        opaque_headers::hide(&mut request);
         let sent = Sent::of(&mut request, &outcome)?;
         let answered = self.0.codec.call(request).await;
         // What the codec makes of a payload that broke off is not what was wrong with it.
@@ -220,8 +240,13 @@ impl S3 {
             headers: &headers,
         };
         let now = OffsetDateTime::now_utc();
-        let caller = authenticate(&signed, &self.0.endpoint, now).map_err(failure::of_signature)?;
-        let claim = match caller {
+        let caller = match authenticate(&signed, &self.0.endpoint, now) {
+            Err(error) if self.is_region_independent(request) => {
+                authenticate(&signed, &Endpoint::s3(DEFAULT_REGION), now).or(Err(error))
+            }
+            caller => caller,
+        };
+        let claim = match caller.map_err(failure::of_signature)? {
             Caller::Signed(claim) => claim,
             Caller::Anonymous(payload, body) => {
                 return Ok((Payload::new(payload, body), Identity::default()));
@@ -233,6 +258,7 @@ impl S3 {
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
+            scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: claim.auth_type(),
             at: claim.signed_at(),
@@ -262,6 +288,7 @@ impl S3 {
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
+            scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: AuthType::Form,
             at: claim.signed_at(),
@@ -276,7 +303,11 @@ impl S3 {
             return Err(S3Error::new(S3ErrorCode::InvalidToken));
         }
         let known = self.0.catalog.access_key(id).await.map_err(failure::of_key)?;
-        known.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))
+        let key = known.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))?;
+        if key.scope.as_ref().is_some_and(|scope| scope.is_expired(clock::unix_ms())) {
+            return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "the access key has expired"));
+        }
+        Ok(key)
     }
 }
 

@@ -11,12 +11,12 @@ use lightningstor_proto::{
         doctor_server::DoctorServer, peers_server::PeersServer, projects_server::ProjectsServer,
     },
 };
-use metadata_store::{ConfigIssue, MetadataConfig, OpenError};
+use metadata_store::ConfigIssue;
 use photon_projects::Projects;
 use photon_registry::{About, RegistryConfig};
 use photon_runtime::{
-    BoxError, ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started,
-    Tls, TlsVersion,
+    ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started, Tls,
+    TlsVersion,
     config::{check_address, check_folder},
     errors::chain,
 };
@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use crate::{
+    access_keys,
     api::{Api, BucketsApi, DisksApi, DoctorApi},
     blocks::Blocks,
     catalog::Catalog,
@@ -43,6 +44,7 @@ use crate::{
     objects::Objects,
     quota_usage::QuotaUsage,
     repair::{Repair, scrub},
+    replication::Supervisor,
     s3::{Metered, S3},
     sweep::{Retention, Sweeper},
     throttle::Throttle,
@@ -98,7 +100,8 @@ impl Service for LightningStor {
             place,
             reached: Arc::clone(&reached),
         };
-        attach(config.metadata, store.clone(), joining, &context);
+        photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
+        join_cluster(joining, &context);
         let objects = Objects {
             store: store.clone(),
             catalog: Catalog::new(store.clone(), sealing),
@@ -106,10 +109,17 @@ impl Service for LightningStor {
             data: Data::new(blocks.clone(), commits.clone(), Hashing::start()?),
             commits,
         };
+        start_replication(objects.clone(), is_acting.clone(), &context);
+        let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
+        context.tasks.spawn_critical("key expiry", expiry);
         start_lifecycle(&config.lifecycle, objects.clone(), is_acting, &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let api = Api::new(objects.clone(), projects.clone(), endpoint, config.s3.region.clone());
-        let buckets = BucketsApi { objects: objects.clone(), projects: projects.clone() };
+        let buckets = BucketsApi {
+            objects: objects.clone(),
+            projects: projects.clone(),
+            disks: blocks.disks().clone(),
+        };
         let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()), objects.clone());
         let peers = PeersApi { disks: own, reached };
         let grpc =
@@ -231,25 +241,23 @@ fn look_after(
     is_acting
 }
 
-/// Opens the metadata store beside everything else, and then takes the disks into the cluster.
-fn attach(config: MetadataConfig, store: FlareDbMetadataStore, joining: Joining, context: &Context) {
-    let (shutdown, credentials) = (context.tasks.shutdown(), photon_projects::credentials(context));
-    let condition = context.health.condition("metadata");
-    condition.not_ready("the metadata store is not open yet");
-    context.tasks.spawn_critical("metadata store", async move {
-        let away = |error: &OpenError| {
-            tracing::warn!(error = %chain(error), "metadata store is not open; trying again");
-            condition.not_ready(chain(error).to_string());
-        };
-        let opening = store.open(&config, NAMESPACE, &credentials, away);
-        let opened = shutdown.run_until_cancelled(opening).await;
-        if let Some(opened) = opened {
-            opened?;
-            shutdown.run_until_cancelled(joining.run(&condition)).await;
-            shutdown.cancelled().await;
-        }
-        Ok::<(), BoxError>(())
+/// Adds the disks to the cluster once the metadata store is open.
+fn join_cluster(joining: Joining, context: &Context) {
+    let (shutdown, condition) = (context.tasks.shutdown(), context.health.condition("placement"));
+    condition.not_ready("the disks have not joined the cluster yet");
+    context.tasks.spawn_critical("join", async move {
+        shutdown.run_until_cancelled(joining.store.opened()).await;
+        shutdown.run_until_cancelled(joining.run(&condition)).await;
     });
+}
+
+fn start_replication(objects: Objects, acting: watch::Receiver<bool>, context: &Context) {
+    let supervisor = Supervisor::new(objects, context.health.condition("replication"));
+    let help = "Lag of the replicated bucket that is furthest behind";
+    context
+        .metrics
+        .register(|registry| registry.register("replication_lag_seconds", help, supervisor.lag_s.clone()));
+    context.tasks.spawn_critical("replication", supervisor.run(acting, context.tasks.shutdown()));
 }
 
 /// Starts the task that carries out lifecycle rules.
@@ -291,5 +299,10 @@ fn grpc(
 fn s3(objects: Objects, config: &S3Config, context: &Context) -> GrpcServer {
     let requests = Requests::default();
     context.metrics.register(|registry| requests.register(registry));
-    GrpcServer::new().lasting_http(Metered::new(S3::new(objects, config), requests))
+    GrpcServer::new().lasting_http(Metered::new(
+        S3::new(objects, config),
+        requests,
+        config,
+        context.health.clone(),
+    ))
 }

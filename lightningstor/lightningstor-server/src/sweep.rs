@@ -65,7 +65,7 @@ struct Targets {
 
 #[derive(Debug, thiserror::Error)]
 enum SweepError {
-    #[error("the dead data is not known")]
+    #[error("could not list deleted data")]
     Store(#[from] StoreError),
     #[error(transparent)]
     Refused(#[from] Refused),
@@ -100,7 +100,7 @@ impl Sweeper {
     async fn compact(&self) {
         for own in self.disks.own().iter().filter(|own| own.failure().is_none()) {
             if let Err(error) = compact(own.disk()).await {
-                tracing::warn!(error = %chain(&error), disk = %own.id(), "room does not come back");
+                tracing::warn!(error = %chain(&error), disk = %own.id(), "could not reclaim disk space");
             }
         }
     }
@@ -110,11 +110,13 @@ impl Sweeper {
             match self.sweep().await {
                 Ok(true) => {}
                 Ok(false) => break,
-                Err(error) => return tracing::warn!(error = %chain(&error), "dead data stays for now"),
+                Err(error) => {
+                    return tracing::warn!(error = %chain(&error), "could not collect deleted data; retrying");
+                }
             }
         }
         if let Err(error) = self.review_retained().await {
-            tracing::warn!(error = %chain(&error), "data of old backups stays for now");
+            tracing::warn!(error = %chain(&error), "could not release the data of old backups; retrying");
         }
     }
 
@@ -216,7 +218,7 @@ fn removal(record: &Record, version: Version, folder: Option<&str>) -> Change {
 /// The data that a record names.
 fn dead_of(record: &Record) -> DeadRecord {
     record.decode().unwrap_or_else(|error| {
-        tracing::error!(error = %chain(&error), key = record.key, "a record among the dead cannot be read");
+        tracing::error!(error = %chain(&error), key = record.key, "a garbage collection record is unreadable");
         DeadRecord::default()
     })
 }

@@ -16,7 +16,7 @@ pub(crate) type Tags = Vec<(String, String)>;
 /// Why tags are refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TagError {
-    #[error("{found} tags, accepted are {most}")]
+    #[error("{found} tags; the maximum is {most}")]
     Many { found: usize, most: usize },
     #[error("The TagKey you have provided is invalid: {0:?}")]
     Key(String),
@@ -24,7 +24,7 @@ pub(crate) enum TagError {
     Value(String),
     #[error("Cannot provide multiple Tags with the same key: {0:?}")]
     Twice(String),
-    #[error("the tags are not encoded as a query is: {0:?}")]
+    #[error("the tags are not URL-encoded: {0:?}")]
     Form(String),
 }
 

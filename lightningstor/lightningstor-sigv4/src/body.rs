@@ -50,10 +50,10 @@ pub enum BodyError {
         signed: Digest,
     },
     /// Not the trailers that `x-amz-trailer` announced.
-    #[error("what stands behind the last chunk is not what x-amz-trailer announced")]
+    #[error("the trailers do not match x-amz-trailer")]
     Trailers,
     /// A trailer that is no value of its function.
-    #[error("{name} is no checksum of its kind in Base64")]
+    #[error("{name} is not a valid Base64 checksum")]
     Checksum {
         /// The trailer.
         name: &'static str,

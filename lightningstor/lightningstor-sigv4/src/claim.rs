@@ -41,7 +41,7 @@ impl fmt::Display for AuthType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Header => "the Authorization header",
-            Self::Link => "the signed link",
+            Self::Link => "the presigned URL",
             Self::Form => "the signed form",
         })
     }

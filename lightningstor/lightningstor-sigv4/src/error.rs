@@ -32,7 +32,7 @@ pub enum AuthError {
     #[error("no valid x-amz-date or Date header")]
     NoDate,
     /// The client's clock, or a request that was sent again.
-    #[error("signed at {}, and it is {}; 15 minutes may lie between", timestamp::print(*signed_at), timestamp::print(*now))]
+    #[error("signed at {}, but the server time is {}; the maximum skew is 15 minutes", timestamp::print(*signed_at), timestamp::print(*now))]
     Skewed {
         /// As the request says.
         signed_at: OffsetDateTime,
@@ -64,7 +64,7 @@ pub enum AuthError {
         name: String,
     },
     /// A header whose values would mean something else one by one than joined, as they are signed.
-    #[error("the header {name} must be there once, and be text")]
+    #[error("the header {name} must appear once, and be text")]
     NotOne {
         /// In lower case.
         name: String,
@@ -87,9 +87,7 @@ pub enum AuthError {
     #[error("x-amz-decoded-content-length must say how many bytes the chunks hold")]
     DecodedLength,
     /// Trailers that were announced without a payload that has any, or the other way round, or that are no checksums.
-    #[error(
-        "x-amz-trailer is {found:?}; it names the checksums behind a payload with trailers, and nothing else"
-    )]
+    #[error("x-amz-trailer is {found:?}; it must list only the payload's trailing checksums")]
     Trailer {
         /// Empty if the header is missing.
         found: String,
@@ -120,7 +118,7 @@ pub enum Fault {
     #[error("{0} is missing")]
     Missing(&'static str),
     /// A part that would have two meanings.
-    #[error("{0} is there more than once")]
+    #[error("{0} appears more than once")]
     Repeated(&'static str),
     /// Something between the parts of the header.
     #[error("{found:?} is none of Credential, SignedHeaders and Signature")]
@@ -137,7 +135,7 @@ pub enum Fault {
         found: String,
     },
     /// A key of another day.
-    #[error("the credential is of {found:?}, the request of {expected:?}")]
+    #[error("the credential date {found:?} does not match the request date {expected:?}")]
     Date {
         /// In the credential.
         found: String,
@@ -172,13 +170,13 @@ pub enum Fault {
     #[error("the signature must be 64 hexadecimal digits in lower case")]
     Signature,
     /// No time, or none of the only form.
-    #[error("{found:?} is no time; write it as 20130524T000000Z")]
+    #[error("{found:?} is not a valid time; write it as 20130524T000000Z")]
     Time {
         /// What stands there.
         found: String,
     },
     /// A link that would live for ever, or not at all.
-    #[error("X-Amz-Expires is {found:?}; a link lives for 1 to 604800 seconds")]
+    #[error("X-Amz-Expires is {found:?}; expected 1 to 604800 seconds")]
     Expires {
         /// What stands there.
         found: String,

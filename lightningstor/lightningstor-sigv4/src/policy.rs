@@ -20,7 +20,7 @@ pub enum PolicyError {
     #[error("the policy is not Base64 of UTF-8")]
     Encoding,
     /// It holds something else than `expiration` and `conditions`.
-    #[error("the policy is not the JSON of one")]
+    #[error("the policy is not a valid JSON policy document")]
     Document(#[source] serde_json::Error),
     /// A time that S3 does not read.
     #[error("the policy's expiration is {found:?}; write it as 2015-12-30T12:00:00Z")]

@@ -11,8 +11,10 @@ mod local_cloud;
 mod object;
 mod orphan;
 mod policy;
+mod profile;
 mod progress;
 mod quota;
+mod replication;
 mod size;
 mod spellings;
 pub(crate) mod upload;
@@ -51,6 +53,7 @@ are overwritten from the source. Exits with 0 when the import is complete.";
 const POLICY_EXAMPLES: &str = "Examples:
   photon storage policy public backups --prefix public/
   photon storage policy private backups
+  photon storage policy acls media public
   photon storage policy set backups policy.json
   photon storage policy show backups";
 
@@ -92,6 +95,9 @@ pub(crate) enum Verb {
     /// Manage bucket quotas.
     #[command(subcommand, after_help = QUOTA_EXAMPLES)]
     Quota(quota::QuotaVerb),
+    /// Replicate buckets continuously to another S3 service.
+    #[command(subcommand, after_help = replication::EXAMPLES)]
+    Replication(replication::Verb),
     /// Show each bucket's usage and quota.
     Usage,
     /// Check for lost or orphaned data. Exits with 1 if a problem is found.
@@ -112,7 +118,7 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     if !owner.project.is_empty() && matches!(verb, Verb::Disk(_) | Verb::Doctor(_) | Verb::Orphan(_)) {
-        return Err(Misuse("this is about the disks of all projects; leave out --project".to_owned()).into());
+        return Err(Misuse("this command applies to all projects; leave out --project".to_owned()).into());
     }
     let mut client = LightningStor::connect(context, timeout_s)?;
     client.project = owner.project;
@@ -125,6 +131,7 @@ pub(crate) async fn run(
         Verb::Policy(verb) => policy::run(verb, &client, context).await,
         Verb::Quota(verb) => quota::run(verb, &client).await,
         Verb::Orphan(verb) => orphan::run(verb, &client, output).await,
+        Verb::Replication(verb) => replication::run(verb, &client, output).await,
         Verb::Usage => usage::run(&client, output).await,
         Verb::Doctor(verb) => doctor::run(&verb, &client, output, timeout_s).await,
     }
@@ -138,7 +145,7 @@ fn known(id: &str, name: String) -> String {
 /// A client of S3 that says what to type where it does not trust the server.
 pub(crate) fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
     let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
-    Ok(s3.advising("compare the CA: --ca FILE, or photon context show"))
+    Ok(s3.advising("check the CA: --ca FILE, or photon context show"))
 }
 
 /// Says what S3 has not done and, where that is known, what to type next.
@@ -149,10 +156,10 @@ fn failed(error: impl Into<anyhow::Error>, bucket: &str, what: &str) -> anyhow::
             format!("; see photon storage bucket list, or photon storage bucket create {bucket}")
         }
         "BucketNotEmpty" => {
-            format!("; with all that is in it: photon storage bucket delete {bucket} --recursive")
+            format!("; to delete its contents too: photon storage bucket delete {bucket} --recursive")
         }
         "NoSuchBucketPolicy" => "; it has none".to_owned(),
-        "NoSuchKey" | "NotFound" => format!("; see what is there: photon storage object list {bucket}"),
+        "NoSuchKey" | "NotFound" => format!("; see: photon storage object list {bucket}"),
         _ => String::new(),
     };
     error.context(format!("{what}{next}"))

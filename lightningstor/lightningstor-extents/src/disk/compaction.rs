@@ -43,7 +43,7 @@ impl Disk {
             Ok(()) => Ok(true),
             Err(CompactError::Write(error)) => Err(error),
             Err(error) => {
-                tracing::error!(%error, extent = number, "the room of an extent does not come back for now");
+                tracing::error!(%error, extent = number, "could not compact an extent; retrying");
                 self.stuck().insert(number, Instant::now());
                 Ok(true)
             }

@@ -66,7 +66,7 @@ pub(super) fn read(folder: &Path) -> Result<Index, OpenError> {
                 fs::remove_file(&path).map_err(failed)?;
             }
             None => {
-                tracing::error!(file = %path.display(), "an extent cannot be read; its file stays");
+                tracing::error!(file = %path.display(), "an extent cannot be read; keeping its file");
                 index.damaged_files.push(path);
             }
         }

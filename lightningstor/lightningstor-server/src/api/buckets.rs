@@ -1,7 +1,9 @@
 //! Buckets and what they hold, as operators and the members of their projects see them.
 
 use lightningstor_proto::v1::{
-    self, Bucket, ListBucketsRequest, ListBucketsResponse, SetBucketQuotaRequest, SetBucketQuotaResponse,
+    self, Bucket, DeleteBucketReplicationRequest, DeleteBucketReplicationResponse, ListBucketsRequest,
+    ListBucketsResponse, SetBucketAclsRequest, SetBucketAclsResponse, SetBucketQuotaRequest,
+    SetBucketQuotaResponse, SetBucketReplicationRequest, SetBucketReplicationResponse,
     buckets_server::Buckets,
 };
 use metadata_store::Record;
@@ -14,6 +16,9 @@ use super::{
     page_of, store_failed,
 };
 use crate::{
+    acl::Ownership,
+    catalog,
+    disks::Disks,
     metadata::{keys, records::BucketRecord},
     objects::{ObjectError, Objects},
     quotas::Quota,
@@ -24,13 +29,31 @@ use crate::{
 pub(crate) struct BucketsApi {
     pub(crate) objects: Objects,
     pub(crate) projects: Projects,
+    pub(crate) disks: Disks,
 }
 
-fn failed(error: &ObjectError) -> Status {
+pub(super) async fn find(objects: &Objects, name: &str) -> Result<catalog::Bucket, Status> {
+    if name.len() > 63 {
+        return Err(Status::invalid_argument("bucket: expected a name of at most 63 characters"));
+    }
+    let bucket = objects.catalog.bucket_now(name).await.map_err(|error| store_failed(&error))?;
+    bucket.ok_or_else(|| failed(&ObjectError::NoBucket(name.to_owned())))
+}
+
+fn acl_mode(bucket: &BucketRecord) -> &'static str {
+    match (bucket.ownership, bucket.public_access.ignores_acls()) {
+        (None, _) => "off",
+        (Some(_), true) => "private",
+        (Some(_), false) => "public",
+    }
+}
+
+pub(super) fn failed(error: &ObjectError) -> Status {
     match error {
         ObjectError::Store(error) => store_failed(error),
-        ObjectError::NoBucket(_) => Status::not_found(format!("{error}; see all: photon storage usage")),
-        ObjectError::Contended => Status::aborted("the bucket is changed by too many at once; try again"),
+        ObjectError::Refused(error) => super::refused(error),
+        ObjectError::NoBucket(_) => Status::not_found(format!("{error}; see: photon storage usage")),
+        ObjectError::Contended => Status::aborted("too many concurrent changes to the bucket; try again"),
         error => Status::internal(chain(error).to_string()),
     }
 }
@@ -41,9 +64,7 @@ impl TryFrom<v1::Quota> for Quota {
     fn try_from(quota: v1::Quota) -> Result<Self, Status> {
         let v1::Quota { bytes, objects } = quota;
         if bytes.is_none() && objects.is_none() {
-            return Err(Status::invalid_argument(
-                "quota: it has neither bytes nor objects, accepted are one or both",
-            ));
+            return Err(Status::invalid_argument("quota: expected bytes, objects or both"));
         }
         Ok(Self { bytes, objects })
     }
@@ -67,6 +88,8 @@ impl Buckets for BucketsApi {
             let bucket = bucket.map_err(|error| store_failed(&error))?;
             let (usage, quota) = self.objects.usage(&bucket).await.map_err(|error| failed(&error))?;
             buckets.push(Bucket {
+                replication: self.replication(&bucket).await.map_err(|error| store_failed(&error))?,
+                acls: acl_mode(&bucket.record).to_owned(),
                 name: bucket.name,
                 project_name: self.projects.name(&bucket.record.project),
                 project: bucket.record.project.clone(),
@@ -79,6 +102,58 @@ impl Buckets for BucketsApi {
         Ok(Response::new(ListBucketsResponse { buckets, next_page_token }))
     }
 
+    async fn set_bucket_acls(
+        &self,
+        request: Request<SetBucketAclsRequest>,
+    ) -> Result<Response<SetBucketAclsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let SetBucketAclsRequest { bucket: name, acls } = request.into_inner();
+        let (is_enabled, is_blocked) = match acls.as_str() {
+            "off" => (false, true),
+            "private" => (true, true),
+            "public" => (true, false),
+            _ => return Err(Status::invalid_argument("acls: expected off, private or public")),
+        };
+        let bucket = find(&self.objects, &name).await?;
+        if !caller.sees(&bucket.record.project) {
+            return Err(failed(&ObjectError::NoBucket(name)));
+        }
+        caller.allow(Action::Write, &bucket.record.project)?;
+        let change = |record: &mut BucketRecord| {
+            let block = record.public_access.0.get_or_insert_default();
+            (block.blocks_acls, block.ignores_acls) = (is_blocked, is_blocked);
+            record.acl.take_if(|_| !is_enabled);
+            record.set_ownership(
+                is_enabled.then_some(record.ownership.unwrap_or(Ownership::BucketOwnerPreferred)),
+            )
+        };
+        self.objects.try_configure(&bucket, change).await.map_err(|error| failed(&error))?;
+        Ok(Response::new(SetBucketAclsResponse {}))
+    }
+
+    async fn set_bucket_replication(
+        &self,
+        request: Request<SetBucketReplicationRequest>,
+    ) -> Result<Response<SetBucketReplicationResponse>, Status> {
+        // Nodes connect to the target, so tenants must not choose it.
+        Caller::admit_operator(&request, Action::Admin)?;
+        self.set_replication(request.into_inner()).await?;
+        Ok(Response::new(SetBucketReplicationResponse {}))
+    }
+
+    async fn delete_bucket_replication(
+        &self,
+        request: Request<DeleteBucketReplicationRequest>,
+    ) -> Result<Response<DeleteBucketReplicationResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        let bucket = find(&self.objects, &request.get_ref().bucket).await?;
+        self.objects
+            .configure(&bucket, |record| record.replication = None)
+            .await
+            .map_err(|error| failed(&error))?;
+        Ok(Response::new(DeleteBucketReplicationResponse {}))
+    }
+
     async fn set_bucket_quota(
         &self,
         request: Request<SetBucketQuotaRequest>,
@@ -86,8 +161,7 @@ impl Buckets for BucketsApi {
         authorize(principal(&request)?, Action::Write, &Resource::Quotas)?;
         let SetBucketQuotaRequest { bucket: name, quota } = request.into_inner();
         let quota = quota.map(Quota::try_from).transpose()?;
-        let bucket = self.objects.catalog.bucket_now(&name).await.map_err(|error| store_failed(&error))?;
-        let bucket = bucket.ok_or_else(|| failed(&ObjectError::NoBucket(name)))?;
+        let bucket = find(&self.objects, &name).await?;
         self.objects.set_quota(&bucket, quota).await.map_err(|error| failed(&error))?;
         Ok(Response::new(SetBucketQuotaResponse {}))
     }

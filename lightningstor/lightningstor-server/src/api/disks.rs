@@ -124,12 +124,9 @@ impl Disks for DisksApi {
             DiskState::Draining | DiskState::Failed if !is_needed => None,
             DiskState::Away => None,
             DiskState::Failed => Some(format!(
-                "others do not have all data of disk {id} yet; wait for them, add a disk if there are too few, or, if its data is \
-                 lost, take it out and restart its process"
+                "disk {id} is not fully drained yet; wait, add a disk if there are too few, or, if its data is lost, detach it and restart its process"
             )),
-            _ => Some(format!(
-                "disk {id} is used; have others get its data first: photon storage disk drain {id}"
-            )),
+            _ => Some(format!("disk {id} is in use; drain it first: photon storage disk drain {id}")),
         };
         if let Some(refusal) = refusal {
             return Err(Status::failed_precondition(refusal));

@@ -35,9 +35,7 @@ impl DoctorApi {
 
     fn take_turn(&self) -> Result<OwnedSemaphorePermit, Status> {
         let busy = |_taken| {
-            Status::resource_exhausted(
-                "this process is examining the data for somebody else; try again later",
-            )
+            Status::resource_exhausted("another integrity check is running on this node; try again later")
         };
         Arc::clone(&self.turn).try_acquire_owned().map_err(busy)
     }

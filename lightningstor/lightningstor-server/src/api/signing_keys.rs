@@ -28,7 +28,10 @@ impl Api {
             return Err(refused("date", &date, "a day of this week, such as 20130524"));
         }
         let found = self.objects.catalog.access_key(&id).await.map_err(|error| failed(&error))?;
-        let key = found.ok_or_else(|| Status::not_found(format!("there is no access key {id:?}")))?;
+        // Scoped keys have no rights in EC2.
+        let key = found
+            .filter(|key| key.scope.is_none())
+            .ok_or_else(|| Status::not_found(format!("there is no access key {id:?}")))?;
         Ok(Response::new(GetSigningKeyResponse {
             signing_key: key.signing_bytes(&Scope { date, region, service }).to_vec().into(),
             project: key.owner.project.clone(),

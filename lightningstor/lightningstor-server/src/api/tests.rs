@@ -176,6 +176,18 @@ async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_three() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_operators_choose_replication_targets() {
+    let node = Node::start().await;
+    let [_, (editor, _), _] = &*MEMBERS;
+    for method in ["SetBucketReplication", "DeleteBucketReplication"] {
+        let path = format!("/photon.lightningstor.v1.Buckets/{method}");
+        assert_eq!(node.code(&path, Some(editor)).await, Code::PermissionDenied);
+        assert_eq!(node.code(&path, Some(&node.admin)).await, Code::NotFound);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_of_a_project_are_there_for_its_members_and_for_operators() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;

@@ -8,7 +8,7 @@ use std::{
 use lightningstor_sigv4::{Scope, SigningKey};
 use photon_runtime::Secret;
 
-use crate::metadata::records::Owner;
+use crate::metadata::records::{KeyScope, Owner};
 
 /// Days for which signing keys are kept. Links live for seven.
 const DAYS_MAX: usize = 8;
@@ -18,14 +18,21 @@ const DAYS_MAX: usize = 8;
 pub(crate) struct AccessKey {
     pub(crate) owner: Arc<Owner>,
     pub(crate) is_read_only: bool,
+    pub(crate) scope: Option<Arc<KeyScope>>,
     secret: Secret,
     /// What was derived from the secret, each for one day.
     signing: Mutex<HashMap<Scope, SigningKey>>,
 }
 
 impl AccessKey {
-    pub(super) fn new(owner: Owner, is_read_only: bool, secret: Secret) -> Self {
-        Self { owner: Arc::new(owner), is_read_only, secret, signing: Mutex::default() }
+    pub(super) fn new(owner: Owner, is_read_only: bool, scope: Option<KeyScope>, secret: Secret) -> Self {
+        Self {
+            owner: Arc::new(owner),
+            is_read_only,
+            secret,
+            scope: scope.map(Arc::new),
+            signing: Mutex::default(),
+        }
     }
 
     /// What signs requests of a scope.
@@ -54,7 +61,7 @@ mod tests {
 
     #[test]
     fn signing_keys_are_kept_for_some_days_and_never_shown() {
-        let key = AccessKey::new("default".into(), false, Secret::new("hunter2"));
+        let key = AccessKey::new("default".into(), false, None, Secret::new("hunter2"));
         for day in 10..30 {
             let (region, service) = ("us-east-1".to_owned(), "s3".to_owned());
             key.signing_key(&Scope { date: format!("201305{day}"), region, service });

@@ -55,7 +55,7 @@ impl Joining {
             match self.join().await {
                 Ok(missing) => {
                     if !self.cluster.view().is_placed() {
-                        condition.not_ready("it is not known yet which disks get new data");
+                        condition.not_ready("waiting for the initial data placement");
                     }
                     // It fails only when the process ends.
                     drop(self.cluster.views().wait_for(|view| view.is_placed()).await);
@@ -85,10 +85,10 @@ impl Joining {
     fn tell(&self, failed: &[(DiskId, String)], condition: &Condition) {
         let words = match (failed, &self.unopened[..]) {
             ([(disk, why), ..], _) if why.is_empty() => format!(
-                "disk {disk} was here and is not any more; mount it and restart, or, if it is gone for good: photon storage disk remove {disk}"
+                "disk {disk} is missing; mount it and restart, or, if it is permanently lost: photon storage disk remove {disk}"
             ),
             ([(disk, why), ..], _) => format!("disk {disk} has failed: {why}; {}", what_to_do(*disk)),
-            ([], [why, ..]) => format!("a disk cannot be opened: {why}; mend or replace it, and restart"),
+            ([], [why, ..]) => format!("a disk cannot be opened: {why}; repair or replace it, and restart"),
             ([], []) => return condition.ok(),
         };
         let view = self.cluster.view();
@@ -137,7 +137,7 @@ impl Joining {
         for disk in new.filter(|disk| disk.failure().is_none()) {
             let record = metadata_store::encode(&self.record(disk, DiskState::Used, clock::unix_ms()))?;
             self.store.create(&keys::disk(disk.id()), record).await?;
-            tracing::info!(disk = %disk.id(), "a new disk is used");
+            tracing::info!(disk = %disk.id(), "added a new disk");
         }
         Ok(missing)
     }
@@ -179,5 +179,5 @@ impl Joining {
 
 /// What people do about a disk that has failed.
 pub(crate) fn what_to_do(disk: DiskId) -> String {
-    format!("mend it and restart, or replace it, restart, and: photon storage disk remove {disk}")
+    format!("repair it and restart, or replace it, restart, and run: photon storage disk remove {disk}")
 }

@@ -59,7 +59,9 @@ impl PlacementController {
             match self.look(&view, &settled, &failing).await {
                 Ok(true) => settled = view,
                 Ok(false) => {}
-                Err(error) => tracing::warn!(error = %chain(&error), "the placement stays as it is for now"),
+                Err(error) => {
+                    tracing::warn!(error = %chain(&error), "could not update the placement; retrying")
+                }
             }
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -126,7 +128,7 @@ impl PlacementController {
                 (false, true) => DiskState::Failed,
                 (false, false) => continue,
             };
-            tracing::warn!(%disk, address = %known.address, ?state, "others get what a disk has");
+            tracing::warn!(%disk, address = %known.address, ?state, "rebuilding a disk's data on other disks");
             let change = |record: DiskRecord| {
                 // Its process was restarted meanwhile, and it may be as good as new.
                 let is_mended = state == DiskState::Failed && record.failure.is_none();

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DiskError {
     /// It does not have the block.
-    #[error("the block is not there")]
+    #[error("block not found")]
     Missing,
     /// What it has is not what was written.
     #[error("the block is damaged")]

@@ -105,14 +105,18 @@ impl Peers {
         }
     }
 
+    /// Whether the process at an address responds, and is of a release without replication.
+    pub(crate) async fn lacks_replication(&self, address: &Arc<str>) -> bool {
+        let Ok(peer) = self.at(address) else { return false };
+        let ping = peer.ask(async move |peer| peer.ping(PingRequest::default()).await);
+        matches!(tokio::time::timeout(PING_TIMEOUT, ping).await, Ok(Ok(answer)) if !answer.supports_replication)
+    }
+
     /// Notes by how much the slowest clock of all that answer is behind that of this process.
     pub(crate) fn note_behind(&self, behind_ms: u64) {
         let before = self.0.behind_ms.swap(behind_ms, Ordering::Relaxed);
         if before < APART_MS && behind_ms >= APART_MS {
-            tracing::warn!(
-                behind_ms,
-                "another process has an earlier time; set the clocks of all machines (NTP)"
-            );
+            tracing::warn!(behind_ms, "a peer's clock is behind; synchronize the clocks of all nodes (NTP)");
         }
     }
 

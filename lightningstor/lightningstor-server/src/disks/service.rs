@@ -53,6 +53,7 @@ impl Peers for PeersApi {
         }
         Ok(Response::new(PingResponse {
             unix_ms: clock::unix_ms(),
+            supports_replication: true,
             disks: self.disks.iter().map(LocalDisk::usage).collect(),
         }))
     }

@@ -39,7 +39,7 @@ enum OrphanError {
     NoBucket(String),
     #[error("some of its parts are gone")]
     Incomplete,
-    #[error("somebody else is resolving orphans; try again")]
+    #[error("another request is resolving orphans; try again")]
     Contended,
     #[error(transparent)]
     Object(ObjectError),

@@ -159,7 +159,7 @@ async fn answer(
 ) -> (DiskId, Answer) {
     let mut answer = Answer::default();
     if disks.is_silent(disk) {
-        answer.error = Some("its process does not answer".to_owned());
+        answer.error = Some("its process is not responding".to_owned());
         return (disk, answer);
     }
     let ids: Vec<_> = shards.iter().map(|(.., id)| *id).collect();
@@ -198,7 +198,7 @@ async fn read(disks: &Disks, pace: &Throttle, disk: DiskId, shard: BlockId) -> R
 
 /// What a disk answers, if it does not take too long.
 pub(super) async fn in_time<T>(answer: impl Future<Output = Result<T, DiskError>>) -> Result<T, DiskError> {
-    let late = |_elapsed| DiskError::Away("it takes too long to answer".to_owned());
+    let late = |_elapsed| DiskError::Away("the request timed out".to_owned());
     timeout(TIMEOUT, answer).await.map_err(late)?
 }
 

@@ -70,7 +70,7 @@ impl<'a> Records<'a> {
         self.is_of_one_moment &= whole.as_ref().is_some_and(|whole| whole.version == record.version);
         let Some(whole) = whole else { return Ok(Said::Nothing) };
         let said = Said::of(&whole.key, &whole.value);
-        said.ok_or_else(|| StoreError::corrupt(whole.key, "it does not name its data"))
+        said.ok_or_else(|| StoreError::corrupt(whole.key, "it has no data ID"))
     }
 }
 

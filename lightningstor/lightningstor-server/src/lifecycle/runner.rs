@@ -83,7 +83,7 @@ impl Runner {
                 if *self.acting.borrow()
                     && let Err(error) = self.look().await
                 {
-                    tracing::warn!(error = %chain(&error), "rules of buckets wait for the next look");
+                    tracing::warn!(error = %chain(&error), "could not apply lifecycle rules; retrying in the next run");
                 }
                 sleep(self.every).await;
             }
@@ -108,7 +108,7 @@ impl Runner {
             };
             // The others do not wait for one that has just been deleted, or cannot be read.
             if let Err(error) = looked.await {
-                tracing::warn!(bucket = bucket.name, error = %chain(&error), "rules of a bucket wait for the next look");
+                tracing::warn!(bucket = bucket.name, error = %chain(&error), "could not apply a bucket's lifecycle rules; retrying in the next run");
             }
         }
         Ok(())
@@ -200,7 +200,7 @@ impl Runner {
         if !self.has_same_rules(bucket).await? {
             return Ok(());
         }
-        tracing::debug!(bucket = bucket.name, key, version = %listed.version(), ?verdict, "a rule of the bucket");
+        tracing::debug!(bucket = bucket.name, key, version = %listed.version(), ?verdict, "applying a lifecycle rule");
         let done = match verdict {
             Verdict::Remove => self.objects.delete_judged(bucket, key, listed).await,
             Verdict::Expire => {
@@ -242,6 +242,7 @@ mod tests {
             created_unix_ms: 0,
             lock: None,
             sealed: None,
+            acl: None,
         };
         let id = objects.begin_upload(&looked_at, begun).await.unwrap().to_string();
         let (every, day) = (Duration::ZERO, Duration::from_millis(1));

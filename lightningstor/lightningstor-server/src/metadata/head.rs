@@ -9,12 +9,15 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use lightningstor_client::copy::{SOURCE_MODIFIED, SOURCE_VERSION};
 use lightningstor_extents::DataId;
 use lightningstor_sigv4::hex;
 use metadata_store::StoreError;
 use prost::Message;
+use ring::digest::{SHA256, digest};
 
 use crate::{
+    acl::Acl,
     encryption::{ObjectKey, Sealed, Unopened},
     locks::Lock,
     tags::{self, Tags},
@@ -25,6 +28,8 @@ const FORMAT: u8 = 1;
 /// The header by which tags are given with an object, and under which they are kept.
 pub(crate) const TAGS: &str = "x-amz-tagging";
 
+/// Stored with the headers of an object whose class is not `STANDARD`.
+pub(crate) const STORAGE_CLASS: &str = "x-amz-storage-class";
 /// Enough of a head for a listing.
 pub(crate) const LISTED_BYTES_MAX: usize = 128;
 
@@ -63,6 +68,9 @@ pub(crate) struct Listed {
     /// It is a delete marker.
     #[prost(bool, tag = "9")]
     pub(crate) is_marker: bool,
+    /// Its storage class is `REDUCED_REDUNDANCY`. That is only a label: it is stored like any other object.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_reduced_redundancy: bool,
 }
 
 /// What clients call a version of an object.
@@ -74,12 +82,32 @@ pub(crate) enum VersionId {
         turn: u64,
         nonce: u64,
     },
+    /// The ID that a version had before it was imported, as the nonce that it was given.
+    Imported(u64),
+}
+
+impl VersionId {
+    /// The version that a request names, by its own ID or by that of another S3 service.
+    pub(crate) fn requested(text: &str) -> Self {
+        text.parse().unwrap_or_else(|Unreadable| {
+            let hash = digest(&SHA256, text.as_bytes());
+            Self::Imported(hash.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)).max(1))
+        })
+    }
+
+    pub(crate) fn nonce(self) -> u64 {
+        match self {
+            Self::Null => 0,
+            Self::Numbered { nonce, .. } | Self::Imported(nonce) => nonce,
+        }
+    }
 }
 
 impl fmt::Display for VersionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
+            Self::Imported(nonce) => write!(f, "{nonce:032x}"),
             Self::Numbered { turn, nonce } => write!(f, "{turn:016x}{nonce:016x}"),
         }
     }
@@ -123,6 +151,12 @@ pub(crate) struct Details {
     /// Of a part: the id of the bucket in whose usage it is counted. Empty for parts of earlier releases.
     #[prost(bytes = "bytes", tag = "7")]
     pub(crate) counted_in: Bytes,
+    /// `None`: private, and owned by the bucket's project.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) acl: Option<Acl>,
+    /// The checksums of all parts, concatenated. Empty for objects of earlier releases.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub(crate) part_checksums: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -188,10 +222,30 @@ impl ChecksumKind {
 
 /// A head cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it is no head of an object that this program knows; use a newer one")]
+#[error("unknown object metadata format; upgrade this node")]
 pub(crate) struct Unreadable;
 
 impl Head {
+    /// The head of a new object. What its upload's headers say for listings moves there.
+    pub(crate) fn new(mut listed: Listed, mut details: Details, inline: Bytes) -> Self {
+        let mut take = |name: &str| {
+            let at = details.headers.iter().position(|field| field.name == name)?;
+            details.headers.remove(at).value.parse().ok()
+        };
+        listed.modified_unix_ms = take(SOURCE_MODIFIED).unwrap_or(listed.modified_unix_ms);
+        listed.nonce = take(SOURCE_VERSION).unwrap_or_default();
+        listed.is_reduced_redundancy = details.headers.iter().any(|field| field.name == STORAGE_CLASS);
+        Self { listed, details, inline }
+    }
+
+    /// The checksum of a part, counted from 1.
+    pub(crate) fn part_checksum(&self, number: i32) -> Option<&[u8]> {
+        self.details
+            .part_checksums
+            .chunks(self.details.checksum.len().max(1))
+            .nth(usize::try_from(number).ok()?.checked_sub(1)?)
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let (listed, details) = (self.listed.encoded_len(), self.details.encoded_len());
         let mut out = BytesMut::with_capacity(6 + listed + details + self.inline.len());
@@ -256,6 +310,16 @@ fn data_id(stored: &Stored) -> Option<DataId> {
 }
 
 impl Listed {
+    pub(crate) fn storage_class(&self) -> &'static str {
+        if self.is_reduced_redundancy { "REDUCED_REDUNDANCY" } else { "STANDARD" }
+    }
+
+    /// Whether the object's ETag is in a comma-separated list (RFC 9110 §13.1.1). Quotes are optional.
+    pub(crate) fn has_etag(&self, list: &str) -> bool {
+        let own = self.etag();
+        list.split(',').any(|etag| etag.trim().trim_start_matches("W/").trim_matches('"') == own)
+    }
+
     /// Reads the first part of a head, of which this is the beginning.
     pub(crate) fn decode_from(beginning: &[u8]) -> Result<Self, Unreadable> {
         split(beginning).map(|(listed, _)| listed)
@@ -285,7 +349,7 @@ fn split(value: &[u8]) -> Result<(Listed, usize), Unreadable> {
 
 impl From<Unreadable> for StoreError {
     fn from(error: Unreadable) -> Self {
-        Self::corrupt("the head of an object", error)
+        Self::corrupt("object metadata", error)
     }
 }
 

@@ -22,6 +22,8 @@
 //! /lightningstor/backups/<name>              a backup's hold on deleted data
 //! /lightningstor/orphans                     written with each orphan that is recovered or discarded
 //! /lightningstor/project-quotas/<id>         how much all buckets of a project may hold
+//! /lightningstor/replications/<id>           the target and progress of a bucket's replication
+//! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
 //! ```
 //! Keys of objects are any text of up to 1,024 bytes, and stand here as they are: nothing splits or tidies them.
 
@@ -43,6 +45,7 @@ pub(crate) const RELEASED: &str = "/lightningstor/released/";
 pub(crate) const DEAD: &str = "/lightningstor/dead/";
 pub(crate) const RETAINED: &str = "/lightningstor/retained/";
 pub(crate) const MISSED: &str = "/lightningstor/missed/";
+pub(crate) const REPLICATIONS: &str = "/lightningstor/replications/";
 pub(crate) const ORPHANS: &str = "/lightningstor/orphans";
 pub(crate) const ENDED_UPLOADS: &str = "/lightningstor/ended-uploads/";
 
@@ -183,4 +186,12 @@ pub(crate) fn dead(due_unix_s: u64, data: DataId) -> String {
 /// When the data of a record among the dead may be deleted.
 pub(crate) fn due_unix_s(key: &str) -> Option<u64> {
     key.strip_prefix(DEAD)?.split('/').next()?.parse().ok()
+}
+
+pub(crate) fn replication(id: Uuid) -> String {
+    format!("{REPLICATIONS}{}", id.simple())
+}
+
+pub(crate) fn replication_queue(id: Uuid) -> String {
+    format!("{PREFIX}replication-queues/{}/", id.simple())
 }

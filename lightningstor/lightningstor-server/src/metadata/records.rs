@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{
+    acl::{Acl, Ownership},
     cors::CorsRule,
     encryption::Sealed,
     lifecycle::Rule,
@@ -123,7 +124,7 @@ pub(crate) struct BucketRecord {
     pub(crate) policy: Option<String>,
     #[serde(default, skip_serializing_if = "PublicAccess::is_usual")]
     pub(crate) public_access: PublicAccess,
-    /// Somebody has deleted what says that ACLs are off. They stay off: this is only for tools that look whether it is gone.
+    /// The ownership controls were deleted. ACLs stay as they were: this is only for tools that check the deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) hides_ownership: bool,
     /// Its objects can be locked; then they have versions for ever.
@@ -132,6 +133,15 @@ pub(crate) struct BucketRecord {
     /// Data is encrypted unless its request says otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) encrypts: bool,
+    /// `None`: `BucketOwnerEnforced`, which disables ACLs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ownership: Option<Ownership>,
+    /// `None`: private.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) acl: Option<Acl>,
+    /// The replication whose queue gets every change of an object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication: Option<Uuid>,
 }
 
 /// Which public access is blocked, whatever a policy allows. `None`: it was never set, and nothing is blocked.
@@ -139,11 +149,11 @@ pub(crate) struct BucketRecord {
 #[serde(transparent)]
 pub(crate) struct PublicAccess(pub(crate) Option<PublicAccessBlock>);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PublicAccessBlock {
-    /// ACLs are off anyway: this is kept only for tools that read what they have set.
+    /// Requests with a public ACL are rejected.
     pub(crate) blocks_acls: bool,
-    /// As above.
+    /// Public grants have no effect.
     pub(crate) ignores_acls: bool,
     /// No policy that lets everybody in is taken.
     pub(crate) blocks_policy: bool,
@@ -170,6 +180,14 @@ impl PublicAccess {
 
     pub(crate) fn blocks_policy(self) -> bool {
         self.0.is_some_and(|blocked| blocked.blocks_policy)
+    }
+
+    pub(crate) fn blocks_acls(self) -> bool {
+        self.0.is_some_and(|blocked| blocked.blocks_acls)
+    }
+
+    pub(crate) fn ignores_acls(self) -> bool {
+        self.0.is_some_and(|blocked| blocked.ignores_acls)
     }
 
     pub(crate) fn restricts(self) -> bool {
@@ -219,6 +237,22 @@ pub(crate) struct AccessKeyRecord {
     /// Whoever has made it could make no other.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_viewers: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scope: Option<KeyScope>,
+}
+
+/// The restrictions of a scoped key. They never grant anything.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyScope {
+    pub(crate) bucket: Option<String>,
+    pub(crate) prefix: String,
+    pub(crate) expires_unix_ms: Option<u64>,
+}
+
+impl KeyScope {
+    pub(crate) fn is_expired(&self, now_unix_ms: u64) -> bool {
+        self.expires_unix_ms.is_some_and(|at| at <= now_unix_ms)
+    }
 }
 
 impl Entity for AccessKeyRecord {
@@ -242,6 +276,8 @@ pub(crate) struct UploadRecord {
     /// How its data is encrypted, if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<Sealed>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) acl: Option<Acl>,
 }
 
 impl Entity for UploadRecord {

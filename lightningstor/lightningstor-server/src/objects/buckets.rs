@@ -20,14 +20,25 @@ use crate::{
 };
 
 impl Objects {
-    /// Creates a bucket, whose objects can be locked or not; whether it is new. A bucket that the project has already is no error.
+    #[cfg(test)]
     pub(crate) async fn create_bucket(
         &self,
         owner: impl Into<Owner>,
         name: &str,
         is_locked: bool,
     ) -> Result<bool, ObjectError> {
-        let (key, Owner { project, account }) = (keys::bucket(name), owner.into());
+        self.create_bucket_with(owner.into(), name, is_locked, BucketRecord::default()).await
+    }
+
+    /// Creates a bucket with initial settings; returns whether it is new. A bucket that the project has already is left as it is.
+    pub(crate) async fn create_bucket_with(
+        &self,
+        owner: Owner,
+        name: &str,
+        is_locked: bool,
+        settings: BucketRecord,
+    ) -> Result<bool, ObjectError> {
+        let (key, Owner { project, account }) = (keys::bucket(name), owner);
         let record = BucketRecord {
             id: Uuid::now_v7(),
             project,
@@ -35,7 +46,7 @@ impl Objects {
             created_unix_ms: clock::unix_ms(),
             versioning: is_locked.then_some(Versioning::Enabled),
             lock: is_locked.then(BucketLock::default),
-            ..BucketRecord::default()
+            ..settings
         };
         let change = Change {
             compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
@@ -119,7 +130,7 @@ impl Objects {
     }
 
     /// Reads a bucket again. Another one of the same name does not count.
-    pub(super) async fn again(&self, bucket: &Bucket) -> Result<Bucket, ObjectError> {
+    pub(crate) async fn again(&self, bucket: &Bucket) -> Result<Bucket, ObjectError> {
         let found = self.catalog.bucket_now(&bucket.name).await?;
         let same = found.filter(|found| found.record.id == bucket.record.id);
         same.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))

@@ -104,6 +104,7 @@ impl Objects {
             Some((key, Some(version))) => {
                 let behind = match version {
                     VersionId::Numbered { turn, .. } => Some(*turn),
+                    VersionId::Imported(_) => return Err(ObjectError::InvalidVersion),
                     VersionId::Null => {
                         self.null_version(bucket, key).await?.map(|(_, (_, head))| head.listed.turn)
                     }

@@ -86,7 +86,7 @@ impl Objects {
             }
         };
         if let Err(error) = forget.await {
-            tracing::warn!(error = %chain(&error), %bucket, "some records of a deleted bucket stay");
+            tracing::warn!(error = %chain(&error), %bucket, "could not remove the usage records of a deleted bucket");
         }
     }
 }

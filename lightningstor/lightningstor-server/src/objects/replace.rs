@@ -19,6 +19,7 @@ use crate::{
         keys,
         records::{NullVersionRecord, Versioning},
     },
+    replication,
 };
 
 /// A new head, and what has to happen in the same commit.
@@ -99,7 +100,7 @@ impl Objects {
                 }
             };
             let mut change = change;
-            change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
+            replication::track(bucket, key, &mut change)?;
             let conflict = match self.commit_in(bucket, change).await {
                 Ok(()) => return Ok(written),
                 Err(Refused::Conflict(conflict)) => conflict,
@@ -236,7 +237,11 @@ fn next_version(
     let mut head = new.map_or_else(marker, |new| new.head.clone());
     head.details.lock = new.map_or(Ok(None), |new| new.lock_in(bucket))?;
     head.listed.turn = turn;
-    head.listed.nonce = if versioning == Versioning::Enabled { rand::random::<u64>().max(1) } else { 0 };
+    head.listed.nonce = match (versioning, head.listed.nonce) {
+        (Versioning::Suspended, _) => 0,
+        (Versioning::Enabled, 0) => rand::random::<u64>().max(1),
+        (Versioning::Enabled, imported) => imported,
+    };
     change.gain(id, &head.listed);
     let mut null = None;
     if let Some((_, old)) = there {
@@ -306,17 +311,25 @@ fn add(change: &mut Change, along: &Change) {
 
 impl Condition {
     /// Checks the object that is there.
-    fn check(&self, there: Option<&Listed>) -> Result<(), ObjectError> {
+    pub(super) fn check(&self, there: Option<&Listed>) -> Result<(), ObjectError> {
         let holds = match (self, there) {
             (Self::None | Self::NotEtag(_), None)
             | (Self::None | Self::Present, Some(_))
             | (Self::Absent, None) => true,
-            (Self::Etag(etag), Some(listed)) => listed.etag() == *etag,
-            (Self::NotEtag(etag), Some(listed)) => listed.etag() != *etag,
+            (Self::Etag(etag), Some(listed)) => listed.has_etag(etag),
+            (Self::NotEtag(etag), Some(listed)) => !listed.has_etag(etag),
             (Self::Same(known), Some(listed)) => listed == known,
             // S3 says so to whoever wants a certain object replaced.
             (Self::Etag(_) | Self::Present | Self::Same(_), None) => return Err(ObjectError::NoObject),
             (Self::Absent, Some(_)) => false,
+            (Self::Attributes { bytes, modified_unix_s, and }, _) => {
+                and.check(there)?;
+                there.is_none_or(|listed| {
+                    bytes.is_none_or(|bytes| bytes == listed.bytes.cast_signed())
+                        && modified_unix_s
+                            .is_none_or(|at| at == (listed.modified_unix_ms / 1_000).cast_signed())
+                })
+            }
         };
         if holds { Ok(()) } else { Err(ObjectError::Condition) }
     }

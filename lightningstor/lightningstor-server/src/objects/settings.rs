@@ -4,11 +4,31 @@ use lightningstor_policy::Policy;
 
 use super::ObjectError;
 use crate::{
+    acl::{Acl, Ownership},
     locks::BucketLock,
     metadata::records::{BucketRecord, Versioning},
 };
 
 impl BucketRecord {
+    pub(crate) fn set_ownership(&mut self, ownership: Option<Ownership>) -> Result<(), ObjectError> {
+        if ownership.is_none() && self.acl.is_some() {
+            return Err(ObjectError::HasAcl);
+        }
+        (self.ownership, self.hides_ownership) = (ownership, false);
+        Ok(())
+    }
+
+    /// Checks a new ACL for the bucket or one of its objects. Returns what is stored: nothing, if it concerns only the bucket's project.
+    pub(crate) fn accept_acl(&self, acl: Acl) -> Result<Option<Acl>, ObjectError> {
+        if self.ownership.is_none() {
+            return Err(ObjectError::AclsDisabled);
+        }
+        if self.public_access.blocks_acls() && acl.is_public() {
+            return Err(ObjectError::PublicAcl);
+        }
+        Ok(Some(acl).filter(|acl| *acl != Acl::private(&self.project)))
+    }
+
     pub(crate) fn set_versioning(&mut self, versioning: Versioning) -> Result<(), ObjectError> {
         if versioning == Versioning::Suspended && self.lock.is_some() {
             return Err(ObjectError::Locks);

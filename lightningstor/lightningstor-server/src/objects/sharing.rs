@@ -38,12 +38,13 @@ impl Objects {
             let details = Details {
                 headers: about.headers.clone(),
                 lock: about.lock,
+                acl: about.acl.clone(),
                 is_shared: has_data,
                 ..source.details.clone()
             };
             let listed =
                 Listed { modified_unix_ms: clock::unix_ms(), turn: 0, nonce: 0, ..source.listed.clone() };
-            let head = Head { listed, details, inline: source.inline.clone() };
+            let head = Head::new(listed, details, source.inline.clone());
             let along = if has_data { self.shares(&found).await? } else { Change::default() };
             let new = New { head: &head, along: &along, was_begun: false };
             match self.replace(&mut to.clone(), copy, Some(new), condition).await {

@@ -117,8 +117,11 @@ async fn take(objects: &Objects, model: &mut Model, step: Step) {
         Step::DeleteVersion(which) => {
             let all = model.all();
             let Some((key, (version, content), _)) = all.get(which.index(all.len().max(1))) else { return };
-            let deleted =
-                objects.delete_version(&bucket(objects).await, key, *version, false).await.unwrap().unwrap();
+            let deleted = objects
+                .delete_version(&bucket(objects).await, key, *version, false, &Condition::None)
+                .await
+                .unwrap()
+                .unwrap();
             assert_eq!(deleted.is_marker, content.is_none());
             let entries = model.keys.iter_mut().find(|(known, _)| *known == key).unwrap().1;
             entries.retain(|(id, _)| id != version);
@@ -254,7 +257,8 @@ async fn full_bucket_takes_only_what_replaces_something() {
     }
     assert_eq!(objects.usage(&own).await.unwrap(), (Usage { objects: 2, bytes: 2 }, Some(quota)));
     let refused = try_put(&objects, "c", 1).await.unwrap_err();
-    let words = "there is no room for this in bucket versions: its quota is 2 objects, and it holds 2 bytes in 2 objects";
+    let words =
+        "quota exceeded in bucket versions: its quota is 2 objects, and it holds 2 bytes in 2 objects";
     assert_eq!(refused.to_string(), words);
     assert_eq!(objects.admit(&own, "c", 1).await.unwrap_err().to_string(), words);
     objects.admit(&own, "a", 1).await.unwrap();
@@ -340,6 +344,7 @@ fn new_upload(key: &str) -> UploadRecord {
         created_unix_ms: 0,
         lock: None,
         sealed: None,
+        acl: None,
     }
 }
 
@@ -410,7 +415,7 @@ async fn rule_ends_only_what_it_has_judged() {
     set_versioning(&objects, Versioning::Enabled).await;
     let noncurrent = try_put(&objects, "b", 1).await.unwrap();
     let newest = put(&objects, "b", 2).await;
-    objects.delete_version(&own, "b", newest, false).await.unwrap();
+    objects.delete_version(&own, "b", newest, false, &Condition::None).await.unwrap();
     objects.delete_judged(&own, "b", &noncurrent).await.unwrap();
     assert_eq!(objects.head(&own, "b").await.unwrap().inline[0], 1);
     put(&objects, "b", 3).await;
@@ -422,7 +427,7 @@ async fn rule_ends_only_what_it_has_judged() {
     objects.delete(own.clone(), "c", &Condition::None).await.unwrap();
     let marker = objects.marker(&own, "c", None).await.unwrap().unwrap();
     let newest = put(&objects, "c", 2).await;
-    objects.delete_version(&own, "c", newest, false).await.unwrap();
+    objects.delete_version(&own, "c", newest, false, &Condition::None).await.unwrap();
     objects.delete_judged(&own, "c", &marker).await.unwrap();
     assert!(matches!(objects.head(&own, "c").await, Err(ObjectError::NoObject)));
 }
@@ -443,7 +448,8 @@ async fn object_comes_back_when_all_that_is_newer_is_deleted_at_once() {
             0 => put(&objects, &key, 2).await,
             _ => objects.delete(own.clone(), &key, &Condition::None).await.unwrap().unwrap(),
         };
-        let deletes = [newest, marker].map(|version| objects.delete_version(&own, &key, version, false));
+        let deletes = [newest, marker]
+            .map(|version| objects.delete_version(&own, &key, version, false, &Condition::None));
         for deleted in join_all(deletes).await {
             assert!(deleted.unwrap().is_some());
         }
@@ -468,8 +474,8 @@ async fn clock_that_is_ahead_of_the_others_ends_no_lock() {
     let ended = Lock { mode: Mode::Compliance.into(), until_unix_ms, is_held: false };
     objects.retain(&own, "a", None, ended, false).await.unwrap();
     disks.peers().note_behind(3_600_000);
-    let refused = objects.delete_version(&own, "a", version, false).await;
+    let refused = objects.delete_version(&own, "a", version, false, &Condition::None).await;
     assert!(matches!(refused, Err(ObjectError::Locked)), "{refused:?}");
     disks.peers().note_behind(0);
-    assert!(objects.delete_version(&own, "a", version, false).await.unwrap().is_some());
+    assert!(objects.delete_version(&own, "a", version, false, &Condition::None).await.unwrap().is_some());
 }

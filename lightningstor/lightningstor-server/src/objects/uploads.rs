@@ -56,7 +56,7 @@ impl Upload {
 
     pub(super) fn read(record: &Record) -> Result<Self, StoreError> {
         let id = keys::upload_id(&record.key);
-        let id = id.ok_or_else(|| StoreError::corrupt(record.key.clone(), "its key ends with no id"))?;
+        let id = id.ok_or_else(|| StoreError::corrupt(record.key.clone(), "its key has no upload ID"))?;
         Ok(Self { id, record: record.decode()?, path: record.key.clone(), version: record.version })
     }
 

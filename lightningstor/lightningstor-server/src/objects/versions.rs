@@ -1,19 +1,24 @@
 //! Versions of objects, one by one: read, and deleted for good.
 
-use metadata_store::{Compare, Version, Write};
+use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Write};
 
-use super::{ATTEMPTS_MAX, ObjectError, Objects, replace::Known};
+use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, replace::Known};
 use crate::{
+    acl::Acl,
     catalog::Bucket,
     commits::Change,
     data::bury,
     locks::Lock,
     metadata::{
-        head::{Details, Head, HeaderField, Listed, TAGS, VersionId},
+        head::{Details, Head, HeaderField, LISTED_BYTES_MAX, Listed, TAGS, VersionId},
         keys,
     },
+    replication,
     tags::{self, Tags},
 };
+
+/// How many noncurrent versions of a key are searched for an imported version ID.
+const IMPORTED_VERSIONS_MAX: usize = 1_000;
 
 /// A version, and the record that has it.
 pub(super) struct Found {
@@ -58,19 +63,76 @@ impl Objects {
         version: VersionId,
     ) -> Result<Option<Found>, ObjectError> {
         let path = keys::object(bucket.record.id, key);
+        let is_wanted =
+            |listed: &Listed| listed.version() == version || VersionId::Imported(listed.nonce) == version;
         if let Some(known) = self.there(&path).await?
-            && known.1.listed.version() == version
+            && is_wanted(&known.1.listed)
         {
             return Ok(Some(Found { path, known, is_live: true }));
         }
         let turn = match version {
             VersionId::Numbered { turn, .. } => Some(turn),
+            VersionId::Imported(nonce) => Some(self.imported_turn(bucket, key, nonce).await?),
             VersionId::Null => self.null_version(bucket, key).await?.map(|(_, (_, head))| head.listed.turn),
         };
         let Some(turn) = turn else { return Ok(None) };
         let path = keys::version(bucket.record.id, key, turn);
-        let known = self.there(&path).await?.filter(|(_, head)| head.listed.version() == version);
+        let known = self.there(&path).await?.filter(|(_, head)| is_wanted(&head.listed));
         Ok(known.map(|known| Found { path, known, is_live: false }))
+    }
+
+    async fn imported_turn(&self, bucket: &Bucket, key: &str, nonce: u64) -> Result<u64, ObjectError> {
+        let all = keys::versions(bucket.record.id);
+        let begins = keys::versions_of(bucket.record.id, key)[all.len()..].to_owned();
+        let scan = Scan {
+            begins,
+            limit: IMPORTED_VERSIONS_MAX,
+            value_bytes_max: Some(LISTED_BYTES_MAX),
+            ..Scan::under(all)
+        };
+        for record in self.store.page(&scan, None).await?.records {
+            let listed = Listed::decode_from(&record.value).map_err(StoreError::from)?;
+            if listed.nonce == nonce {
+                return Ok(listed.turn);
+            }
+        }
+        Err(ObjectError::InvalidVersion)
+    }
+
+    /// Commits a change of one version. False: it conflicted, and the bucket was read again for the next attempt.
+    async fn try_change(
+        &self,
+        bucket: &mut Bucket,
+        key: &str,
+        mut change: Change,
+    ) -> Result<bool, ObjectError> {
+        let current = keys::object(bucket.record.id, key);
+        if change.writes.iter().any(|write| write.key() == current) {
+            replication::track(bucket, key, &mut change)?;
+        }
+        let is_committed = self.commits.try_commit(change).await?.is_some();
+        if !is_committed {
+            *bucket = self.again(bucket).await?;
+        }
+        Ok(is_committed)
+    }
+
+    /// Replaces the ACL of the version that `authorized` is, unless its ACL has changed since.
+    pub(crate) async fn set_acl(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        authorized: &Head,
+        acl: Option<Acl>,
+    ) -> Result<Listed, ObjectError> {
+        let change = |details: &mut Details| {
+            if details.acl != authorized.details.acl {
+                return Err(ObjectError::Contended);
+            }
+            details.acl.clone_from(&acl);
+            Ok(())
+        };
+        self.describe(bucket, key, Some(authorized.listed.version()), change).await
     }
 
     /// Changes the details of an object, or of a version of it; returns which version that is.
@@ -81,6 +143,7 @@ impl Objects {
         version: Option<VersionId>,
         change: impl Fn(&mut Details) -> Result<(), ObjectError> + Send + Sync,
     ) -> Result<Listed, ObjectError> {
+        let bucket = &mut bucket.clone();
         for _ in 0..ATTEMPTS_MAX {
             let version = match version {
                 Some(version) => version,
@@ -97,7 +160,7 @@ impl Objects {
                 writes: vec![Write::Put { key: found.path, value: head.encode() }],
                 ..Change::default()
             };
-            if self.commits.try_commit(change).await?.is_some() {
+            if self.try_change(bucket, key, change).await? {
                 return Ok(head.listed);
             }
         }
@@ -166,8 +229,11 @@ impl Objects {
         key: &str,
         version: VersionId,
         bypasses: bool,
+        condition: &Condition,
     ) -> Result<Option<Listed>, ObjectError> {
-        self.delete_if(bucket, key, (version, bypasses), |_found, _change| true).await
+        let is_met =
+            |found: &Found, _change: &Change| condition.check(Some(&found.known.1.listed)).map(|()| true);
+        self.delete_if(bucket, key, (version, bypasses), is_met).await
     }
 
     /// Deletes a noncurrent version or a delete marker for good, as a rule has judged it. Since then, a client may have written it
@@ -181,7 +247,7 @@ impl Objects {
         let live = keys::object(bucket.record.id, key);
         let is_as_judged = |found: &Found, change: &Change| {
             let brings_back = change.writes.iter().any(|write| write.key() == live);
-            !found.is_live && found.known.1.listed == *judged && !brings_back
+            Ok(!found.is_live && found.known.1.listed == *judged && !brings_back)
         };
         self.delete_if(bucket, key, (judged.version(), false), is_as_judged).await.map(drop)
     }
@@ -191,8 +257,9 @@ impl Objects {
         bucket: &Bucket,
         key: &str,
         (version, bypasses): (VersionId, bool),
-        is_right: impl Fn(&Found, &Change) -> bool + Send + Sync,
+        is_right: impl Fn(&Found, &Change) -> Result<bool, ObjectError> + Send + Sync,
     ) -> Result<Option<Listed>, ObjectError> {
+        let bucket = &mut bucket.clone();
         for _ in 0..ATTEMPTS_MAX {
             let Some(found) = self.find_version(bucket, key, version).await? else { return Ok(None) };
             let (_, head) = &found.known;
@@ -202,10 +269,10 @@ impl Objects {
                 return Err(ObjectError::Locked);
             }
             let change = self.without(bucket, key, &found).await?;
-            if !is_right(&found, &change) {
+            if !is_right(&found, &change)? {
                 return Ok(None);
             }
-            if self.commits.try_commit(change).await?.is_some() {
+            if self.try_change(bucket, key, change).await? {
                 return Ok(Some(found.known.1.listed));
             }
         }

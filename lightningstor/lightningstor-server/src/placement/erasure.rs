@@ -26,7 +26,7 @@ pub(crate) enum ErasureCode {
 
 /// Shards that do not make a block.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-#[error("these shards make no block")]
+#[error("could not reconstruct the block from these shards")]
 pub(crate) struct CodeError(#[from] reed_solomon_simd::Error);
 
 impl ErasureCode {

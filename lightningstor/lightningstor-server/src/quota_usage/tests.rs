@@ -29,6 +29,7 @@ fn key(is_viewers: bool) -> Bytes {
         comment: String::new(),
         created_unix_ms: 0,
         reader: is_viewers.then(|| "vic".to_owned()),
+        scope: None,
         is_viewers,
     };
     metadata_store::encode(&key).unwrap()

@@ -45,7 +45,7 @@ pub(crate) async fn scrub(disk: LocalDisk, pace: Throttle, every: Duration, stop
             if let Err(error) =
                 fs::write(file(&disk), serde_json::to_vec(&position).unwrap_or_default()).await
             {
-                tracing::debug!(%error, disk = %disk.id(), "the scrub begins anew after a restart");
+                tracing::debug!(%error, disk = %disk.id(), "could not save the scrub position");
             }
         }
     };

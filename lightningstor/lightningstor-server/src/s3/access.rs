@@ -2,11 +2,12 @@
 //! it names: the codec has no way to a bucket but through here.
 //!
 //! The access keys of a bucket's project may do everything that its policy does not deny. Everybody else, with or without a key, may
-//! do what the policy allows. The policy itself can always be changed by the project's keys, so that nobody locks themselves out.
-//! A key that may only read changes nothing, whatever a policy allows.
+//! do what the policy or an ACL allows. The policy itself can always be changed by the project's keys, so that nobody locks themselves out.
+//! A key that may only read changes nothing, and a scoped key stays in its scope, whatever a policy allows.
 
 mod actions;
 mod condition_keys;
+mod scope;
 
 use async_trait::async_trait;
 use http::header::CONTENT_LENGTH;
@@ -19,10 +20,15 @@ use s3s::{
 };
 
 use self::actions::Needed;
+pub(super) use self::actions::has_grants;
 pub(super) use self::condition_keys::{Asked, SaidOfLock};
 use crate::{
+    acl::{self, Acl},
     catalog::Bucket,
-    metadata::records::Owner,
+    metadata::{
+        head::{Head, VersionId},
+        records::Owner,
+    },
     objects::Objects,
     s3::{Identity, XML_BYTES_MAX},
     tags::Tags,
@@ -94,7 +100,33 @@ impl Access {
         bucket: &Bucket,
         wanted: AccessRequest<'_>,
     ) -> S3Result {
+        scope::check_resource(asked, &bucket.name, wanted.key)?;
+        scope::check_action(asked, wanted.action)?;
         if self.allows(asked, bucket, wanted).await? { Ok(()) } else { Err(denied()) }
+    }
+
+    /// Authorizes an operation again for the head that it uses. The object may have been replaced since its ACL admitted the request.
+    pub(super) async fn confirm<T>(
+        &self,
+        request: &S3Request<T>,
+        bucket: &Bucket,
+        (operation, key, version): (&str, &str, Option<&str>),
+        head: &Head,
+    ) -> S3Result {
+        if bucket.record.ownership.is_none() {
+            return Ok(());
+        }
+        let Needed::Actions(action) = actions::needed(operation, version.is_some()) else {
+            return Err(denied());
+        };
+        let asked = Asked::of(request);
+        let decided =
+            Box::pin(self.decide(&asked, bucket, AccessRequest { action, key: Some(key), version })).await?;
+        let by_acl = || {
+            actions::object_permission(action)
+                .is_some_and(|permission| is_granted(&asked, bucket, head.details.acl.as_ref(), permission))
+        };
+        decided.unwrap_or_else(by_acl).then_some(()).ok_or_else(denied)
     }
 
     /// The bucket of an object that is copied, if it may be read.
@@ -103,6 +135,7 @@ impl Access {
         asked: &Asked<'_>,
         (bucket, key, version): (&str, &str, Option<&str>),
     ) -> S3Result<Bucket> {
+        scope::check_resource(asked, bucket, Some(key))?;
         let bucket = self.find(asked, bucket).await?;
         asked.expects("x-amz-source-expected-bucket-owner", &bucket.record.account)?;
         let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
@@ -120,15 +153,43 @@ impl Access {
     }
 
     async fn allows(&self, asked: &Asked<'_>, bucket: &Bucket, wanted: AccessRequest<'_>) -> S3Result<bool> {
+        if let Some(decided) = self.decide(asked, bucket, wanted).await? {
+            return Ok(decided);
+        }
+        let on_bucket = |permission| is_granted(asked, bucket, bucket.record.acl.as_ref(), permission);
+        let on_object = wanted
+            .key
+            .zip(actions::object_permission(wanted.action))
+            .filter(|_| bucket.record.ownership.is_some());
+        let Some((key, permission)) = on_object else {
+            return Ok(actions::bucket_permission(wanted.action).is_some_and(on_bucket));
+        };
+        Ok(match Box::pin(self.head(bucket, key, wanted.version)).await? {
+            Some(head) => is_granted(asked, bucket, head.details.acl.as_ref(), permission),
+            // Whoever may list the bucket may learn that the object does not exist.
+            None => on_bucket(acl::READ),
+        })
+    }
+
+    /// What the caller's project and the bucket policy decide. `None` leaves it to ACLs.
+    async fn decide(
+        &self,
+        asked: &Asked<'_>,
+        bucket: &Bucket,
+        wanted: AccessRequest<'_>,
+    ) -> S3Result<Option<bool>> {
         let is_own = asked.identity.project() == Some(&bucket.record.project);
         let Some(policy) = bucket.policy.as_ref().filter(|_| !actions::is_on_policy(wanted.action)) else {
-            return Ok(is_own);
+            return Ok(is_own.then_some(true));
         };
         if !is_own && bucket.record.public_access.restricts() && policy.is_public() {
-            return Ok(false);
+            return Ok(Some(false));
         }
         let tags = match wanted.key.filter(|_| policy.reads_tags() && actions::has_tags(wanted.action)) {
-            Some(key) => Box::pin(self.tags(bucket, key, wanted.version)).await?,
+            Some(key) => Box::pin(self.head(bucket, key, wanted.version))
+                .await?
+                .map(|head| head.tags())
+                .unwrap_or_default(),
             None => Tags::new(),
         };
         let context = asked.context(wanted, &bucket.record.account, &tags);
@@ -140,19 +201,16 @@ impl Access {
             context: &context,
         });
         Ok(match decision {
-            Decision::Allow => true,
-            Decision::Deny => false,
-            Decision::Silent => is_own,
+            Decision::Allow => Some(true),
+            Decision::Deny => Some(false),
+            Decision::Silent => is_own.then_some(true),
         })
     }
 
-    /// The tags of an object. One that is not there has none.
-    async fn tags(&self, bucket: &Bucket, key: &str, version: Option<&str>) -> S3Result<Tags> {
-        let Ok(version) = version.map(str::parse).transpose() else { return Ok(Tags::new()) };
-        match self.0.version(bucket, key, version).await {
-            Ok(head) => Ok(head.tags()),
-            Err(error) if error.is_absence() => Ok(Tags::new()),
-            Err(error) => Err(error.into()),
+    async fn head(&self, bucket: &Bucket, key: &str, version: Option<&str>) -> S3Result<Option<Head>> {
+        match self.0.version(bucket, key, version.map(VersionId::requested)).await {
+            Err(error) if error.is_absence() => Ok(None),
+            head => Ok(Some(head?)),
         }
     }
 
@@ -167,7 +225,7 @@ impl Access {
 
     async fn admit(&self, asked: &Asked<'_>, operation: &str, path: &S3Path) -> S3Result<Option<Bucket>> {
         if asked.identity.is_read_only() && !actions::reads(operation) {
-            let words = "Access Denied: this access key may only read";
+            let words = "Access Denied: this access key is read-only";
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, words));
         }
         let (name, key) = match path {
@@ -175,9 +233,15 @@ impl Access {
             S3Path::Bucket { bucket } => (Some(bucket), None),
             S3Path::Object { bucket, key } => (Some(bucket), Some(&**key)),
         };
-        let Some(name) = name.filter(|_| operation != "CreateBucket") else {
+        let Some(name) =
+            name.filter(|_| operation != "CreateBucket" || asked.identity.bucket_scope().is_some())
+        else {
             return asked.identity.project().map(|_| None).ok_or_else(denied);
         };
+        scope::check_resource(asked, name, key)?;
+        if key.is_none() {
+            scope::check_bucket_operation(asked, operation)?;
+        }
         let bucket = self.find(asked, name).await?;
         asked.expects("x-amz-expected-bucket-owner", &bucket.record.account)?;
         let is_own = asked.identity.project() == Some(&bucket.record.project);
@@ -188,13 +252,37 @@ impl Access {
                 for action in [first].into_iter().chain(actions::besides(first, asked.headers)) {
                     self.check_one(asked, &bucket, AccessRequest { action, key, version }).await?;
                 }
+                if first == "s3:PutObject" && bucket.record.ownership.is_some() && has_grants(asked.headers) {
+                    // The ACL of the object that is replaced has no say in this.
+                    let decided = Box::pin(self.decide(
+                        asked,
+                        &bucket,
+                        AccessRequest { action: "s3:PutObjectAcl", key, version },
+                    ))
+                    .await?;
+                    if !decided
+                        .unwrap_or_else(|| is_granted(asked, &bucket, bucket.record.acl.as_ref(), acl::WRITE))
+                    {
+                        return Err(denied());
+                    }
+                }
             }
-            Needed::ForEach if is_own || bucket.policy.is_some() => {}
+            Needed::ForEach
+                if is_own
+                    || bucket.policy.is_some()
+                    || is_granted(asked, &bucket, bucket.record.acl.as_ref(), acl::WRITE) => {}
             Needed::Nothing if is_own => {}
             Needed::ForEach | Needed::Nothing => return Err(denied()),
         }
         Ok(Some(bucket))
     }
+}
+
+/// Whether an ACL gives the caller a permission, under the bucket's current settings.
+fn is_granted(asked: &Asked<'_>, bucket: &Bucket, acl: Option<&Acl>, permission: &str) -> bool {
+    let ignores_public = bucket.record.public_access.ignores_acls();
+    bucket.record.ownership.is_some()
+        && acl.is_some_and(|acl| acl.allows(asked.identity.owner(), permission, ignores_public))
 }
 
 /// The codec asks for access only where it could check signatures itself. There are none left when it gets a request.

@@ -4,6 +4,7 @@
 //! Every operation is a function of the module for its kind. It gets a request that [`Access`] has let in, and finds the bucket by
 //! [`admitted`].
 
+mod acls;
 mod buckets;
 mod checksums;
 mod conditions;
@@ -35,6 +36,7 @@ use s3s::{
 
 pub(super) use self::{
     documents::Document,
+    headers::is_stored_header,
     request_body::{Sent, readable},
 };
 use self::{
@@ -105,7 +107,7 @@ fn condition(if_match: Option<&ETagCondition>, if_none_match: Option<&ETagCondit
         (None, Some(ETagCondition::Any)) => Condition::Absent,
         (None, Some(ETagCondition::ETag(etag))) => Condition::NotEtag(etag.value().to_owned()),
         (Some(_), Some(_)) => {
-            let words = "If-Match and If-None-Match are not taken together";
+            let words = "If-Match and If-None-Match cannot be combined";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, words));
         }
     })
@@ -129,6 +131,16 @@ macro_rules! operations {
 
 impl S3 for Codec {
     operations! {
+        acls {
+            delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput)
+                -> DeleteBucketOwnershipControlsOutput;
+            get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
+            get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput;
+            get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
+            put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
+            put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput;
+            put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
+        }
         buckets {
             create_bucket(CreateBucketInput) -> CreateBucketOutput;
             delete_bucket(DeleteBucketInput) -> DeleteBucketOutput;
@@ -172,18 +184,10 @@ impl S3 for Codec {
         policies {
             delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
             delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
-            delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput)
-                -> DeleteBucketOwnershipControlsOutput;
-            get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
-            get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput;
             get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput;
             get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput;
-            get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
             get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
-            put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
-            put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput;
             put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput;
-            put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
             put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput;
         }
         reads {

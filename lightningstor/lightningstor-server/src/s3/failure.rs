@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::StatusCode;
+use http::{Response, StatusCode};
 use lightningstor_sigv4::{AuthError, BodyError, Code};
 use metadata_store::StoreError;
 use photon_runtime::errors::chain;
@@ -53,10 +53,10 @@ fn of_store(error: &StoreError) -> S3Error {
     }
     match error.is_passing() {
         true => {
-            tracing::warn!(error = %chain(error), "the metadata store does not answer");
+            tracing::warn!(error = %chain(error), "the metadata store is unavailable");
             S3Error::with_message(
                 S3ErrorCode::ServiceUnavailable,
-                "the metadata store does not answer; try again",
+                "the metadata store is unavailable; try again",
             )
         }
         false => internal(error),
@@ -81,7 +81,7 @@ fn full(words: String) -> S3Error {
 /// What only the log tells whole.
 fn internal(error: &(dyn std::error::Error + 'static)) -> S3Error {
     tracing::error!(error = %chain(error), "a request failed");
-    S3Error::with_message(S3ErrorCode::InternalError, "the server's log says what went wrong")
+    S3Error::with_message(S3ErrorCode::InternalError, "internal error; see the server log")
 }
 
 impl From<ObjectError> for S3Error {
@@ -89,9 +89,10 @@ impl From<ObjectError> for S3Error {
         let code = match &error {
             ObjectError::NoBucket(_) => S3ErrorCode::NoSuchBucket,
             ObjectError::Taken(_) => S3ErrorCode::BucketAlreadyExists,
-            ObjectError::Locked | ObjectError::PublicPolicy | ObjectError::WrongKey => {
-                S3ErrorCode::AccessDenied
-            }
+            ObjectError::Locked
+            | ObjectError::PublicPolicy
+            | ObjectError::PublicAcl
+            | ObjectError::WrongKey => S3ErrorCode::AccessDenied,
             ObjectError::NoLocks
             | ObjectError::NeedsKey
             | ObjectError::NotSealed
@@ -100,6 +101,13 @@ impl From<ObjectError> for S3Error {
             ObjectError::Sealing(error) => return internal(error),
             ObjectError::Locks | ObjectError::NoVersions => S3ErrorCode::InvalidBucketState,
             ObjectError::NotEmpty(_) => S3ErrorCode::BucketNotEmpty,
+            ObjectError::InvalidVersion => S3ErrorCode::InvalidArgument,
+            ObjectError::HasAcl => {
+                return bad_request("InvalidBucketAclWithObjectOwnership", error.to_string());
+            }
+            ObjectError::AclsDisabled => {
+                return bad_request("AccessControlListNotSupported", error.to_string());
+            }
             ObjectError::NoObject => S3ErrorCode::NoSuchKey,
             ObjectError::NoVersion => S3ErrorCode::NoSuchVersion,
             ObjectError::Marker => S3ErrorCode::MethodNotAllowed,
@@ -108,6 +116,7 @@ impl From<ObjectError> for S3Error {
             ObjectError::TooLate => S3ErrorCode::RequestTimeout,
             ObjectError::NoUpload => S3ErrorCode::NoSuchUpload,
             ObjectError::WrongPart(_) => S3ErrorCode::InvalidPart,
+            ObjectError::NoParts => S3ErrorCode::MalformedXML,
             ObjectError::PartOrder => S3ErrorCode::InvalidPartOrder,
             ObjectError::SmallPart(_) => S3ErrorCode::EntityTooSmall,
             ObjectError::Full(..) | ObjectError::Refused(Refused::Full(_)) => return full(error.to_string()),
@@ -131,8 +140,8 @@ impl<E: std::error::Error + Send + Sync + 'static> From<ArrivalError<E>> for S3E
             ArrivalError::Refused(refused) => ObjectError::Refused(refused).into(),
             ArrivalError::Kept(error @ BlockError::Full) => no_space(&error),
             ArrivalError::Kept(error) => {
-                tracing::error!(error = %chain(&error), "data cannot be kept");
-                Self::with_message(S3ErrorCode::ServiceUnavailable, "the data cannot be kept at the moment")
+                tracing::error!(error = %chain(&error), "could not store data");
+                Self::with_message(S3ErrorCode::ServiceUnavailable, "could not store the data; try again")
             }
         }
     }
@@ -140,7 +149,7 @@ impl<E: std::error::Error + Send + Sync + 'static> From<ArrivalError<E>> for S3E
 
 /// The answer when not even the first bytes of an object can be read.
 pub(super) fn unreadable(error: BlockError) -> S3Error {
-    let words = "the object's data cannot be read; operators see why with: photon storage doctor";
+    let words = "the object's data cannot be read; an operator can diagnose it with: photon storage doctor";
     let mut answer = S3Error::with_message(S3ErrorCode::ServiceUnavailable, words);
     answer.set_source(Box::new(of_data(error)));
     answer
@@ -150,4 +159,25 @@ pub(super) fn unreadable(error: BlockError) -> S3Error {
 pub(super) fn of_data(error: BlockError) -> Arc<BlockError> {
     tracing::error!(error = %chain(&error), "an object cannot be read");
     Arc::new(error)
+}
+
+/// An error with status 400 whose code the codec does not know.
+pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message.into());
+    error.set_status_code(StatusCode::BAD_REQUEST);
+    error
+}
+
+/// Adds the request ID to an error document, and a message if it has none. The codec writes some of them itself.
+pub(super) fn add_request_id(response: &mut Response<s3s::Body>, id: &str) {
+    if !response.status().is_success()
+        && let Some(document) = response.body().bytes()
+        && let Some(open) = document.strip_suffix(b"</Error>")
+    {
+        let has_message = open.windows(9).any(|tag| tag == b"<Message>");
+        let reason = response.status().canonical_reason().filter(|_| !has_message);
+        let message = reason.map(|reason| format!("<Message>{reason}</Message>")).unwrap_or_default();
+        let rest = format!("{message}<RequestId>{id}</RequestId></Error>");
+        *response.body_mut() = [open, rest.as_bytes()].concat().into();
+    }
 }

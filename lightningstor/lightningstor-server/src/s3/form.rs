@@ -16,9 +16,9 @@ mod splitter;
 
 use std::ops::RangeInclusive;
 
-use http::{HeaderValue, Method, Request, header::CONTENT_TYPE, request::Parts};
+use http::{Method, Request, header::CONTENT_TYPE, request::Parts};
 use lightningstor_sigv4::{FORM_BYTES_MAX, encode_path};
-use s3s::{S3Error, S3ErrorCode, S3Request};
+use s3s::{S3Error, S3ErrorCode};
 
 use self::{error::FormError, file::Reader, part::Part, reply::Reply, splitter::Piece};
 use super::{hosts::root, names};
@@ -41,33 +41,12 @@ pub(super) struct Form {
     rest: Reader,
 }
 
-/// The type of a request while the codec reads it. It travels in the request's extensions.
-#[derive(Debug, Clone)]
-struct HiddenType(HeaderValue);
-
 /// Whether a request is a form. With a query, `POST` is other operations.
 pub(super) fn is_form(request: &Parts) -> bool {
     let kind = || content_type(request).split(';').next().unwrap_or_default().trim();
     request.method == Method::POST
         && request.uri.query().unwrap_or_default().is_empty()
         && kind().eq_ignore_ascii_case("multipart/form-data")
-}
-
-/// Hides the type of a `POST` that is no form. The codec could take it for one all the same, and hold its file in memory before
-/// anybody asks who sends it.
-pub(super) fn hide_type(request: &mut Request<s3s::Body>) {
-    if request.method() == Method::POST
-        && let Some(kind) = request.headers_mut().remove(CONTENT_TYPE)
-    {
-        request.extensions_mut().insert(HiddenType(kind));
-    }
-}
-
-/// Shows it again to an operation for which it is that of the object.
-pub(super) fn show_type<T>(request: &mut S3Request<T>) {
-    if let Some(HiddenType(kind)) = request.extensions.remove() {
-        request.headers.insert(CONTENT_TYPE, kind);
-    }
 }
 
 fn content_type(request: &Parts) -> &str {
@@ -79,7 +58,7 @@ impl Form {
     pub(super) async fn open(request: &Parts, bucket: String, sent: s3s::Body) -> Result<Self, S3Error> {
         let path = request.uri.path().trim_matches('/');
         if !path.is_empty() && path != bucket {
-            let words = "a form is sent to its bucket; the object's key is a field";
+            let words = "post the form to the bucket's URL, with the object key as a field";
             return Err(S3Error::with_message(S3ErrorCode::MethodNotAllowed, words));
         }
         let mut rest = Reader::new(sent, &part::boundary(content_type(request))?);

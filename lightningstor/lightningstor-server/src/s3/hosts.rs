@@ -22,6 +22,11 @@ impl Domains {
         self.bucket(host(headers)).unwrap_or_else(in_path)
     }
 
+    /// Whether the host names a bucket.
+    pub(super) fn is_virtual_hosted(&self, headers: &HeaderMap) -> bool {
+        self.bucket(host(headers)).is_some()
+    }
+
     /// Puts a bucket that the host names into the path.
     pub(super) fn resolve(&self, request: &mut Parts) -> Result<(), S3Error> {
         let Some(bucket) = self.bucket(host(&request.headers)) else { return Ok(()) };

@@ -6,7 +6,7 @@ use lightningstor_policy::Principal;
 use lightningstor_sigv4::AuthType;
 use time::OffsetDateTime;
 
-use crate::metadata::records::Owner;
+use crate::metadata::records::{KeyScope, Owner};
 
 /// Who sends a request: the owner of an access key, or nobody that is known. Clones are of the same one.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +19,7 @@ pub(crate) struct Signature {
     pub(crate) owner: Arc<Owner>,
     /// Whether it may change nothing.
     pub(crate) is_read_only: bool,
+    pub(crate) scope: Option<Arc<KeyScope>>,
     pub(crate) access_key: String,
     pub(crate) auth_type: AuthType,
     pub(crate) at: OffsetDateTime,
@@ -45,6 +46,7 @@ impl Identity {
         let signature = Signature {
             owner: Arc::new(project.into()),
             is_read_only,
+            scope: None,
             access_key: "PK1".to_owned(),
             auth_type: AuthType::Header,
             at: OffsetDateTime::now_utc(),
@@ -60,6 +62,12 @@ impl Identity {
     /// Whether the access key may change nothing.
     pub(crate) fn is_read_only(&self) -> bool {
         self.signature().is_some_and(|signature| signature.is_read_only)
+    }
+
+    /// The bucket and the prefix that the access key is limited to.
+    pub(crate) fn bucket_scope(&self) -> Option<(&str, &str)> {
+        let scope = self.signature()?.scope.as_ref()?;
+        Some((scope.bucket.as_deref()?, &scope.prefix))
     }
 
     /// Whose access key has signed the request.

@@ -10,19 +10,29 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use photon_runtime::{Health, Origin};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use s3s::{
     S3Result,
     access::{S3Access, S3AccessContext},
+    path::S3Path,
 };
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower::Service;
 
-use super::{S3, access::Access};
-use crate::metrics::Requests;
+use super::{
+    S3,
+    access::Access,
+    access_log::{Entry, Resolved},
+    proxies::TrustedProxies,
+};
+use crate::{
+    config::{AccessLog, S3Config},
+    metrics::Requests,
+};
 
 /// What a request is called that was refused before anybody knew what it asks for.
 const UNKNOWN: &str = "unknown";
@@ -32,11 +42,14 @@ const UNKNOWN: &str = "unknown";
 pub(crate) struct Metered {
     s3: S3,
     requests: Requests,
+    proxies: Arc<TrustedProxies>,
+    access_log: AccessLog,
+    health: Health,
 }
 
 /// The operation that a request turns out to be. It travels in the request's extensions.
 #[derive(Debug, Clone, Default)]
-struct Operation(Arc<OnceLock<String>>);
+struct Operation(Arc<OnceLock<Resolved>>);
 
 /// Notes the operation before the request is authorized.
 #[derive(Debug)]
@@ -56,8 +69,19 @@ pub(crate) struct Passing<B> {
 struct UnderWay(Gauge);
 
 impl Metered {
-    pub(crate) fn new(s3: S3, requests: Requests) -> Self {
-        Self { s3, requests }
+    pub(crate) fn new(s3: S3, requests: Requests, config: &S3Config, health: Health) -> Self {
+        let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
+        Self { s3, requests, proxies, access_log: config.access_log, health }
+    }
+
+    /// The response to a load balancer's health check, which is neither counted nor logged.
+    fn health_check(&self) -> Response<Passing<s3s::Body>> {
+        let mut response =
+            Response::new(Passing { body: s3s::Body::empty(), bytes: Counter::default(), _under_way: None });
+        if !self.health.readiness().is_ready() {
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        }
+        response
     }
 }
 
@@ -83,7 +107,15 @@ impl Service<Request<Body>> for Metered {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if self.s3.is_health_check(&request) {
+            return Box::pin(std::future::ready(Ok(self.health_check())));
+        }
+        let client = request.extensions().get().map(|peer| self.proxies.client(*peer, request.headers()));
+        if let Some((origin, client)) = request.extensions_mut().get_mut::<Origin>().zip(client) {
+            *origin = client;
+        }
+        let entry = Entry::begin(self.access_log, &request);
         let (began, requests) = (Instant::now(), self.requests.clone());
         let (under_way, operation) = (UnderWay::begin(&requests.under_way), Operation::default());
         let received = requests.received_bytes.clone();
@@ -92,7 +124,10 @@ impl Service<Request<Body>> for Metered {
         let s3 = self.s3.clone();
         Box::pin(async move {
             let response = s3.answer(request).await;
-            let name = operation.0.get().map_or(UNKNOWN, String::as_str);
+            let name = operation.0.get().map_or(UNKNOWN, |resolved| &resolved.operation);
+            if let Some(entry) = entry {
+                entry.write(operation.0.get(), &response, began.elapsed());
+            }
             requests.answered(name, response.status(), began.elapsed());
             let bytes = requests.sent_bytes.clone();
             Ok(response.map(|body| Passing { body, bytes, _under_way: Some(under_way) }))
@@ -103,10 +138,15 @@ impl Service<Request<Body>> for Metered {
 #[async_trait]
 impl S3Access for Named {
     async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result {
-        let name = request.s3_op().name().to_owned();
+        let resolved = Resolved {
+            operation: request.s3_op().name().to_owned(),
+            identity: request.extensions_mut().get().cloned().unwrap_or_default(),
+            is_on_bucket: matches!(request.s3_path(), S3Path::Bucket { .. }),
+            uri: request.uri().clone(),
+        };
         if let Some(operation) = request.extensions_mut().get::<Operation>() {
             // A request is one operation, and asked about once.
-            drop(operation.0.set(name));
+            drop(operation.0.set(resolved));
         }
         self.0.check(request).await
     }

@@ -12,14 +12,12 @@ pub(super) fn check(path: &str) -> Result<(), S3Error> {
     let path = decoded(path.strip_prefix('/').unwrap_or(path))?;
     let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
     if !(path.is_empty() || check_bucket_name(bucket)) {
-        let rule = "a bucket's name has 3 to 63 lower-case letters, digits, dots and hyphens, begins and ends with \
-                    a letter or digit, has no two dots side by side, does not begin with xn--, \
-                    and is no IP address";
-        let words = format!("{bucket:?} cannot be a bucket: {rule}");
+        let rule = "use 3 to 63 lower-case letters, digits, dots and hyphens, with a letter or digit at each end; no adjacent dots, no xn-- prefix, and no IP address";
+        let words = format!("{bucket:?} is not a valid bucket name: {rule}");
         return Err(S3Error::with_message(S3ErrorCode::InvalidBucketName, words));
     }
     if !check_key(key) {
-        let words = format!("a key of {} bytes is too long: it may have 1024", key.len());
+        let words = format!("the key has {} bytes; the maximum is 1024", key.len());
         return Err(S3Error::with_message(S3ErrorCode::KeyTooLongError, words));
     }
     Ok(())
@@ -36,7 +34,7 @@ mod tests {
             check(fine).unwrap();
         }
         for (path, code, reason) in [
-            ("/rc", S3ErrorCode::InvalidBucketName, "\"rc\" cannot be a bucket"),
+            ("/rc", S3ErrorCode::InvalidBucketName, "\"rc\" is not a valid bucket name"),
             ("/My_Bucket/key", S3ErrorCode::InvalidBucketName, "\"My_Bucket\""),
             ("/127.0.0.1", S3ErrorCode::InvalidBucketName, "no IP address"),
             (&format!("{long}x"), S3ErrorCode::KeyTooLongError, "1025 bytes"),

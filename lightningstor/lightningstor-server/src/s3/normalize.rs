@@ -3,17 +3,15 @@
 use std::collections::HashSet;
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Uri,
+    HeaderMap, HeaderName, HeaderValue, Method, Uri,
     header::{
         AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE, RANGE,
     },
     request::Parts,
 };
 use lightningstor_sigv4::{Algorithm, decode_value};
-use s3s::{
-    S3Error, S3ErrorCode,
-    dto::{Range, Timestamp, TimestampFormat},
-};
+use s3s::{S3Error, S3ErrorCode, dto::Range};
+use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 
 /// Headers that are read here and nowhere else.
 static HEADERS: [HeaderName; 7] = [
@@ -24,6 +22,12 @@ static HEADERS: [HeaderName; 7] = [
     HeaderName::from_static("x-amz-security-token"),
     HeaderName::from_static("x-amz-trailer"),
     HeaderName::from_static("x-amz-sdk-checksum-algorithm"),
+];
+static DATES: [HeaderName; 4] = [
+    IF_MODIFIED_SINCE,
+    IF_UNMODIFIED_SINCE,
+    HeaderName::from_static("x-amz-copy-source-if-modified-since"),
+    HeaderName::from_static("x-amz-copy-source-if-unmodified-since"),
 ];
 /// Parameters of a link that are its signature.
 const PARAMETERS: [&str; 8] = [
@@ -55,12 +59,17 @@ pub(super) fn strip(request: &mut Parts, bytes: Option<u64>) -> Result<(), S3Err
         headers.remove(RANGE);
     }
     // A condition on a date that cannot be read is none (RFC 9110 §13.1.3 and §13.1.4).
-    let is_date = |date: &HeaderValue| {
-        date.to_str().is_ok_and(|date| Timestamp::parse(TimestampFormat::HttpDate, date).is_ok())
-    };
-    for name in [IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE] {
-        if headers.get(&name).is_some_and(|date| !is_date(date)) {
-            headers.remove(&name);
+    for name in &DATES {
+        if let Some(date) = headers.remove(name).as_ref().and_then(http_date) {
+            headers.insert(name, date);
+        }
+    }
+    // An unreadable condition on a deletion stays, and is rejected.
+    if request.method == Method::DELETE {
+        for name in ["x-amz-if-match-last-modified-time", "x-amz-if-match-initiated-time"] {
+            if let Some(date) = headers.get(name).and_then(http_date) {
+                headers.insert(name, date);
+            }
         }
     }
     if let Some(bytes) = bytes {
@@ -95,7 +104,7 @@ fn without_signature(uri: &Uri) -> Result<(Uri, FromLink), S3Error> {
         let (name, value) = (text(name)?, text(value)?);
         let lower = name.to_ascii_lowercase();
         if !seen.insert(name) {
-            return Err(refused(format!("the parameter {lower} is there twice")));
+            return Err(refused(format!("duplicate parameter {lower}")));
         }
         // A link may be made before its data: clients put the checksum of nothing into it, which AWS passes over as well.
         if PARAMETERS.contains(&lower.as_str()) || Algorithm::of_header(&lower).is_some() {
@@ -103,8 +112,7 @@ fn without_signature(uri: &Uri) -> Result<(Uri, FromLink), S3Error> {
         }
         if lower.starts_with("x-amz-") {
             let header = HeaderName::try_from(&lower).ok().zip(HeaderValue::try_from(value).ok());
-            headers
-                .push(header.ok_or_else(|| refused(format!("{lower} has no value that a header can have")))?);
+            headers.push(header.ok_or_else(|| refused(format!("{lower} is not a valid header value")))?);
         } else {
             kept.push(pair);
         }
@@ -136,6 +144,18 @@ pub(super) fn decoded(text: &str) -> Result<String, S3Error> {
 
 fn refused(words: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidRequest, words)
+}
+
+/// A date in the one format that the codec reads. Clients also send HTTP's obsolete formats, one-digit days and numeric zones.
+fn http_date(value: &HeaderValue) -> Option<HeaderValue> {
+    let text = value.to_str().ok()?;
+    let lenient = || {
+        OffsetDateTime::parse(text, &Rfc2822)
+            .ok()
+            .filter(|date| date.year() < 9999)
+            .map(|date| date.max(OffsetDateTime::UNIX_EPOCH).into())
+    };
+    httpdate::fmt_http_date(httpdate::parse_http_date(text).ok().or_else(lenient)?).parse().ok()
 }
 
 #[cfg(test)]

@@ -40,9 +40,9 @@ struct Inner {
 pub(super) enum Broken {
     #[error(transparent)]
     Payload(Arc<BodyError>),
-    #[error("the client has gone")]
+    #[error("the client disconnected")]
     Connection(Arc<Status>),
-    #[error("nothing has come for {} s", IDLE_MAX.as_secs())]
+    #[error("no data received for {} s", IDLE_MAX.as_secs())]
     Idle,
 }
 

@@ -102,7 +102,7 @@ impl Sweeper {
             tracing::warn!(
                 backup = oldest.name,
                 is_short,
-                "deleted objects of a backup give way; it is now incomplete"
+                "reclaiming deleted objects that a backup refers to; it is now incomplete"
             );
             self.holds().mark_incomplete(&oldest.name).await?;
         }

@@ -27,6 +27,14 @@ pub(crate) enum BucketVerb {
         /// Bucket name: 3 to 63 lower-case letters, digits, dots and hyphens.
         bucket: String,
     },
+    /// Enable or suspend versioning. Suspending keeps the existing versions.
+    Versioning {
+        /// Bucket name.
+        bucket: String,
+        /// Whether overwritten and deleted objects are kept.
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+    },
     /// Delete a bucket, which must be empty.
     Delete {
         /// Bucket name.
@@ -82,6 +90,15 @@ pub(super) async fn run(
             };
             cloud.during(created).await?;
             Ok(report(&format!("created {bucket}"))?)
+        }
+        BucketVerb::Versioning { bucket, state } => {
+            let status = if state == "on" { "Enabled" } else { "Suspended" };
+            let what = format!("could not change the versioning of bucket {bucket}");
+            with_s3(client, context, &bucket, &what, async |s3: &S3| {
+                s3.set_versioning(&bucket, status).await
+            })
+            .await?;
+            Ok(report(&format!("versioning of {bucket}: {state}"))?)
         }
         BucketVerb::Delete { bucket, recursive, yes } => {
             if recursive {

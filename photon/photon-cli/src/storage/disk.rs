@@ -140,18 +140,22 @@ pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) 
                 reduces_redundancy: reduce_redundancy,
             };
             let drained = drain(client, request.clone()).await;
-            drained.with_context(|| format!("nothing was changed about disk {id}"))?;
+            drained.with_context(|| format!("could not update disk {id}"))?;
             if cancel {
-                return Ok(report(&format!("disk {id} is used"))?);
+                return Ok(report(&format!("disk {id} is in use"))?);
             }
             if no_wait {
                 return Ok(report(&format!("disk {id} is being drained"))?);
             }
             until_empty(client, &request).await?;
-            Ok(report(&format!("disk {id} is empty; to forget it: photon storage disk remove {id}"))?)
+            Ok(report(&format!("disk {id} is empty; to remove it: photon storage disk remove {id}"))?)
         }
         DiskVerb::Remove { id, yes } => {
-            confirm(&format!("This forgets disk {id} and what only it has."), yes, Alone::Refused)?;
+            confirm(
+                &format!("This removes disk {id}. Data that is stored only there will be lost."),
+                yes,
+                Alone::Refused,
+            )?;
             let removed =
                 client.disks().remove_disk(client.request(RemoveDiskRequest { id: id.clone() })).await;
             removed.with_context(|| format!("disk {id} was not removed"))?;
@@ -193,7 +197,7 @@ async fn until_empty(client: &LightningStor, request: &DrainDiskRequest) -> Resu
                 ProgressBar::new_spinner()
                     .with_style(style.unwrap_or_else(|_wrong| ProgressStyle::default_spinner()))
             });
-            bar.set_message(format!("{left} of its slots are to move, {filling} are being filled"));
+            bar.set_message(format!("{left} slots left to move, {filling} being filled"));
             bar.tick();
         }
         sleep(EVERY).await;

@@ -50,7 +50,7 @@ pub(super) async fn run(
 ) -> Result<()> {
     let read_bytes_per_s = doctor.data.unwrap_or(0) << 20;
     let examined = examine(read_bytes_per_s, client, Duration::from_secs(timeout_s)).await;
-    let examined = examined.context("the data was not examined")?;
+    let examined = examined.context("could not check the data")?;
     let findings = examined.findings.clone().unwrap_or_default();
     let (rows, wrong) = (rows(&findings), wrong(&findings));
     match output {
@@ -61,7 +61,7 @@ pub(super) async fn run(
     let all = format!("{} objects, {}", HumanCount(examined.objects), HumanBytes(examined.bytes));
     match output {
         _ if !wrong.is_empty() => bail!("{all}: {}", wrong.join(", ")),
-        Output::Table => Ok(line(&format!("{all}: nothing is lost, nothing is left over."))?),
+        Output::Table => Ok(line(&format!("{all}: nothing is lost or orphaned."))?),
         Output::Json => Ok(()),
     }
 }
@@ -90,7 +90,9 @@ async fn examine(
 async fn patient<T>(limit: Duration, word: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let seconds = limit.as_secs();
     let late = |_elapsed| {
-        Status::unavailable(format!("no word from the server for {seconds} s; --timeout-s waits longer"))
+        Status::unavailable(format!(
+            "no response from the server for {seconds} s; raise --timeout-s to wait longer"
+        ))
     };
     timeout(limit, word).await.map_err(late)?
 }
@@ -114,7 +116,7 @@ impl Screen {
     fn show(&mut self, told: &ExamineResponse) {
         let ExamineResponse { data, objects, bytes, .. } = *told;
         let (data, objects, bytes) = (HumanCount(data), HumanCount(objects), HumanBytes(bytes));
-        let words = format!("{data} pieces of data on disks, {objects} objects, {bytes}");
+        let words = format!("{data} data items on disks, {objects} objects, {bytes}");
         match &self.bar {
             Some(bar) => bar.set_message(words),
             None if self.told.elapsed() >= TOLD_EVERY => {

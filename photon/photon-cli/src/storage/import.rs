@@ -5,7 +5,7 @@
 
 mod bucket;
 mod keys;
-mod object;
+
 mod plan;
 mod settings;
 
@@ -81,7 +81,7 @@ impl Row for BucketRow {
 
 /// Something was not copied.
 #[derive(Debug, thiserror::Error)]
-#[error("{missing} of {all} buckets are not complete; the same command goes on where this one has ended")]
+#[error("{missing} of {all} buckets are not complete; run the same command again to resume")]
 struct Incomplete {
     missing: usize,
     all: usize,

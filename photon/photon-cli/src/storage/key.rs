@@ -1,17 +1,21 @@
 //! `photon storage key`: access keys, which S3's clients sign their requests with.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use lightningstor_proto::v1::{
-    AccessKey, CreateAccessKeyRequest, DeleteAccessKeyRequest, ListAccessKeysRequest,
+    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
+    DeleteAccessKeyRequest, KeyScope, ListAccessKeysRequest,
 };
-use photon_runtime::output::{Output, Row, line};
+use photon_runtime::{
+    operator::Misuse,
+    output::{Output, Row, line},
+};
 use serde::Serialize;
 
-use super::known;
-use crate::{connect::LightningStor, outcome::report};
+use super::{known, profile};
+use crate::{backup::shown_time, connect::LightningStor, outcome::report, service::duration::span};
 
 /// Subcommands for access keys.
 #[derive(Debug, Subcommand)]
@@ -33,6 +37,25 @@ pub(crate) struct Create {
     /// Comment shown in the key list.
     #[arg(long, default_value = "")]
     comment: String,
+    /// Allow only reading and listing. Like --bucket and --expires-in, this makes a scoped key, which cannot use EC2.
+    #[arg(long)]
+    read_only: bool,
+    /// Allow only the objects of this bucket.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    bucket: Option<String>,
+    /// Allow only object keys with this prefix, e.g. uploads/.
+    #[arg(long, requires = "bucket", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Lifetime of the key, e.g. 12h or 30d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
+    expires_in: Option<Duration>,
+    /// Name of the printed profile. Default: photon, or photon-2 and so on if that is taken.
+    #[arg(long, value_name = "NAME", value_parser = profile::parse)]
+    profile: Option<String>,
+}
+
+fn parse_lifetime(text: &str) -> Result<Duration, &'static str> {
+    Some(span(text)?).filter(|lifetime| !lifetime.is_zero()).ok_or("expected at least 1s")
 }
 
 /// What a client needs.
@@ -54,7 +77,7 @@ impl Row for Created {
 
 impl Created {
     /// A section of `~/.aws/config`, with a line on how to use it.
-    fn section(&self, ca: &Path) -> String {
+    fn section(&self, name: &str, ca: &Path) -> String {
         let Self { endpoint, region, access_key, secret_key } = self;
         let trust = if endpoint.starts_with("https:") {
             format!("\nca_bundle = {}", ca.display())
@@ -63,13 +86,14 @@ impl Created {
         };
         // Where S3 has its usual port, EC2 is expected at its own.
         let ec2 = endpoint.strip_suffix(":9000").map(|host| {
-            format!("\nservices = photon\n[services photon]\nec2 =\n  endpoint_url = {host}:8773")
+            format!("\nservices = {name}\n[services {name}]\nec2 =\n  endpoint_url = {host}:8773")
         });
         let ec2 = ec2.filter(|_| !trust.is_empty()).unwrap_or_default();
         format!(
-            "# Put this into ~/.aws/config, and use it by: aws --profile photon s3 ls\n\
-             [profile photon]\nendpoint_url = {endpoint}\nregion = {region}\n\
-             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}{trust}{ec2}"
+            "\n# Add this to ~/.aws/config, then run: aws --profile {name} s3 ls\n\
+             [profile {name}]\nendpoint_url = {endpoint}\nregion = {region}\n\
+             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}{trust}\n\
+             s3 =\n  signature_version = s3v4{ec2}"
         )
     }
 }
@@ -84,22 +108,52 @@ struct KeyRow {
     created_unix_ms: i64,
     arn: String,
     is_read_only: bool,
+    is_scoped: bool,
+    bucket: String,
+    prefix: String,
+    expires_unix_ms: Option<u64>,
 }
 
 impl From<AccessKey> for KeyRow {
     fn from(key: AccessKey) -> Self {
-        let AccessKey { id, project, comment, created_unix_ms, arn, project_name, is_read_only } = key;
+        let AccessKey { id, project, comment, created_unix_ms, arn, project_name, is_read_only, scope } = key;
+        let is_scoped = scope.is_some();
+        let KeyScope { bucket, prefix, expires_unix_ms } = scope.unwrap_or_default();
+        let expires_unix_ms = Some(expires_unix_ms).filter(|at| *at > 0);
         let project_name = known(&project, project_name);
-        Self { id, project, project_name, comment, created_unix_ms, arn, is_read_only }
+        Self {
+            id,
+            project,
+            project_name,
+            comment,
+            created_unix_ms,
+            arn,
+            is_read_only,
+            is_scoped,
+            bucket,
+            prefix,
+            expires_unix_ms,
+        }
     }
 }
 
 impl Row for KeyRow {
-    const COLUMNS: &'static [&'static str] = &["ACCESS KEY", "PROJECT", "MAY", "COMMENT"];
+    const COLUMNS: &'static [&'static str] =
+        &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "COMMENT"];
 
     fn cells(&self) -> Vec<String> {
         let may = if self.is_read_only { "read" } else { "read, write" };
-        vec![self.id.clone(), self.project_name.clone(), may.to_owned(), self.comment.clone()]
+        let scope = match (self.is_scoped, self.bucket.as_str()) {
+            (false, _) => "project".to_owned(),
+            (true, "") => "all buckets".to_owned(),
+            (true, bucket) => format!("{bucket}/{}*", self.prefix),
+        };
+        let expires = match self.expires_unix_ms {
+            None => "never".to_owned(),
+            Some(at) if at <= photon_records::unix_ms() => "expired".to_owned(),
+            Some(at) => shown_time(at),
+        };
+        vec![self.id.clone(), self.project_name.clone(), may.to_owned(), scope, expires, self.comment.clone()]
     }
 }
 
@@ -110,7 +164,7 @@ impl Row for KeyRow {
 pub(super) async fn run(verb: KeyVerb, client: &LightningStor, output: Output) -> Result<()> {
     match verb {
         KeyVerb::Create(wanted) => create(client, wanted, output).await,
-        KeyVerb::List => list(client, output).await,
+        KeyVerb::List => Ok(output.rows(&list(client).await?)?),
         KeyVerb::Delete { id } => {
             let request = client.request(DeleteAccessKeyRequest { id: id.clone() });
             let deleted = client.access_keys().delete_access_key(request).await;
@@ -126,25 +180,71 @@ pub(super) async fn run(verb: KeyVerb, client: &LightningStor, output: Output) -
 /// The call's status.
 pub(super) async fn new_key(client: &LightningStor, wanted: CreateAccessKeyRequest) -> Result<Created> {
     let created = client.access_keys().create_access_key(client.request(wanted)).await;
-    let created = created.context("no access key was created")?.into_inner();
-    Ok(Created {
-        endpoint: created.endpoint,
-        region: created.region,
-        access_key: created.key.unwrap_or_default().id,
-        secret_key: created.secret_key,
-    })
+    Ok(created.context("no access key was created")?.into_inner().into())
 }
 
-async fn create(client: &LightningStor, create: Create, output: Output) -> Result<()> {
-    let (comment, project) = (create.comment, client.project.clone());
-    let created = new_key(client, CreateAccessKeyRequest { project, comment, is_read_only: false }).await?;
-    match output {
-        Output::Table => Ok(line(&created.section(&client.ca))?),
-        Output::Json => Ok(output.row(&created)?),
+impl From<CreateAccessKeyResponse> for Created {
+    fn from(created: CreateAccessKeyResponse) -> Self {
+        let CreateAccessKeyResponse { key, secret_key, endpoint, region } = created;
+        Self { endpoint, region, access_key: key.unwrap_or_default().id, secret_key }
     }
 }
 
-async fn list(client: &LightningStor, output: Output) -> Result<()> {
+async fn create(client: &LightningStor, create: Create, output: Output) -> Result<()> {
+    let Create { mut comment, read_only: is_read_only, bucket, prefix, expires_in, profile } = create;
+    let name = match output {
+        Output::Table => Some(profile_name(client, profile).await?),
+        Output::Json => None,
+    };
+    if let Some(name) = name.as_ref().filter(|_| comment.is_empty()) {
+        comment = format!("profile {name}");
+    }
+    let project = client.project.clone();
+    let created = if is_read_only || bucket.is_some() || expires_in.is_some() {
+        let request = client.request(CreateScopedAccessKeyRequest {
+            project,
+            comment,
+            is_read_only,
+            bucket: bucket.unwrap_or_default(),
+            prefix: prefix.unwrap_or_default(),
+            lifetime_s: expires_in.unwrap_or_default().as_secs(),
+        });
+        client
+            .access_keys()
+            .create_scoped_access_key(request)
+            .await
+            .context("could not create a scoped access key")?
+            .into_inner()
+            .into()
+    } else {
+        new_key(client, CreateAccessKeyRequest { project, comment, is_read_only }).await?
+    };
+    match name {
+        Some(name) => Ok(line(&created.section(&name, &client.ca))?),
+        None => Ok(output.row(&created)?),
+    }
+}
+
+/// Output to a terminal or a pipe can end up in any file, so the default then also avoids the profiles of existing keys.
+async fn profile_name(client: &LightningStor, chosen: Option<String>) -> Result<String> {
+    match (chosen, profile::redirected_sections()) {
+        (Some(name), Some(sections)) if profile::is_taken(&name, &sections) => {
+            Err(Misuse(format!("the output file already has a profile {name}; choose another --profile"))
+                .into())
+        }
+        (Some(name), _) => Ok(name),
+        (None, Some(sections)) => Ok(profile::unused(&sections)),
+        (None, None) => {
+            let mut sections = profile::configured_sections();
+            sections.extend(
+                list(client).await.context("no access key was created")?.into_iter().map(|key| key.comment),
+            );
+            Ok(profile::unused(&sections))
+        }
+    }
+}
+
+async fn list(client: &LightningStor) -> Result<Vec<KeyRow>> {
     let (mut rows, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = ListAccessKeysRequest { page_token, ..ListAccessKeysRequest::default() };
@@ -158,7 +258,7 @@ async fn list(client: &LightningStor, output: Output) -> Result<()> {
         );
         page_token = page.next_page_token;
         if page_token.is_empty() {
-            return Ok(output.rows(&rows)?);
+            return Ok(rows);
         }
     }
 }

@@ -104,7 +104,7 @@ async fn delete(client: &LightningStor, key: &str) {
     if let Err(status) = client.access_keys().delete_access_key(request).await {
         let why = status.message();
         remark(&format!(
-            "warning: delete access key {key}, it is still there ({why}): photon storage key delete {key}"
+            "warning: could not delete the temporary access key ({why}); run: photon storage key delete {key}"
         ));
     }
 }

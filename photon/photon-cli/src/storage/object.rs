@@ -7,6 +7,7 @@ mod files;
 mod get;
 mod kinds;
 mod names;
+mod presign;
 mod put;
 
 use anyhow::{Result, ensure};
@@ -41,6 +42,8 @@ pub(crate) enum ObjectVerb {
     Put(put::Put),
     /// Download an object, e.g. `photon storage object get backups/2026/photo.jpg`.
     Get(get::Get),
+    /// Print a presigned URL with which anyone can download an object until the URL expires.
+    Presign(presign::Presign),
     /// Delete an object, e.g. `photon storage object delete backups/2026/photo.jpg`.
     Delete {
         /// The object: BUCKET/KEY.
@@ -102,6 +105,7 @@ pub(super) async fn run(
             let cloud = Cloud::open_to_read(client, context).await?;
             Ok(output.rows(&cloud.work_on(bucket, &what, listed).await?)?)
         }
+        ObjectVerb::Presign(wanted) => presign::run(wanted, client, output).await,
         ObjectVerb::Put(put) => put::run(put, client, context).await,
         ObjectVerb::Get(get) => get::run(get, client, context).await,
         ObjectVerb::Delete { object, recursive, yes } => {
@@ -110,7 +114,8 @@ pub(super) async fn run(
                 let what = format!("This deletes all objects below {bucket}/{}.", names::folder(key));
                 confirm(&what, yes, Alone::Done)?;
             } else if names::is_folder(key) {
-                let words = format!("{object} is no object; to delete all below it, add --recursive");
+                let words =
+                    format!("{object} is not an object; to delete everything under it, add --recursive");
                 return Err(Misuse(words).into());
             }
             let what = format!("{bucket}/{key} was not deleted");

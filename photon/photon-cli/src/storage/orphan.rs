@@ -83,7 +83,7 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
         bucket: bucket.unwrap_or_default(),
     };
     let mut found =
-        client.doctor().resolve_orphans(request).await.context("the disks were not searched")?.into_inner();
+        client.doctor().resolve_orphans(request).await.context("could not scan the disks")?.into_inner();
     let mut rows = Vec::new();
     while let Some(Orphan { id, bucket, key, bytes, written_unix_ms, error }) = found.message().await? {
         rows.push(OrphanRow { id, bucket, key, bytes, written_unix_ms, error });

@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_client::{At, S3, S3Error};
+use lightningstor_proto::v1::SetBucketAclsRequest;
 use photon_runtime::{
     output::{line, remark},
     read_text,
@@ -56,6 +57,14 @@ pub(crate) enum PolicyVerb {
         #[arg(long, default_value = "", hide_default_value = true, value_parser = parse_prefix)]
         prefix: String,
     },
+    /// Enable or disable ACLs, for applications that upload with one, such as public-read.
+    Acls {
+        /// Bucket name.
+        bucket: String,
+        /// off: reject and ignore ACLs. private: allow grants to projects. public: also allow grants to everyone.
+        #[arg(value_parser = ["off", "private", "public"])]
+        mode: String,
+    },
     /// Undo `public` and block public access, as in a new bucket.
     Private {
         /// Bucket name.
@@ -66,7 +75,7 @@ pub(crate) enum PolicyVerb {
 /// A policy would take these characters for others, and let in more than was asked for.
 fn parse_prefix(text: &str) -> Result<String, &'static str> {
     match text.contains(['*', '?']) || text.contains("${") {
-        true => Err("expected the beginning of keys as it is, without wildcards"),
+        true => Err("expected a literal key prefix, without wildcards"),
         false => Ok(text.to_owned()),
     }
 }
@@ -102,13 +111,21 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
             let (address, is_open_elsewhere) = with_s3(client, context, &bucket, &what, opened).await?;
             if is_open_elsewhere {
                 remark(&format!(
-                    "warning: other statements of its policy let everybody in as well: photon storage policy show {bucket}"
+                    "warning: other policy statements also grant public access: photon storage policy show {bucket}"
                 ));
             }
             Ok(report(&format!(
-                "everybody can read what is under {address}\n\
-                 to take that back: photon storage policy private {bucket}"
+                "objects under {address} are now public\nto undo: photon storage policy private {bucket}"
             ))?)
+        }
+        PolicyVerb::Acls { bucket, mode } => {
+            let request = client.request(SetBucketAclsRequest { bucket: bucket.clone(), acls: mode.clone() });
+            client
+                .buckets()
+                .set_bucket_acls(request)
+                .await
+                .with_context(|| format!("could not configure ACLs for bucket {bucket}"))?;
+            Ok(report(&format!("ACLs of {bucket}: {mode}"))?)
         }
         PolicyVerb::Private { bucket } => {
             let what = format!("bucket {bucket} was not made private");
@@ -133,7 +150,7 @@ async fn open(s3: &S3, bucket: &str, prefix: &str) -> Result<(String, bool), S3E
     policy.open(bucket, prefix);
     let before = s3.setting(bucket, PUBLIC_ACCESS).await?;
     // A bucket that blocks public access takes no such policy.
-    s3.set(bucket, PUBLIC_ACCESS, &public_access(false)).await?;
+    s3.set(bucket, PUBLIC_ACCESS, &public_access(Some(before.as_deref().unwrap_or_default()))).await?;
     let opened = s3.set(bucket, POLICY, &policy.text().unwrap_or_default()).await;
     if let (Err(_), Some(before)) = (&opened, before) {
         s3.set(bucket, PUBLIC_ACCESS, &before).await?;
@@ -152,14 +169,17 @@ async fn close(s3: &S3, bucket: &str) -> Result<(), S3Error> {
             }
         }
     }
-    s3.set(bucket, PUBLIC_ACCESS, &public_access(true)).await
+    s3.set(bucket, PUBLIC_ACCESS, &public_access(None)).await
 }
 
-/// What a bucket blocks of public access. ACLs let nobody in anyway.
-fn public_access(is_blocked: bool) -> String {
+/// A public access block. Given the current one, it allows public policies and keeps the ACL settings; otherwise it blocks everything.
+fn public_access(current: Option<&str>) -> String {
+    let is_blocked = current.is_none();
+    let [blocks, ignores] = ["<BlockPublicAcls>true", "<IgnorePublicAcls>true"]
+        .map(|set| current.is_none_or(|current| current.contains(set)));
     format!(
         "<PublicAccessBlockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
-         <BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>\
+         <BlockPublicAcls>{blocks}</BlockPublicAcls><IgnorePublicAcls>{ignores}</IgnorePublicAcls>\
          <BlockPublicPolicy>{is_blocked}</BlockPublicPolicy>\
          <RestrictPublicBuckets>{is_blocked}</RestrictPublicBuckets></PublicAccessBlockConfiguration>"
     )
@@ -184,7 +204,7 @@ impl Policy {
     fn parse(text: &str) -> Result<Self, S3Error> {
         let head = serde_json::from_str(text);
         let mut head: Map<String, Value> =
-            head.map_err(|error| S3Error::Strange(format!("its policy is no JSON: {error}")))?;
+            head.map_err(|error| S3Error::Strange(format!("its policy is not valid JSON: {error}")))?;
         let (own, statements): (Vec<_>, Vec<_>) =
             all(head.remove("Statement")).into_iter().partition(|statement| statement["Sid"] == EVERYBODY);
         let public = own.into_iter().flat_map(|mut statement| all(Some(statement["Resource"].take())));

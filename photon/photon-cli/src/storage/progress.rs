@@ -1,27 +1,13 @@
 //! How far data is: a bar on a terminal, and a line now and then elsewhere.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
-use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
-use lightningstor_client::Data;
+use lightningstor_client::Meter;
 use photon_runtime::{operator::told, output::remark};
 
 /// Bytes on their way.
 pub(crate) struct Progress(ProgressBar);
-
-/// What one attempt has brought.
-pub(super) struct Attempt {
-    bar: ProgressBar,
-    bytes: Arc<AtomicU64>,
-}
 
 impl Progress {
     /// `bytes` is all that will come, where that is known.
@@ -89,25 +75,13 @@ impl Progress {
         self.0.position()
     }
 
-    /// Data that counts while it passes.
-    pub(super) fn attempt(&self) -> Attempt {
-        Attempt { bar: self.0.clone(), bytes: Arc::default() }
-    }
-}
-
-impl Attempt {
-    pub(super) fn count(&self, data: Data) -> Data {
-        let (bar, bytes) = (self.bar.clone(), Arc::clone(&self.bytes));
-        let count = move |piece: &Bytes| {
-            let length = piece.len() as u64;
-            bytes.fetch_add(length, Ordering::Relaxed);
-            bar.inc(length);
-        };
-        data.inspect_ok(count).boxed()
-    }
-
-    /// The attempt has failed: its bytes do not count.
-    pub(super) fn undo(&self) {
-        self.bar.dec(self.bytes.swap(0, Ordering::Relaxed));
+    /// Counts transferred bytes on this bar.
+    pub(super) fn meter(&self) -> Meter {
+        let bar = self.0.clone();
+        Meter::new(
+            move |bytes| {
+                if bytes < 0 { bar.dec(bytes.unsigned_abs()) } else { bar.inc(bytes.unsigned_abs()) }
+            },
+        )
     }
 }

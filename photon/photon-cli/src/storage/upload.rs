@@ -1,11 +1,16 @@
-//! Uploads large data in parts, several at once. Each part's checksum is compared before it is kept, and that of the object at the end.
+//! Uploads files and standard input, with a progress bar.
 
 use std::{io, ops::Range, path::Path};
 
 use bytes::{Bytes, BytesMut};
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, future::BoxFuture, stream};
 use http::HeaderMap;
-use lightningstor_client::{At, Data, Part, S3, S3Error, Upload, patiently};
+pub(crate) use lightningstor_client::multipart::{PART_BYTES, part_bytes, ranges};
+use lightningstor_client::{
+    At, Data, S3, S3Error,
+    multipart::{self, Content},
+    patiently,
+};
 use tokio::{
     fs::File,
     io::{AsyncReadExt as _, AsyncSeekExt as _, Take},
@@ -13,11 +18,6 @@ use tokio::{
 
 use super::progress::Progress;
 
-/// Bytes of a part, unless there would be too many.
-pub(super) const PART_BYTES: u64 = 16 << 20;
-/// Parts of an object.
-const PARTS_MAX: u64 = 10_000;
-const PARTS_AT_ONCE: usize = 4;
 /// Bytes that are read of a file at a time.
 const READ_BYTES: usize = 256 << 10;
 
@@ -31,24 +31,26 @@ pub(crate) enum Piece<'a> {
     Held(Bytes),
 }
 
-impl Piece<'_> {
-    pub(super) fn bytes(&self) -> u64 {
+impl Content for Piece<'_> {
+    fn bytes(&self) -> u64 {
         match self {
             Self::File { range, .. } | Self::Object { range, .. } => range.end - range.start,
             Self::Held(data) => data.len() as u64,
         }
     }
 
-    pub(super) async fn open(&self) -> Result<Data, S3Error> {
-        match self {
-            Self::File { path, range } => read(path, range).await.map_err(S3Error::Unread),
-            Self::Object { from, at, etag, range } => {
-                // No range has nothing in it.
-                let range = Some(range.clone()).filter(|range| !range.is_empty());
-                Ok(from.open(*at, range, *etag).await?.data)
+    fn open(&self) -> BoxFuture<'_, Result<Data, S3Error>> {
+        Box::pin(async move {
+            match self {
+                Self::File { path, range } => read(path, range).await.map_err(S3Error::Unread),
+                Self::Object { from, at, etag, range } => {
+                    // No range has nothing in it.
+                    let range = Some(range.clone()).filter(|range| !range.is_empty());
+                    Ok(from.open(*at, range, *etag).await?.data)
+                }
+                Self::Held(data) => Ok(stream::iter([Ok(data.clone())]).boxed()),
             }
-            Self::Held(data) => Ok(stream::iter([Ok(data.clone())]).boxed()),
-        }
+        })
     }
 }
 
@@ -64,17 +66,6 @@ async fn next(mut file: Take<File>) -> io::Result<Option<(Bytes, Take<File>)>> {
     Ok(Some(piece.freeze()).filter(|piece| !piece.is_empty()).map(|piece| (piece, file)))
 }
 
-/// How many bytes a part has of something that is so long.
-pub(crate) fn part_bytes(bytes: u64) -> u64 {
-    bytes.div_ceil(PARTS_MAX).max(PART_BYTES)
-}
-
-/// The parts of something; of nothing, there is one.
-pub(crate) fn ranges(bytes: u64, part_bytes: u64) -> impl Iterator<Item = Range<u64>> {
-    let count = bytes.div_ceil(part_bytes).max(1);
-    (0..count).map(move |part| part * part_bytes..bytes.min((part + 1) * part_bytes))
-}
-
 /// Stores something small as an object.
 ///
 /// # Errors
@@ -87,9 +78,8 @@ pub(super) async fn in_one(
     progress: &Progress,
 ) -> Result<(), S3Error> {
     patiently(async || {
-        let (data, attempt) = (piece.open().await?, progress.attempt());
-        let sent = s3.put(at, headers.clone(), piece.bytes(), attempt.count(data)).await;
-        sent.inspect_err(|_error| attempt.undo())
+        let (data, attempt) = progress.meter().count(piece.open().await?);
+        s3.put(at, headers.clone(), piece.bytes(), data).await.inspect_err(|_error| attempt.undo())
     })
     .await
 }
@@ -97,50 +87,22 @@ pub(super) async fn in_one(
 /// Stores pieces as one object.
 ///
 /// # Errors
-/// Any. The parts that are there go when the key of the own cloud does.
+/// Any.
 pub(crate) async fn in_parts(
     s3: &S3,
     at: At<'_>,
     headers: HeaderMap,
-    pieces: impl Stream<Item = io::Result<Piece<'_>>>,
+    pieces: impl Stream<Item = io::Result<Piece<'_>>> + Send,
     progress: &Progress,
 ) -> Result<(), S3Error> {
-    let upload = s3.begin(at, headers).await?;
-    let parts = pieces.enumerate().map(|(before, piece)| send(s3, &upload, before + 1, piece, progress));
-    let parts: Vec<Part> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
-    s3.complete(&upload, &parts).await
-}
-
-async fn send(
-    s3: &S3,
-    upload: &Upload,
-    number: usize,
-    piece: io::Result<Piece<'_>>,
-    progress: &Progress,
-) -> Result<Part, S3Error> {
-    let piece = piece.map_err(S3Error::Unread)?;
-    patiently(async || {
-        let (data, attempt) = (piece.open().await?, progress.attempt());
-        let sent = s3.put_part(upload, number, piece.bytes(), attempt.count(data)).await;
-        sent.inspect_err(|_error| attempt.undo())
-    })
-    .await
+    multipart::upload(s3, at, headers, pieces, &progress.meter()).await
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use futures::TryStreamExt as _;
 
-    #[test]
-    fn parts_cover_everything_and_are_never_too_many() {
-        let parts = |bytes, part_bytes| ranges(bytes, part_bytes).collect::<Vec<_>>();
-        assert_eq!(parts(10, 4), [0..4, 4..8, 8..10]);
-        assert_eq!(parts(8, 4), [0..4, 4..8]);
-        assert_eq!(parts(0, 4).len(), 1);
-        assert_eq!(part_bytes(1), PART_BYTES);
-        let largest = 5 << 40;
-        assert!(ranges(largest, part_bytes(largest)).count() as u64 <= PARTS_MAX);
-    }
+    use super::*;
 
     #[tokio::test]
     async fn part_of_a_file_is_read_again_as_it_was() {

@@ -19,6 +19,7 @@ struct UsageRow {
     objects: u64,
     bytes: u64,
     quota: Option<QuotaCell>,
+    acls: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -37,10 +38,10 @@ impl QuotaCell {
 
 impl From<Bucket> for UsageRow {
     fn from(bucket: Bucket) -> Self {
-        let Bucket { name, project, created_unix_ms, objects, bytes, quota, project_name } = bucket;
+        let Bucket { name, project, created_unix_ms, objects, bytes, quota, project_name, acls, .. } = bucket;
         let quota = quota.map(|Quota { bytes, objects }| QuotaCell { bytes, objects });
         let project_name = known(&project, project_name);
-        Self { name, project, project_name, created_unix_ms, objects, bytes, quota }
+        Self { name, project, project_name, created_unix_ms, objects, bytes, quota, acls }
     }
 }
 
@@ -59,20 +60,23 @@ impl Row for UsageRow {
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn run(client: &LightningStor, output: Output) -> Result<()> {
+    let rows: Vec<_> = buckets(client).await?.into_iter().map(UsageRow::from).collect();
+    Ok(output.rows(&rows)?)
+}
+
+/// The buckets of the selected projects.
+pub(super) async fn buckets(client: &LightningStor) -> Result<Vec<Bucket>> {
     let (mut rows, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = ListBucketsRequest { page_token, ..ListBucketsRequest::default() };
         let page = client.buckets().list_buckets(client.request(request)).await;
         let page = page.context("the buckets cannot be listed")?.into_inner();
         rows.extend(
-            page.buckets
-                .into_iter()
-                .map(UsageRow::from)
-                .filter(|row| client.lists(&row.project, &row.project_name)),
+            page.buckets.into_iter().filter(|bucket| client.lists(&bucket.project, &bucket.project_name)),
         );
         page_token = page.next_page_token;
         if page_token.is_empty() {
-            return Ok(output.rows(&rows)?);
+            return Ok(rows);
         }
     }
 }

@@ -51,7 +51,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
         "object put - backups/",
         64,
         expect![[r#"
-            error: what comes from stdin is one object and needs a name: photon storage object put - BUCKET/KEY
+            error: an upload from stdin needs a key: photon storage object put - BUCKET/KEY
         "#]],
     );
     refused(
@@ -59,7 +59,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
         "object put pki backups",
         64,
         expect![[r#"
-            error: pki is a folder; to store what is in it, add --recursive
+            error: pki is a directory; to upload its contents, add --recursive
         "#]],
     );
     refused(
@@ -67,7 +67,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
         "object get backups/pets/",
         64,
         expect![[r#"
-            error: backups/pets/ is no object; to fetch all below it, add --recursive
+            error: backups/pets/ is not an object; to download everything under it, add --recursive
         "#]],
     );
     refused(
@@ -104,7 +104,7 @@ fn import_needs_an_address_and_a_secret() {
         "import --from s3.test --access-key ada --secret-key-file cat.jpg",
         64,
         expect![[r#"
-            error: "s3.test" is no address of S3, expected https://host:port
+            error: "s3.test" is not a valid S3 endpoint, expected https://host:port
         "#]],
     );
 }
@@ -151,7 +151,7 @@ fn policy_needs_a_file_and_a_prefix_that_is_no_pattern() {
         "policy public backups --prefix public/*",
         64,
         expect![[r#"
-            error: invalid value 'public/*' for '--prefix <PREFIX>': expected the beginning of keys as it is, without wildcards
+            error: invalid value 'public/*' for '--prefix <PREFIX>': expected a literal key prefix, without wildcards
 
             For more information, try '--help'.
         "#]],

@@ -13,6 +13,7 @@ fn head(inline: &'static [u8]) -> Head {
         turn: u64::MAX,
         nonce: u64::MAX,
         is_marker: true,
+        is_reduced_redundancy: true,
     };
     let stored = Stored { data_id: Bytes::from_static(&[1; 16]), bytes: 9, block_bytes: 4, code: 1 };
     let details = Details { stored: vec![stored], ..Details::default() };

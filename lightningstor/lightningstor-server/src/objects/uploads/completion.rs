@@ -52,7 +52,12 @@ impl Objects {
     ) -> Result<(String, Option<Head>), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
             let upload = match self.upload(bucket, key, id).await {
-                Err(ObjectError::NoUpload) => return Ok((self.completed(id, &wanted.parts).await?, None)),
+                Err(ObjectError::NoUpload) => {
+                    let etag = self.completed(id, &wanted.parts).await?;
+                    let current = self.there(&keys::object(bucket.record.id, key)).await?;
+                    let head = current.map(|(_, head)| head).filter(|head| head.listed.etag() == etag);
+                    return Ok((etag, head));
+                }
                 upload => upload?,
             };
             let mut counted = Change::default();
@@ -95,7 +100,11 @@ impl Objects {
         wanted: &[WantedPart],
         counted: &mut Change,
     ) -> Result<Head, ObjectError> {
-        if wanted.is_empty() || !wanted.is_sorted_by(|one, two| one.number < two.number) {
+        // Docker's registry completes an upload without parts for an empty blob. If parts exist, an empty list is a mistake.
+        if wanted.is_empty() && !self.parts(upload.id, 0, 1).await?.0.is_empty() {
+            return Err(ObjectError::NoParts);
+        }
+        if !wanted.is_sorted_by(|one, two| one.number < two.number) {
             return Err(ObjectError::PartOrder);
         }
         let (mut parts, mut heads) = (Vec::new(), Vec::with_capacity(wanted.len()));
@@ -119,8 +128,10 @@ impl Objects {
         }
         let headers = upload.record.headers.iter();
         let headers = headers.map(|(name, value)| HeaderField { name: name.clone(), value: value.clone() });
-        let mut head = joined(&heads, upload.kind(), upload.record.is_composite, headers.collect());
+        let mut head =
+            joined(&heads, upload.kind(), upload.record.is_composite && !heads.is_empty(), headers.collect());
         head.details.lock = upload.record.lock;
+        head.details.acl.clone_from(&upload.record.acl);
         Ok(head)
     }
 }
@@ -185,6 +196,7 @@ fn joined(parts: &[Arc<Head>], kind: ChecksumKind, is_composite: bool, headers: 
     let stored = parts.iter().flat_map(|part| part.details.stored.iter().cloned()).collect();
     let checksum = combine(kind, is_composite, checksums).into();
     let sealed = parts.last().and_then(|last| last.details.sealed.clone());
-    let details = Details { checksum, headers, stored, sealed, ..Details::default() };
-    Head { listed, details, inline: parts.last().map(|last| last.inline.clone()).unwrap_or_default() }
+    let part_checksums = parts.iter().flat_map(|part| part.details.checksum.iter().copied()).collect();
+    let details = Details { checksum, part_checksums, headers, stored, sealed, ..Details::default() };
+    Head::new(listed, details, parts.last().map(|last| last.inline.clone()).unwrap_or_default())
 }

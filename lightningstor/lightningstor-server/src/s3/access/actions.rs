@@ -2,6 +2,8 @@
 
 use http::HeaderMap;
 
+use crate::acl::{GRANT_HEADERS, READ, READ_ACP, WRITE, WRITE_ACP};
+
 /// What somebody must be allowed to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Needed {
@@ -24,6 +26,8 @@ pub(super) fn needed(operation: &str, has_version: bool) -> Needed {
         "GetObjectAttributes" => "s3:GetObjectAttributes",
         "GetObjectAcl" if has_version => "s3:GetObjectVersionAcl",
         "GetObjectAcl" => "s3:GetObjectAcl",
+        "PutObjectAcl" if has_version => "s3:PutObjectVersionAcl",
+        "PutObjectAcl" => "s3:PutObjectAcl",
         "GetObjectTagging" if has_version => "s3:GetObjectVersionTagging",
         "GetObjectTagging" => "s3:GetObjectTagging",
         "DeleteObjectTagging" if has_version => "s3:DeleteObjectVersionTagging",
@@ -116,6 +120,8 @@ pub(super) fn has_tags(action: &str) -> bool {
         "s3:GetObject"
             | "s3:GetObjectVersion"
             | "s3:GetObjectAcl"
+            | "s3:PutObjectAcl"
+            | "s3:PutObjectVersionAcl"
             | "s3:GetObjectVersionAcl"
             | "s3:GetObjectAttributes"
             | "s3:GetObjectVersionAttributes"
@@ -126,4 +132,38 @@ pub(super) fn has_tags(action: &str) -> bool {
             | "s3:DeleteObjectTagging"
             | "s3:DeleteObjectVersionTagging"
     )
+}
+
+/// Whether an upload's ACL gives access to anyone but the uploader and the bucket's project.
+pub(in crate::s3) fn has_grants(headers: &HeaderMap) -> bool {
+    headers
+        .get("x-amz-acl")
+        .is_some_and(|acl| !acl.is_empty() && acl != "private" && acl != "bucket-owner-full-control")
+        || GRANT_HEADERS.iter().any(|(name, _)| headers.contains_key(*name))
+}
+
+/// The permission in a bucket's ACL that allows an action.
+pub(super) fn bucket_permission(action: &str) -> Option<&'static str> {
+    match action {
+        "s3:ListBucket" | "s3:ListBucketVersions" | "s3:ListBucketMultipartUploads" => Some(READ),
+        "s3:PutObject" | "s3:DeleteObject" | "s3:AbortMultipartUpload" | "s3:ListMultipartUploadParts" => {
+            Some(WRITE)
+        }
+        "s3:GetBucketAcl" => Some(READ_ACP),
+        "s3:PutBucketAcl" => Some(WRITE_ACP),
+        _ => None,
+    }
+}
+
+/// The permission in an object's ACL that allows an action.
+pub(super) fn object_permission(action: &str) -> Option<&'static str> {
+    match action {
+        "s3:GetObject"
+        | "s3:GetObjectVersion"
+        | "s3:GetObjectAttributes"
+        | "s3:GetObjectVersionAttributes" => Some(READ),
+        "s3:GetObjectAcl" | "s3:GetObjectVersionAcl" => Some(READ_ACP),
+        "s3:PutObjectAcl" | "s3:PutObjectVersionAcl" => Some(WRITE_ACP),
+        _ => None,
+    }
 }

@@ -15,14 +15,14 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{AccessRequest, denied};
 use crate::{
+    acl::GRANT_HEADERS,
     metadata::{head::TAGS, records::Account},
     s3::Identity,
     tags::{self, Tags},
 };
 
 /// Headers of uploads that policies know by their own names.
-const OF_UPLOADS: [&str; 9] = [
-    "x-amz-acl",
+const OF_UPLOADS: [&str; 8] = [
     "x-amz-copy-source",
     "x-amz-metadata-directive",
     "x-amz-object-ownership",
@@ -135,6 +135,14 @@ impl<'a> Asked<'a> {
         }
         if wanted.action.contains("Version") {
             add("s3:VersionId", wanted.version.map(Cow::Borrowed));
+        }
+        if wanted.action.starts_with("s3:DeleteObject") {
+            add("s3:if-match", self.header("if-match"));
+        }
+        if wanted.action.starts_with("s3:PutObject") || wanted.action == "s3:PutBucketAcl" {
+            for name in GRANT_HEADERS.map(|(name, _)| name).into_iter().chain(["x-amz-acl"]) {
+                add(&format!("s3:{name}"), self.header(name));
+            }
         }
         if wanted.action.starts_with("s3:PutObject") {
             OF_UPLOADS.iter().for_each(|name| add(&format!("s3:{name}"), self.header(name)));

@@ -1,24 +1,23 @@
 //! Buckets themselves: made, deleted, and listed.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use http::StatusCode;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
     dto::{
-        Bucket, BucketCannedACL, CreateBucketInput, CreateBucketOutput, DeleteBucketInput,
-        DeleteBucketOutput, GetBucketLocationInput, GetBucketLocationOutput, HeadBucketInput,
-        HeadBucketOutput, ListBucketsInput, ListBucketsOutput, Tag,
+        Bucket, CreateBucketInput, CreateBucketOutput, DeleteBucketInput, DeleteBucketOutput,
+        GetBucketLocationInput, GetBucketLocationOutput, HeadBucketInput, HeadBucketOutput, ListBucketsInput,
+        ListBucketsOutput, Tag,
     },
     xml::Deserializer,
 };
 
 use super::{
-    Answer, Codec, Sent, admitted, lists::position, refuse_parameters, tags, times::timestamp, unset,
+    Answer, Codec, Sent, acls, admitted, lists::position, refuse_parameters, tags, times::timestamp,
 };
 use crate::{
     metadata::records::BucketRecord,
     objects::ObjectError,
-    s3::access::owner,
+    s3::access::{Asked, owner},
     tags::{OF_BUCKET_MAX, Tags},
 };
 
@@ -57,32 +56,29 @@ pub(super) async fn create_bucket(
     if wanted.is_some_and(|wanted| wanted.as_str() != codec.region && !wanted.as_str().is_empty()) {
         return Err(S3Error::new(S3ErrorCode::IllegalLocationConstraintException));
     }
-    let grants = [
-        &input.grant_full_control,
-        &input.grant_read,
-        &input.grant_read_acp,
-        &input.grant_write,
-        &input.grant_write_acp,
-    ];
-    let has_grants = grants.into_iter().any(Option::is_some);
-    if has_grants || input.acl.as_ref().is_some_and(|acl| acl.as_str() != BucketCannedACL::PRIVATE) {
-        let code = S3ErrorCode::Custom("InvalidBucketAclWithObjectOwnership".into());
-        let words = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting";
-        let mut refused = S3Error::with_message(code, words);
-        refused.set_status_code(StatusCode::BAD_REQUEST);
-        return Err(refused);
+    let owner = owner(&request)?;
+    let settings = acls::of_new_bucket(&request.headers, input.object_ownership.as_ref(), &owner.project)?;
+    // Earlier releases accepted such names, and those buckets keep working.
+    if (input.bucket.contains(".-") || input.bucket.contains("-."))
+        && codec.objects.catalog.bucket(&input.bucket).await.map_err(ObjectError::from)?.is_none()
+    {
+        return Err(S3Error::with_message(
+            S3ErrorCode::InvalidBucketName,
+            "a bucket name cannot have a hyphen next to a dot",
+        ));
     }
     let tags = request.extensions.get().map(tags_of_new).transpose()?.unwrap_or_default();
     let is_locked = input.object_lock_enabled_for_bucket == Some(true);
-    let is_new = codec.objects.create_bucket(owner(&request)?.clone(), &input.bucket, is_locked).await?;
+    // A key that is scoped to a bucket was admitted to the existing one, and never creates it.
+    let is_new = admitted(&request).is_err()
+        && codec
+            .objects
+            .create_bucket_with(owner.clone(), &input.bucket, is_locked, BucketRecord { tags, ..settings })
+            .await?;
     if !is_new && codec.region != OLDEST_REGION {
         return Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou));
     }
-    if is_new && !tags.is_empty() {
-        let made = codec.objects.catalog.bucket_now(&input.bucket).await.map_err(ObjectError::from)?;
-        let made = made.ok_or_else(|| ObjectError::NoBucket(input.bucket.clone()))?;
-        codec.objects.configure(&made, |record: &mut BucketRecord| record.tags = tags.clone()).await?;
-    }
+
     let location = Some(format!("/{}", input.bucket));
     Ok(S3Response::new(CreateBucketOutput { location }))
 }
@@ -127,6 +123,8 @@ pub(super) async fn list_buckets(
     let is_here = input.bucket_region.as_ref().is_none_or(|region| *region == codec.region);
     let owner = owner(&request)?;
     let buckets = codec.objects.buckets(&owner.project).await?.into_iter();
+    let identity = Asked::of(&request).identity;
+    let buckets = buckets.filter(|bucket| identity.bucket_scope().is_none_or(|(own, _)| own == bucket.name));
     let mut buckets = buckets
         .filter(|bucket| is_here && bucket.name.starts_with(prefix) && bucket.name.as_bytes() > &behind[..]);
     let page: Vec<_> = buckets.by_ref().take(most).collect();
@@ -141,7 +139,7 @@ pub(super) async fn list_buckets(
     });
     Ok(S3Response::new(ListBucketsOutput {
         buckets: Some(shown.collect()),
-        owner: Some(unset::owner(&owner.project).0),
+        owner: Some(acls::owner(&owner.project)),
         prefix: input.prefix.clone(),
         continuation_token,
     }))

@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use s3s::dto::{
     Checksum, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadOutput, CopyObjectResult,
-    CopyPartResult, GetObjectOutput, HeadObjectOutput, Part, PutObjectOutput, UploadPartOutput,
+    CopyPartResult, GetObjectOutput, HeadObjectOutput, ObjectPart, Part, PutObjectOutput, UploadPartOutput,
 };
 
 use crate::metadata::head::{ChecksumKind, Head, Listed};
@@ -39,6 +39,16 @@ impl Checksums {
         Self { kind, value: STANDARD.encode(value), covers: ChecksumType::FULL_OBJECT }
     }
 
+    /// Of one part of a completed upload.
+    pub(super) fn of_part(head: &Head, number: i32) -> Option<Self> {
+        Some(Self { value: STANDARD.encode(head.part_checksum(number)?), ..Self::of_head(head) })
+    }
+
+    /// Of what a request reads: a part or the whole object. Other ranges have none.
+    pub(super) fn of_read(head: &Head, part: Option<i32>, is_whole: bool) -> Option<Self> {
+        part.and_then(|number| Self::of_part(head, number)).or_else(|| is_whole.then(|| Self::of_head(head)))
+    }
+
     pub(super) fn of_head(head: &Head) -> Self {
         let whole = Self::of(head.listed.checksum(), &head.details.checksum);
         if !head.listed.is_composite {
@@ -54,6 +64,7 @@ impl Checksums {
     tell!(tell_completed, CompleteMultipartUploadOutput, checksum_type);
     tell!(tell_uploaded, UploadPartOutput);
     tell!(tell_part, Part);
+    tell!(tell_object_part, ObjectPart);
     tell!(tell_copied, CopyObjectResult, checksum_type);
     tell!(tell_copied_part, CopyPartResult);
     tell!(tell_attributes, Checksum, checksum_type);

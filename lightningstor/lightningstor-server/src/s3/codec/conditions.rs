@@ -22,7 +22,7 @@ impl Conditions<'_> {
     pub(super) fn check(&self, listed: &Listed) -> S3Result {
         let is = |condition: &ETagCondition| match condition {
             ETagCondition::Any => true,
-            ETagCondition::ETag(wanted) => wanted.value() == listed.etag(),
+            ETagCondition::ETag(wanted) => listed.has_etag(wanted.value()),
         };
         let failed = match (self.if_match, self.unmodified_since) {
             (Some(wanted), _) => !is(wanted),

@@ -1,5 +1,7 @@
 //! Copies of objects, and of parts of them into uploads.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use http::{
@@ -16,16 +18,19 @@ use s3s::{
 
 use super::{
     Answer, Codec, admitted, checksums::Checksums, condition, conditions::Conditions, encryption, headers,
-    refuse_subresource, times::timestamp, uploads::number, versions,
+    invalid, reads, refuse_subresource, times::timestamp, uploads::number, versions,
 };
 use crate::{
     catalog::Bucket,
     data::Arrived,
     digests::Digests,
     encryption::{ObjectKey, Sealed, Sealer},
-    metadata::head::{ChecksumKind, Details, Head, TAGS},
+    metadata::head::{ChecksumKind, Details, Head, HeaderField, STORAGE_CLASS, TAGS},
     objects::{Condition, Objects},
-    s3::access::{AccessRequest, Asked},
+    s3::{
+        access::{AccessRequest, Asked},
+        opaque_headers,
+    },
     tags::Tags,
 };
 
@@ -52,9 +57,9 @@ fn source(source: &CopySource) -> S3Result<(&str, &str, Option<&str>)> {
 }
 
 /// What is copied, if it is as the request wants it.
-async fn wanted(
+async fn wanted<T>(
     codec: &Codec,
-    asked: &Asked<'_>,
+    request: &S3Request<T>,
     from: &Bucket,
     input: &CopySource,
     conditions: Conditions<'_>,
@@ -67,8 +72,9 @@ async fn wanted(
                 "The source of a copy request may not specifically refer to a delete marker by version id.";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
         }
-        Err(error) => return Err(codec.access.missing(asked, from, error).await),
+        Err(error) => return Err(codec.access.missing(&Asked::of(request), from, error).await),
     };
+    codec.access.confirm(request, from, ("GetObject", key, version), &head).await?;
     // Nothing is answered with the object, so it cannot be "not modified" either.
     let checked = conditions.check(&head.listed);
     checked.map_err(|_unmet| S3Error::new(S3ErrorCode::PreconditionFailed))?;
@@ -129,6 +135,26 @@ fn changes(input: &CopyObjectInput, to: &Bucket) -> bool {
         || to.record.encrypts
 }
 
+fn check_directives(input: &CopyObjectInput) -> S3Result {
+    let given = [
+        input.metadata_directive.as_ref().map(MetadataDirective::as_str),
+        input.tagging_directive.as_ref().map(TaggingDirective::as_str),
+    ];
+    let are_known = given.into_iter().flatten().all(|directive| matches!(directive, "COPY" | "REPLACE"));
+    are_known.then_some(()).ok_or_else(|| invalid("a metadata or tagging directive must be COPY or REPLACE"))
+}
+
+/// The headers of a copy, each from the request or from the source. The storage class is never inherited.
+fn headers_of_copy(input: &CopyObjectInput, given: &[HeaderField], source: &Head) -> Vec<HeaderField> {
+    let is_replaced = |field: &&HeaderField| match field.name.as_str() {
+        TAGS => replaces_tags(input),
+        STORAGE_CLASS => true,
+        _ => replaces_headers(input),
+    };
+    let inherited = source.details.headers.iter().filter(|field| !is_replaced(field));
+    given.iter().filter(is_replaced).chain(inherited).cloned().collect()
+}
+
 fn replaces_headers(input: &CopyObjectInput) -> bool {
     input.metadata_directive.as_ref().is_some_and(|how| how.as_str() == MetadataDirective::REPLACE)
 }
@@ -159,33 +185,31 @@ async fn check_tags(
 
 pub(super) async fn copy_object(
     codec: &Codec,
-    request: S3Request<CopyObjectInput>,
+    mut request: S3Request<CopyObjectInput>,
 ) -> Answer<CopyObjectOutput> {
+    opaque_headers::restore(&mut request);
     refuse_subresource(&request, &[])?;
     let (objects, input) = (&codec.objects, &request.input);
-    headers::check_copy_supported(input)?;
+    check_directives(input)?;
     let source @ (_, key, version) = source(&input.copy_source)?;
     let asked = Asked::of(&request);
     let from = &codec.access.source(&asked, source).await?;
     let (to, condition) = (admitted(&request)?, condition_of_copy(&request.headers)?);
-    let head = wanted(codec, &asked, from, &input.copy_source, conditions!(input)).await?;
+    let head = wanted(codec, &request, from, &input.copy_source, conditions!(input)).await?;
     if !changes(input, &to) && from.name == to.name && key == input.key && version.is_none() {
         let words = "This copy request is illegal because it is trying to copy an object to itself without changing \
                      the object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
     }
-    let Details { headers: given, lock, .. } = headers::about(&request.headers, &to)?;
-    let has_new_tags = replaces_tags(input);
-    if !has_new_tags {
+    let mut about = headers::about(&request, &to)?;
+    if !replaces_tags(input) {
         check_tags(codec, &request, (from, &to), &head.tags()).await?;
     }
-    let (described, tagged) = (
-        if replaces_headers(input) { &given } else { &head.details.headers },
-        if has_new_tags { &given } else { &head.details.headers },
+    about.headers = headers_of_copy(input, &about.headers, &head);
+    let (record, tags) = (
+        Arc::clone(&to.record),
+        if replaces_tags(input) { headers::tags(&request.headers) } else { head.tags() },
     );
-    let described = described.iter().filter(|field| field.name != TAGS);
-    let kept = described.chain(tagged.iter().filter(|field| field.name == TAGS)).cloned().collect();
-    let about = Details { headers: kept, lock, ..Details::default() };
     let wanted = input.checksum_algorithm.as_ref().and_then(|wanted| ChecksumKind::named(wanted.as_str()));
     let copied = versions::shown(from, &head.listed);
     let (checksum, whole) = (wanted.unwrap_or_else(|| head.listed.checksum()), 0..head.listed.bytes);
@@ -193,9 +217,14 @@ pub(super) async fn copy_object(
     let sealed = objects.seal(&to, encryption::wanted(&request)?)?;
     // What is kept in the same way needs not be read.
     let is_same = checksum == head.listed.checksum() && Sealed::is_alike(&sealed, &head.details.sealed);
+    // Sharing reads the source again, which by then could be an object with another ACL.
+    let may_share = from.record.ownership.is_none() || asked.identity.project() == Some(&from.record.project);
     let source = (from, key, head.listed.version());
-    let shared =
-        if is_same { objects.share(source, &to, &input.key, &about, &condition).await? } else { None };
+    let shared = if is_same && may_share {
+        objects.share(source, &to, &input.key, &about, &condition).await?
+    } else {
+        None
+    };
     let made = match shared {
         Some(made) => made,
         None => {
@@ -216,6 +245,7 @@ pub(super) async fn copy_object(
     Checksums::of_head(&made).tell_copied(&mut result);
     let output = CopyObjectOutput {
         copy_object_result: Some(result),
+        expiration: reads::expiration(&record.lifecycle, &input.key, &made.listed, || tags),
         copy_source_version_id: copied,
         version_id: versions::written(&made.listed),
         ..CopyObjectOutput::default()
@@ -233,7 +263,7 @@ pub(super) async fn upload_part_copy(
     let to = &admitted(&request)?;
     let number = number(input.part_number)?;
     let upload = objects.upload(to, &input.key, &input.upload_id).await?;
-    let head = wanted(codec, &asked, from, &input.copy_source, conditions!(input)).await?;
+    let head = wanted(codec, &request, from, &input.copy_source, conditions!(input)).await?;
     let part = part(input.copy_source_range.as_deref(), head.listed.bytes)?;
     let copied = versions::shown(from, &head.listed);
     let key = objects.key_of(&head, encryption::key_of_source(&request)?.as_ref())?;

@@ -89,10 +89,7 @@ fn brought<T>(request: &S3Request<T>, names: &Names) -> S3Result<Option<ObjectKe
 /// How an upload wants its data to be kept.
 pub(super) fn wanted<T>(request: &S3Request<T>) -> S3Result<Encryption> {
     let own = request.headers.get(OWN);
-    unsupported_feature(&[(
-        "encryption by a key service",
-        own.is_some_and(|own| own.as_bytes().starts_with(b"aws:")),
-    )])?;
+    unsupported_feature(&[("SSE-KMS", own.is_some_and(|own| own.as_bytes().starts_with(b"aws:")))])?;
     match (own, key(request)?) {
         (None, None) => Ok(Encryption::Usual),
         (Some(own), None) if own == AES => Ok(Encryption::Own),
@@ -143,7 +140,7 @@ pub(super) async fn put_bucket_encryption(
     let wanted = rule.apply_server_side_encryption_by_default.as_ref();
     let wanted = wanted.ok_or_else(|| S3Error::new(S3ErrorCode::MalformedXML))?;
     let is_own = wanted.sse_algorithm.as_str() == ServerSideEncryption::AES256;
-    unsupported_feature(&[("encryption by a key service", !is_own)])?;
+    unsupported_feature(&[("SSE-KMS", !is_own)])?;
     set(codec, &request, true).await?;
     Ok(S3Response::new(PutBucketEncryptionOutput {}))
 }

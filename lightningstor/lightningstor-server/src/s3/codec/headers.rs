@@ -7,15 +7,16 @@ use http::{
         HeaderName,
     },
 };
-use s3s::{
-    S3Error, S3ErrorCode, S3Result,
-    dto::{CopyObjectInput, CreateMultipartUploadInput, PutObjectInput},
-};
+use lightningstor_client::copy::{SOURCE_MODIFIED, SOURCE_VERSION};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::{locks, policies::no_acls, unsupported_feature};
+use super::{acls, invalid, locks, unsupported_feature};
 use crate::{
     catalog::Bucket,
-    metadata::head::{Details, HeaderField, TAGS},
+    clock,
+    metadata::head::{Details, HeaderField, STORAGE_CLASS, TAGS, VersionId},
+    s3::access::{Asked, denied},
     tags::{self, Tags},
 };
 
@@ -26,11 +27,68 @@ const OWN_PREFIX: &str = "x-amz-meta-";
 /// What names and values of a person's own headers may have together, as with AWS.
 const OWN_BYTES_MAX: usize = 2 << 10;
 
+/// Whether a header of an upload is stored with the object.
+pub(in crate::s3) fn is_stored_header(name: &HeaderName) -> bool {
+    name.as_str().starts_with(OWN_PREFIX) || KEPT.contains(name)
+}
+
 /// What the headers of an upload say about the object, which is to be in this bucket.
-pub(super) fn about(headers: &HeaderMap, bucket: &Bucket) -> S3Result<Details> {
-    let (headers, lock) = (kept(headers)?, locks::of_headers(headers)?);
+pub(super) fn about<T>(request: &S3Request<T>, bucket: &Bucket) -> S3Result<Details> {
+    let asked = Asked::of(request);
+    unsupported_feature(&[(
+        "x-amz-website-redirect-location",
+        asked.headers.get("x-amz-website-redirect-location").is_some_and(|to| !to.is_empty()),
+    )])?;
+    let (mut headers, lock) = (kept(asked.headers)?, locks::of_headers(asked.headers)?);
     lock.map_or(Ok(()), |_| locks::needs_locks(bucket))?;
-    Ok(Details { headers, lock, ..Details::default() })
+    headers.extend(storage_class(asked.headers)?);
+    headers.extend(import_fields(&asked, bucket)?);
+    Ok(Details { headers, lock, acl: acls::of_upload(&asked, &bucket.record)?, ..Details::default() })
+}
+
+fn storage_class(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {
+    match headers.get(STORAGE_CLASS).and_then(|class| class.to_str().ok()) {
+        None | Some("" | "STANDARD") => Ok(None),
+        Some(class @ "REDUCED_REDUNDANCY") => {
+            Ok(Some(HeaderField { name: STORAGE_CLASS.to_owned(), value: class.to_owned() }))
+        }
+        Some(
+            class @ ("STANDARD_IA"
+            | "ONEZONE_IA"
+            | "INTELLIGENT_TIERING"
+            | "GLACIER"
+            | "GLACIER_IR"
+            | "DEEP_ARCHIVE"),
+        ) => unsupported_feature(&[(&format!("storage class {class}"), true)]).map(|()| None),
+        Some(_) => Err(S3Error::new(S3ErrorCode::InvalidStorageClass)),
+    }
+}
+
+/// The time and the version ID that an imported object had, as numbers. Backdating makes lifecycle rules delete sooner, so it is
+/// only for unscoped keys of the bucket's project.
+fn import_fields(asked: &Asked<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField>> {
+    let text = |name: &str| asked.headers.get(name).and_then(|value| value.to_str().ok());
+    let mut fields = Vec::new();
+    if let Some(modified) = text(SOURCE_MODIFIED) {
+        let modified = OffsetDateTime::parse(modified, &Rfc3339)
+            .map_err(|_invalid| invalid("the source's modification time must be in RFC 3339 format"))?;
+        let unix_ms = u64::try_from(modified.unix_timestamp_nanos() / 1_000_000).unwrap_or_default();
+        fields.push((SOURCE_MODIFIED, unix_ms.min(clock::unix_ms())));
+    }
+    if let Some(version) = bucket.record.versioning.and_then(|_| text(SOURCE_VERSION)) {
+        fields.push((SOURCE_VERSION, VersionId::requested(version).nonce()));
+    }
+    let may_import = asked
+        .identity
+        .signature()
+        .is_some_and(|key| key.scope.is_none() && key.owner.project == bucket.record.project);
+    if !fields.is_empty() && !may_import {
+        return Err(denied());
+    }
+    Ok(fields
+        .into_iter()
+        .map(|(name, value)| HeaderField { name: name.to_owned(), value: value.to_string() })
+        .collect())
 }
 
 /// Tags that the headers of an upload give to the object.
@@ -67,37 +125,6 @@ pub(super) fn kept(headers: &HeaderMap) -> S3Result<Vec<HeaderField>> {
         tags::check(&tags::parse(&field.value)?, tags::OF_OBJECT_MAX)?;
     }
     Ok(kept)
-}
-
-/// Refuses an upload that asks for what is not done yet, in one piece or in parts.
-macro_rules! check {
-    ($input:expr) => {{
-        let acl = $input.acl.as_ref().map(|acl| acl.as_str());
-        let is_usual = matches!(acl, None | Some("private" | "bucket-owner-full-control"));
-        let grants =
-            [&$input.grant_full_control, &$input.grant_read, &$input.grant_read_acp, &$input.grant_write_acp];
-        if !is_usual || grants.into_iter().any(Option::is_some) {
-            return Err(no_acls());
-        }
-        let class = $input.storage_class.as_ref().map(|class| class.as_str());
-        unsupported_feature(&[
-            ("a storage class", !matches!(class, None | Some("STANDARD"))),
-            ("a redirect", $input.website_redirect_location.is_some()),
-        ])
-    }};
-}
-
-pub(super) fn check_supported(input: &PutObjectInput) -> S3Result {
-    unsupported_feature(&[("appending", input.write_offset_bytes.is_some())])?;
-    check!(input)
-}
-
-pub(super) fn check_copy_supported(input: &CopyObjectInput) -> S3Result {
-    check!(input)
-}
-
-pub(super) fn check_upload_supported(input: &CreateMultipartUploadInput) -> S3Result {
-    check!(input)
 }
 
 #[cfg(test)]

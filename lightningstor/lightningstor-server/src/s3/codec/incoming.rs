@@ -30,7 +30,7 @@ pub(super) struct Incoming {
 
 /// A payload broke off; its checker knows why.
 #[derive(Debug, thiserror::Error)]
-#[error("the payload broke off")]
+#[error("the request body was interrupted")]
 struct Interrupted(#[source] s3s::StdError);
 
 macro_rules! stated {
@@ -127,7 +127,11 @@ impl Incoming {
         if let (Some(wanted), Some(chosen)) = (wanted, chosen)
             && wanted != chosen
         {
-            let words = format!("the upload has {}, and this part {}", wanted.name(), chosen.name());
+            let words = format!(
+                "the upload's checksum algorithm is {}, but this part uses {}",
+                wanted.name(),
+                chosen.name()
+            );
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
         }
         let sent = stream::iter(self.body).flatten().map_err(Interrupted).boxed();
@@ -152,7 +156,7 @@ fn check<'a>(
     mut stated: impl Iterator<Item = &'a Checksum>,
 ) -> S3Result {
     let wrong = |header: &str| {
-        let words = format!("the data is not what {header} says");
+        let words = format!("the data does not match {header}");
         Err(S3Error::with_message(S3ErrorCode::BadDigest, words))
     };
     if md5.is_some_and(|md5| md5 != arrived.computed.md5) {

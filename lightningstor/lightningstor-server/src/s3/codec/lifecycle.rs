@@ -62,6 +62,7 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
         rule.transitions.is_some_and(|list| !list.is_empty())
             || rule.noncurrent_version_transitions.is_some_and(|list| !list.is_empty()),
     )])?;
+    let has_legacy_prefix = rule.prefix.is_some();
     let filter = filter(rule.prefix, rule.filter)?;
     let expiration = rule.expiration.unwrap_or_default();
     let expires = match (days(expiration.days, "'Days' for Expiration action")?, expiration.date) {
@@ -86,6 +87,7 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
         id: rule.id.filter(|id| !id.is_empty()).unwrap_or_else(|| Uuid::now_v7().simple().to_string()),
         is_enabled,
         filter,
+        has_legacy_prefix,
         expires,
         ends_markers: expiration.expired_object_delete_marker == Some(true),
         noncurrent: noncurrent.transpose()?,
@@ -119,7 +121,8 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
 /// Which objects a rule is for. That stands in one place: without any, it would be for all; and of two, one would not count.
 fn filter(old_prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Result<Filter> {
     let malformed = || {
-        let words = "a rule has one Filter, or one Prefix; in a Filter, an And stands alone";
+        let words =
+            "a rule must have either a Filter or a Prefix; And must be the only element of its Filter";
         S3Error::with_message(S3ErrorCode::MalformedXML, words)
     };
     let filter = match (old_prefix, filter) {
@@ -176,7 +179,7 @@ fn shown_rule(rule: &Rule) -> LifecycleRule {
     LifecycleRule {
         id: Some(rule.id.clone()),
         status: ExpirationStatus::from_static(status),
-        filter: Some(shown_filter(&rule.filter)),
+        filter: (!rule.has_legacy_prefix).then(|| shown_filter(&rule.filter)),
         expiration,
         noncurrent_version_expiration: rule.noncurrent.map(|old| NoncurrentVersionExpiration {
             noncurrent_days: (old.days > 0).then(|| count(old.days)),
@@ -186,7 +189,7 @@ fn shown_rule(rule: &Rule) -> LifecycleRule {
             .upload_days
             .map(|days| AbortIncompleteMultipartUpload { days_after_initiation: Some(count(days)) }),
         noncurrent_version_transitions: None,
-        prefix: None,
+        prefix: rule.has_legacy_prefix.then(|| rule.filter.prefix.clone()),
         transitions: None,
     }
 }

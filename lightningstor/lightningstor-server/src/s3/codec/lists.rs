@@ -12,8 +12,8 @@ use s3s::{
 };
 
 use super::{
-    Answer, Codec, PAGE_MAX, admitted, checksums::checksum_told, page_size, reads::signed, refuse_other_list,
-    times::timestamp, unset,
+    Answer, Codec, PAGE_MAX, acls, admitted, checksums::checksum_told, page_size, reads::signed,
+    refuse_other_list, times::timestamp,
 };
 use crate::{
     catalog::Bucket,
@@ -51,7 +51,7 @@ fn object((key, listed): (String, Listed), encoding: Encoding, owner: Option<&Ow
         size: Some(signed(listed.bytes)),
         e_tag: Some(ETag::Strong(listed.etag())),
         last_modified: Some(timestamp(listed.modified_unix_ms)),
-        storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
+        storage_class: Some(ObjectStorageClass::from_static(listed.storage_class())),
         ..Object::default()
     }
 }
@@ -91,7 +91,7 @@ pub(super) async fn list_objects(
     // The last one of either kind; only a client that folds is told.
     let last = last_key.max(page.prefixes.last().cloned());
     let next_marker = last.filter(|_| is_truncated && listing.delimiter.is_some());
-    let (owner, _) = unset::owner(&bucket.record.project);
+    let owner = acls::owner(&bucket.record.project);
     let contents = page.objects.into_iter().map(|listed| object(listed, encoding, Some(&owner)));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsOutput {
@@ -130,7 +130,7 @@ pub(super) async fn list_objects_v2(
     };
     let page = page(&codec.objects, &bucket, &listing).await?;
     let told = page.objects.len() + page.prefixes.len();
-    let owner = (input.fetch_owner == Some(true)).then(|| unset::owner(&bucket.record.project).0);
+    let owner = (input.fetch_owner == Some(true)).then(|| acls::owner(&bucket.record.project));
     let contents = page.objects.into_iter().map(|listed| object(listed, encoding, owner.as_ref()));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsV2Output {

@@ -6,8 +6,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, StatusCode,
     header::{
-        CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, ETAG, EXPIRES,
-        LAST_MODIFIED,
+        CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_RANGE, CONTENT_TYPE,
+        ETAG, EXPIRES, LAST_MODIFIED,
     },
 };
 use lightningstor_sigv4::encode_value;
@@ -95,6 +95,9 @@ fn headers(head: &Head, replaced: HeaderMap) -> HeaderMap {
             headers.insert(name, value);
         }
     }
+    if let count @ 1.. = head.tags().len() {
+        headers.insert("x-amz-tagging-count", count.into());
+    }
     headers.extend(replaced);
     headers
 }
@@ -126,7 +129,7 @@ fn replaced(
         if let Some(text) = text {
             let value = HeaderValue::from_str(text);
             let value =
-                value.map_err(|_invalid| invalid(format!("response-{name} is no value of a header")))?;
+                value.map_err(|_invalid| invalid(format!("response-{name} is not a valid header value")))?;
             replaced.insert(name, value);
         }
     }
@@ -146,8 +149,8 @@ fn range(wanted: Option<&s3s::dto::Range>, part: Option<i32>, head: &Head) -> S3
     let Some(part) = part else {
         return match wanted {
             // Nothing has no last byte.
-            Some(_) if bytes == 0 => Err(S3Error::new(S3ErrorCode::InvalidRange)),
-            Some(wanted) => Ok((wanted.check(bytes)?, true)),
+            Some(_) if bytes == 0 => Err(unsatisfiable(bytes)),
+            Some(wanted) => Ok((wanted.check(bytes).map_err(|_beyond| unsatisfiable(bytes))?, true)),
             None => Ok((0..bytes, false)),
         };
     };
@@ -155,12 +158,21 @@ fn range(wanted: Option<&s3s::dto::Range>, part: Option<i32>, head: &Head) -> S3
         let words = "Cannot specify both Range header and partNumber query parameter";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
     }
-    let found = usize::try_from(part).ok().and_then(|part| head.parts().nth(part.checked_sub(1)?));
+    let found = head.parts().nth(usize::from(super::uploads::number(part)?) - 1);
     found.map(|range| (range.clone(), !range.is_empty())).ok_or_else(|| {
         let mut error = S3Error::new(S3ErrorCode::Custom("InvalidPartNumber".into()));
         error.set_status_code(StatusCode::RANGE_NOT_SATISFIABLE);
         error
     })
+}
+
+/// The error for a range beyond the object, with its size.
+fn unsatisfiable(bytes: u64) -> S3Error {
+    let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/xml"))]);
+    headers.extend(HeaderValue::try_from(format!("bytes */{bytes}")).map(|size| (CONTENT_RANGE, size)));
+    let mut error = S3Error::new(S3ErrorCode::InvalidRange);
+    error.set_headers(headers);
+    error
 }
 
 /// How many parts the object has, if the request asks for one of them.
@@ -171,11 +183,6 @@ fn parts_count(part: Option<i32>, head: &Head) -> Option<i32> {
 
 pub(super) fn signed(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
-}
-
-/// How many tags an object has, if any.
-fn tag_count(head: &Head) -> Option<i32> {
-    i32::try_from(head.tags().len()).ok().filter(|count| *count > 0)
 }
 
 fn content_range(range: &Range<u64>, bytes: u64) -> String {
@@ -191,7 +198,10 @@ async fn wanted<T>(
 ) -> S3Result<(Bucket, Head)> {
     let bucket = admitted(request)?;
     match versions::head(&codec.objects, &bucket, key, version).await {
-        Ok(head) => Ok((bucket, head)),
+        Ok(head) => {
+            codec.access.confirm(request, &bucket, ("GetObject", key, version), &head).await?;
+            Ok((bucket, head))
+        }
         Err(error) => Err(Box::pin(codec.access.missing(&Asked::of(request), &bucket, error)).await),
     }
 }
@@ -226,13 +236,15 @@ pub(super) async fn get_object(codec: &Codec, request: S3Request<GetObjectInput>
         object_lock_retain_until_date,
         object_lock_legal_hold_status,
         parts_count: parts_count(input.part_number, &head),
-        tag_count: tag_count(&head),
+
         version_id: versions::shown(&bucket, &head.listed),
         ..GetObjectOutput::default()
     };
-    // A checksum of the whole would not fit a part.
-    if input.checksum_mode.is_some() && range == (0..bytes) {
-        Checksums::of_head(&head).tell_get(&mut output);
+
+    if input.checksum_mode.is_some()
+        && let Some(checksum) = Checksums::of_read(&head, input.part_number, range == (0..bytes))
+    {
+        checksum.tell_get(&mut output);
     }
     let key = codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
     let mut data = Box::pin(codec.objects.read(&head, range, key));
@@ -270,8 +282,10 @@ pub(super) async fn head_object(
         version_id: versions::shown(&bucket, &head.listed),
         ..HeadObjectOutput::default()
     };
-    if input.checksum_mode.is_some() && range == (0..bytes) {
-        Checksums::of_head(&head).tell_head(&mut output);
+    if input.checksum_mode.is_some()
+        && let Some(checksum) = Checksums::of_read(&head, input.part_number, range == (0..bytes))
+    {
+        checksum.tell_head(&mut output);
     }
     codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
     let mut response = S3Response::with_headers(output, headers(&head, replaced));
@@ -300,7 +314,7 @@ pub(super) async fn get_object_attributes(
         last_modified: Some(timestamp(head.listed.modified_unix_ms)),
         object_size: wants(ObjectAttributes::OBJECT_SIZE).then(|| signed(head.listed.bytes)),
         storage_class: wants(ObjectAttributes::STORAGE_CLASS)
-            .then(|| StorageClass::from_static(StorageClass::STANDARD)),
+            .then(|| StorageClass::from_static(head.listed.storage_class())),
         version_id: versions::shown(&bucket, &head.listed),
         ..GetObjectAttributesOutput::default()
     };
@@ -325,10 +339,16 @@ fn attributes_of_parts(input: &GetObjectAttributesInput, head: &Head) -> S3Resul
     let behind = usize::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or_default();
     let count = i32::try_from(head.listed.parts).unwrap_or(i32::MAX);
     let numbered = (1..=count).zip(head.parts()).skip(behind).take(limit);
-    let part = |(number, range): (i32, Range<u64>)| ObjectPart {
-        part_number: Some(number),
-        size: Some(signed(range.end - range.start)),
-        ..ObjectPart::default()
+    let part = |(number, range): (i32, Range<u64>)| {
+        let mut part = ObjectPart {
+            part_number: Some(number),
+            size: Some(signed(range.end - range.start)),
+            ..ObjectPart::default()
+        };
+        if let Some(checksum) = Checksums::of_part(head, number) {
+            checksum.tell_object_part(&mut part);
+        }
+        part
     };
     let parts: Vec<_> = numbered.map(part).collect();
     let last = parts.last().and_then(|part| part.part_number);

@@ -33,13 +33,13 @@ pub(in crate::s3) struct Sent(Arc<OnceLock<Result<Bytes, Fault>>>);
 #[derive(Debug, Clone, thiserror::Error)]
 pub(in crate::s3) enum Fault {
     /// Where its payload was wrong, the payload's checker knows more.
-    #[error("the document has more than {XML_BYTES_MAX} bytes, or has not arrived")]
+    #[error("the request body is incomplete or exceeds {XML_BYTES_MAX} bytes")]
     Unread,
-    #[error("the document has another {0:?} than its request says")]
+    #[error("the request body does not match its {0:?} checksum")]
     Damaged(Algorithm),
     #[error("{} is not implemented", .0.header())]
     Unknown(Algorithm),
-    #[error("CDATA is not read here; write the text as it is")]
+    #[error("CDATA is not supported; use escaped text")]
     Cdata,
 }
 

@@ -28,7 +28,7 @@ fn parameters<T>(request: &S3Request<T>) -> impl Iterator<Item = (String, &str)>
 }
 
 fn misplaced(name: &str) -> S3Error {
-    let words = format!("{name} is not accepted in this request, or something that belongs to it is missing");
+    let words = format!("{name} is not valid for this request, or a related parameter is missing");
     S3Error::with_message(S3ErrorCode::InvalidArgument, words)
 }
 

@@ -5,10 +5,9 @@ use http::StatusCode;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response,
     dto::{
-        Grant, Grantee, NotificationConfiguration, Owner, Payer, Permission, PutBucketLoggingInput,
-        PutBucketLoggingOutput, PutBucketNotificationConfigurationInput,
-        PutBucketNotificationConfigurationOutput, PutBucketRequestPaymentInput,
-        PutBucketRequestPaymentOutput, Type,
+        NotificationConfiguration, Payer, PutBucketLoggingInput, PutBucketLoggingOutput,
+        PutBucketNotificationConfigurationInput, PutBucketNotificationConfigurationOutput,
+        PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
     },
 };
 
@@ -46,7 +45,7 @@ pub(super) async fn put_bucket_logging(
     request: S3Request<PutBucketLoggingInput>,
 ) -> Answer<PutBucketLoggingOutput> {
     unsupported_feature(&[(
-        "logging of requests",
+        "per-bucket logging",
         request.input.bucket_logging_status.logging_enabled.is_some(),
     )])?;
     Ok(S3Response::new(PutBucketLoggingOutput {}))
@@ -57,7 +56,7 @@ pub(super) async fn put_bucket_notification_configuration(
     request: S3Request<PutBucketNotificationConfigurationInput>,
 ) -> Answer<PutBucketNotificationConfigurationOutput> {
     let is_any = request.input.notification_configuration != NotificationConfiguration::default();
-    unsupported_feature(&[("a notification", is_any)])?;
+    unsupported_feature(&[("event notification", is_any)])?;
     Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
 }
 
@@ -66,20 +65,6 @@ pub(super) async fn put_bucket_request_payment(
     request: S3Request<PutBucketRequestPaymentInput>,
 ) -> Answer<PutBucketRequestPaymentOutput> {
     let payer = request.input.request_payment_configuration.payer;
-    unsupported_feature(&[("payment by others than the owner", payer.as_str() != Payer::BUCKET_OWNER)])?;
+    unsupported_feature(&[("Requester Pays", payer.as_str() != Payer::BUCKET_OWNER)])?;
     Ok(S3Response::new(PutBucketRequestPaymentOutput {}))
-}
-
-/// The owner of everything in a project's buckets, with full control: the only grant in any ACL.
-pub(super) fn owner(project: &str) -> (Owner, Vec<Grant>) {
-    let owner = Owner { id: Some(project.to_owned()), display_name: Some(project.to_owned()) };
-    let grantee = Grantee {
-        id: owner.id.clone(),
-        display_name: owner.display_name.clone(),
-        email_address: None,
-        type_: Type::from_static(Type::CANONICAL_USER),
-        uri: None,
-    };
-    let permission = Some(Permission::from_static(Permission::FULL_CONTROL));
-    (owner, vec![Grant { grantee: Some(grantee), permission }])
 }

@@ -1,6 +1,7 @@
 //! Uploads in parts.
 
 use http::HeaderMap;
+use lightningstor_sigv4::encode_value;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
     dto::{
@@ -8,27 +9,31 @@ use s3s::{
         CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart,
         CreateMultipartUploadInput, CreateMultipartUploadOutput, ETag, Initiator, ListMultipartUploadsInput,
         ListMultipartUploadsOutput, ListPartsInput, ListPartsOutput, MultipartUpload, Owner, Part,
-        StorageClass, UploadPartInput, UploadPartOutput,
+        StorageClass, Timestamp, UploadPartInput, UploadPartOutput,
     },
 };
 
 use super::{
-    Answer, Codec, PAGE_MAX, admitted,
+    Answer, Codec, PAGE_MAX, acls, admitted,
     checksums::Checksums,
     condition, encryption, headers,
     incoming::{Incoming, checksum_of, checksum_of_all},
     invalid,
     lists::{Encoding, common, some},
     outcome, page_size,
-    reads::signed,
+    reads::{expiration, signed},
     times::timestamp,
-    unset, versions,
+    versions,
 };
 use crate::{
-    clock,
-    metadata::{head::ChecksumKind, records::UploadRecord},
+    catalog::Bucket,
+    clock, lifecycle,
+    metadata::{
+        head::{ChecksumKind, STORAGE_CLASS},
+        records::UploadRecord,
+    },
     objects::{PART_NUMBER_MAX, PendingUpload, Upload, WantedObject, WantedPart},
-    s3::{Address, form::show_type, hosts::root},
+    s3::{Address, hosts::root, opaque_headers},
 };
 
 pub(super) fn number(part: i32) -> S3Result<u16> {
@@ -40,10 +45,9 @@ pub(super) async fn create_multipart_upload(
     codec: &Codec,
     mut request: S3Request<CreateMultipartUploadInput>,
 ) -> Answer<CreateMultipartUploadOutput> {
-    show_type(&mut request);
-    headers::check_upload_supported(&request.input)?;
+    opaque_headers::restore(&mut request);
     let (bucket, input) = (admitted(&request)?, &request.input);
-    let about = headers::about(&request.headers, &bucket)?;
+    let about = headers::about(&request, &bucket)?;
     let named = input.checksum_algorithm.as_ref().map(|wanted| {
         let words = format!("{} is not implemented", wanted.as_str());
         let kind = ChecksumKind::named(wanted.as_str());
@@ -56,7 +60,12 @@ pub(super) async fn create_multipart_upload(
         (None | Some(ChecksumKind::Crc64Nvme), None | Some(ChecksumType::FULL_OBJECT)) => false,
         (Some(ChecksumKind::Crc32 | ChecksumKind::Crc32c), Some(ChecksumType::FULL_OBJECT)) => false,
         (Some(kind), None | Some(ChecksumType::COMPOSITE)) if kind != ChecksumKind::Crc64Nvme => true,
-        _ => return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, "the checksum has no such type")),
+        _ => {
+            return Err(S3Error::with_message(
+                S3ErrorCode::InvalidRequest,
+                "the checksum algorithm does not support this checksum type",
+            ));
+        }
     };
     // It counts when it is completed. Nobody has to send gigabytes to a bucket that is full already.
     codec.objects.admit(&bucket, &input.key, 1).await?;
@@ -66,13 +75,17 @@ pub(super) async fn create_multipart_upload(
         key: input.key.clone(),
         headers: about.headers.into_iter().map(|field| (field.name, field.value)).collect(),
         lock: about.lock,
+        acl: about.acl,
         sealed,
         checksum: kind.map(ChecksumKind::name).unwrap_or_default().to_owned(),
         is_composite,
         created_unix_ms: clock::unix_ms(),
     };
+    let (abort_rule_id, abort_date) = abort_rule(&bucket, &record).unzip();
     let id = codec.objects.begin_upload(&bucket, record).await?;
     let output = CreateMultipartUploadOutput {
+        abort_rule_id,
+        abort_date,
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
         upload_id: Some(id.simple().to_string()),
@@ -81,6 +94,12 @@ pub(super) async fn create_multipart_upload(
         ..CreateMultipartUploadOutput::default()
     };
     Ok(S3Response::with_headers(output, told))
+}
+
+/// The lifecycle rule that will abort an upload, and when.
+fn abort_rule(bucket: &Bucket, upload: &UploadRecord) -> Option<(String, Timestamp)> {
+    let (rule, at) = lifecycle::abort_of(&bucket.record.lifecycle, &upload.key, upload.created_unix_ms)?;
+    Some((encode_value(rule), timestamp(at)))
 }
 
 fn kind_of_checksum(is_composite: bool) -> ChecksumType {
@@ -113,7 +132,14 @@ pub(super) async fn abort_multipart_upload(
     request: S3Request<AbortMultipartUploadInput>,
 ) -> Answer<AbortMultipartUploadOutput> {
     let input = &request.input;
-    codec.objects.abort(&admitted(&request)?, &input.key, &input.upload_id).await?;
+    let bucket = admitted(&request)?;
+    if let Some(initiated) = &input.if_match_initiated_time {
+        let upload = codec.objects.upload(&bucket, &input.key, &input.upload_id).await?;
+        if timestamp(upload.record.created_unix_ms) != *initiated {
+            return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
+        }
+    }
+    codec.objects.abort(&bucket, &input.key, &input.upload_id).await?;
     Ok(S3Response::new(AbortMultipartUploadOutput::default()))
 }
 
@@ -141,7 +167,7 @@ pub(super) async fn complete_multipart_upload(
     let checksum = checksum_of_all(&input)?;
     let bytes = input.mpu_object_size.map(|bytes| u64::try_from(bytes).unwrap_or_default());
     let parts = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
-    if parts.is_empty() || parts.len() > usize::from(PART_NUMBER_MAX) {
+    if parts.len() > usize::from(PART_NUMBER_MAX) {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
     let parts = parts.iter().map(wanted).collect::<S3Result<Vec<_>>>()?;
@@ -150,6 +176,9 @@ pub(super) async fn complete_multipart_upload(
         codec.objects.complete(&bucket, &input.key, &input.upload_id, &wanted, &condition).await?;
     let mut output = CompleteMultipartUploadOutput {
         location: Some(location),
+        expiration: head
+            .as_ref()
+            .and_then(|head| expiration(&bucket.record.lifecycle, &input.key, &head.listed, || head.tags())),
         bucket: Some(input.bucket),
         key: Some(input.key),
         e_tag: Some(ETag::Strong(etag)),
@@ -166,7 +195,7 @@ pub(super) async fn complete_multipart_upload(
 
 pub(super) async fn list_parts(codec: &Codec, request: S3Request<ListPartsInput>) -> Answer<ListPartsOutput> {
     let bucket = admitted(&request)?;
-    let (owner, _) = unset::owner(&bucket.record.project);
+    let owner = acls::owner(&bucket.record.project);
     let input = request.input;
     let upload = codec.objects.upload(&bucket, &input.key, &input.upload_id).await?;
     let behind = u16::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or(u16::MAX);
@@ -186,7 +215,10 @@ pub(super) async fn list_parts(codec: &Codec, request: S3Request<ListPartsInput>
     });
     let MultipartUpload { checksum_algorithm, checksum_type, initiator, owner, storage_class, .. } =
         shown(&upload, Encoding::default(), &owner);
+    let (abort_rule_id, abort_date) = abort_rule(&bucket, &upload.record).unzip();
     Ok(S3Response::new(ListPartsOutput {
+        abort_rule_id,
+        abort_date,
         checksum_algorithm,
         checksum_type,
         initiator,
@@ -207,13 +239,14 @@ pub(super) async fn list_parts(codec: &Codec, request: S3Request<ListPartsInput>
 /// What a client sees of an upload that was begun.
 fn shown(upload: &Upload, encoding: Encoding, owner: &Owner) -> MultipartUpload {
     let chosen = upload.chosen();
+    let class = upload.record.headers.iter().find(|(name, _)| name == STORAGE_CLASS);
     MultipartUpload {
         key: Some(encoding.text(upload.record.key.clone())),
         upload_id: Some(upload.id.simple().to_string()),
         initiated: Some(timestamp(upload.record.created_unix_ms)),
         initiator: Some(Initiator { id: owner.id.clone(), display_name: owner.display_name.clone() }),
         owner: Some(owner.clone()),
-        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+        storage_class: Some(class.map_or(StorageClass::STANDARD, |(_, class)| class).to_owned().into()),
         checksum_algorithm: chosen.map(|kind| ChecksumAlgorithm::from_static(kind.name())),
         checksum_type: chosen.map(|_| kind_of_checksum(upload.record.is_composite)),
     }
@@ -224,7 +257,7 @@ pub(super) async fn list_multipart_uploads(
     request: S3Request<ListMultipartUploadsInput>,
 ) -> Answer<ListMultipartUploadsOutput> {
     let bucket = admitted(&request)?;
-    let (owner, _) = unset::owner(&bucket.record.project);
+    let owner = acls::owner(&bucket.record.project);
     let input = request.input;
     let encoding = Encoding::of(input.encoding_type.as_ref())?;
     let id = input.upload_id_marker.as_ref().and_then(|id| id.parse().ok());

@@ -16,14 +16,13 @@ use s3s::{
 };
 
 use super::{
-    Answer, Codec, PAGE_MAX, admitted,
+    Answer, Codec, PAGE_MAX, acls, admitted,
     checksums::checksum_told,
     documents::{self, Writer},
     lists::{Encoding, common, some},
     page_size,
     reads::signed,
     times::{http_date, timestamp},
-    unset,
 };
 use crate::{
     catalog::Bucket,
@@ -39,10 +38,10 @@ const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
 
 /// Which version a request names.
 pub(super) fn wanted(text: Option<&str>) -> S3Result<Option<VersionId>> {
-    let version = text.map(str::parse).transpose();
-    version.map_err(|_unreadable| {
-        S3Error::with_message(S3ErrorCode::InvalidArgument, "Invalid version id specified")
-    })
+    if text == Some("") {
+        return Err(ObjectError::InvalidVersion.into());
+    }
+    Ok(text.map(VersionId::requested))
 }
 
 /// The version id that a client is shown. In a bucket that never had versions, none.
@@ -151,8 +150,9 @@ pub(super) async fn delete(
         let version = marker.map(|marker| marker.to_string());
         return Ok(Removed { is_marker: version.is_some(), version, is_gone: false });
     };
-    super::unsupported_feature(&[("a condition for a version", *condition != Condition::None)])?;
-    let deleted = objects.delete_version(&bucket, key, version, bypasses).await?;
+
+    let deleted = objects.delete_version(&bucket, key, version, bypasses, condition).await?;
+    let version = deleted.as_ref().map_or(version, Listed::version);
     let is_marker = deleted.is_some_and(|deleted| deleted.is_marker);
     Ok(Removed { version: Some(version.to_string()), is_marker, is_gone: true })
 }
@@ -195,7 +195,7 @@ fn write(
         is_latest,
         size: Some(signed(listed.bytes)),
         e_tag: Some(ETag::Strong(listed.etag())),
-        storage_class: Some(ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD)),
+        storage_class: Some(ObjectVersionStorageClass::from_static(listed.storage_class())),
         ..ObjectVersion::default()
     };
     writer.content("Version", &version)
@@ -207,7 +207,7 @@ pub(super) async fn list_object_versions(
     request: S3Request<ListObjectVersionsInput>,
 ) -> Answer<ListObjectVersionsOutput> {
     let bucket = admitted(&request)?;
-    let (owner, _) = unset::owner(&bucket.record.project);
+    let owner = acls::owner(&bucket.record.project);
     let input = request.input;
     let encoding = Encoding::of(input.encoding_type.as_ref())?;
     let version = some(input.version_id_marker.clone());
@@ -215,12 +215,12 @@ pub(super) async fn list_object_versions(
         let words = "A version-id marker cannot be specified without a key marker.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, words));
     }
+    let version =
+        version.map(|text| text.parse()).transpose().map_err(|_unreadable| ObjectError::InvalidVersion)?;
     let history = History {
         prefix: input.prefix.clone().unwrap_or_default(),
         delimiter: some(input.delimiter.clone()),
-        behind: some(input.key_marker.clone())
-            .map(|key| Ok::<_, S3Error>((key, wanted(version.as_deref())?)))
-            .transpose()?,
+        behind: some(input.key_marker.clone()).map(|key| (key, version)),
         limit: page_size("max-keys", input.max_keys)?,
     };
     let page = match history.limit {

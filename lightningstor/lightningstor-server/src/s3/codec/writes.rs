@@ -7,9 +7,10 @@ use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
     dto::{
         DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput, ETag, Error,
-        ObjectIdentifier, PutObjectInput, PutObjectOutput,
+        ObjectIdentifier, PutObjectInput, PutObjectOutput, Timestamp,
     },
 };
+use time::OffsetDateTime;
 
 use super::{
     Answer, Codec, admitted, checksums::Checksums, condition, encryption, headers, incoming::Incoming, locks,
@@ -18,7 +19,10 @@ use super::{
 use crate::{
     catalog::Bucket,
     objects::Condition,
-    s3::access::{AccessRequest, Asked},
+    s3::{
+        access::{AccessRequest, Asked},
+        opaque_headers,
+    },
 };
 
 /// Deletes of one request that are under way together.
@@ -34,11 +38,12 @@ pub(super) async fn put_object(
     mut request: S3Request<PutObjectInput>,
 ) -> Answer<PutObjectOutput> {
     refuse_subresource(&request, &[])?;
+    opaque_headers::restore(&mut request);
     let incoming = Incoming::try_from(&mut request.input)?;
     let input = &request.input;
-    headers::check_supported(input)?;
+    unsupported_feature(&[("appending", input.write_offset_bytes.is_some())])?;
     let bucket = admitted(&request)?;
-    let about = headers::about(&request.headers, &bucket)?;
+    let about = headers::about(&request, &bucket)?;
     let condition = condition(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let bytes = input.content_length.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
     codec.objects.admit(&bucket, &input.key, bytes).await?;
@@ -64,11 +69,11 @@ pub(super) async fn delete_object(
 ) -> Answer<DeleteObjectOutput> {
     refuse_subresource(&request, &["versionId"])?;
     let input = &request.input;
-    unsupported_feature(&[
-        ("x-amz-if-match-size", input.if_match_size.is_some()),
-        ("x-amz-if-match-last-modified-time", input.if_match_last_modified_time.is_some()),
-    ])?;
-    let condition = condition(input.if_match.as_ref(), None)?;
+    let condition = with_attributes(
+        condition(input.if_match.as_ref(), None)?,
+        input.if_match_size,
+        input.if_match_last_modified_time.as_ref(),
+    );
     let bucket = admitted(&request)?;
     let bypasses = locks::bypasses(codec, &Asked::of(&request), &bucket, &input.key).await?;
     let (key, version) = (&input.key, input.version_id.as_deref());
@@ -127,13 +132,11 @@ async fn delete_one(
     let action = if version.is_some() { "s3:DeleteObjectVersion" } else { "s3:DeleteObject" };
     let removed = async {
         check_key(&key)?;
-        unsupported_feature(&[
-            ("Size", object.size.is_some()),
-            ("LastModifiedTime", object.last_modified_time.is_some()),
-        ])?;
+
         codec.access.check_one(asked, &bucket, AccessRequest { action, key: Some(&key), version }).await?;
         let bypasses = locks::bypasses(codec, asked, &bucket, &key).await?;
-        let condition = condition.unwrap_or_default();
+        let condition =
+            with_attributes(condition.unwrap_or_default(), object.size, object.last_modified_time.as_ref());
         versions::delete(&codec.objects, bucket.clone(), &key, version, &condition, bypasses).await
     };
     match removed.await {
@@ -154,4 +157,10 @@ fn check_key(key: &str) -> S3Result {
         key if !s3s::path::check_key(key) => Err(S3Error::new(S3ErrorCode::KeyTooLongError)),
         _ => Ok(()),
     }
+}
+
+/// Adds the size and the modification time that a deletion requires.
+fn with_attributes(condition: Condition, bytes: Option<i64>, modified: Option<&Timestamp>) -> Condition {
+    let modified_unix_s = modified.map(|at| OffsetDateTime::from(at.clone()).unix_timestamp());
+    Condition::Attributes { bytes, modified_unix_s, and: Box::new(condition) }
 }

@@ -13,7 +13,7 @@ use super::FIELDS_MAX;
 pub(super) enum FormError {
     #[error("the Content-Type has no boundary of 1 to 70 characters")]
     Boundary,
-    #[error("a part of the form does not say which field it is, or takes more than 4 KiB to do so")]
+    #[error("a form part has no field name, or its headers exceed 4 KiB")]
     Head,
     #[error("the form is not UTF-8")]
     Text,
@@ -22,23 +22,21 @@ pub(super) enum FormError {
     #[error("the form did not arrive")]
     Sender(#[source] Arc<dyn std::error::Error + Send + Sync>),
     /// Mostly a file whose field is called otherwise.
-    #[error(
-        "the fields before the one called file are more than {FIELDS_MAX}, or have more than {FORM_BYTES_MAX} bytes"
-    )]
+    #[error("the form exceeds {FIELDS_MAX} fields or {FORM_BYTES_MAX} bytes before the file")]
     Fields,
     #[error("the form has no field called file")]
     NoFile,
     #[error("the form has no field called key before the file, or it is empty")]
     NoKey,
-    #[error("the field {0} is there more than once")]
+    #[error("the field {0} appears more than once")]
     Twice(String),
-    #[error("the field {0} holds what no header can hold")]
+    #[error("the field {0} is not a valid header")]
     Value(String),
-    #[error("the field tagging is not the XML of a Tagging, or has CDATA")]
+    #[error("the field tagging must be a Tagging XML document without CDATA")]
     Tagging,
     #[error("the file has more than {bytes_max} bytes")]
     TooLarge { bytes_max: u64 },
-    #[error("the file has {bytes} bytes, and must have {bytes_min}")]
+    #[error("the file has {bytes} bytes; the minimum is {bytes_min}")]
     TooSmall { bytes: u64, bytes_min: u64 },
 }
 

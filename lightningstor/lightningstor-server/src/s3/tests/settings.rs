@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn owner_of_a_bucket_owns_all_objects_and_nothing_else_can_be_set() {
+async fn object_ownership_is_enforced_until_it_is_changed() {
     let owner = Owner::new().await;
     let controls = |who: &str| {
         format!(
@@ -12,7 +12,9 @@ async fn owner_of_a_bucket_owns_all_objects_and_nothing_else_can_be_set() {
     };
     for (method, data, status, told) in [
         ("GET", String::new(), 200, "BucketOwnerEnforced"),
-        ("PUT", controls("BucketOwnerPreferred"), 501, "BucketOwnerEnforced is not implemented"),
+        ("PUT", controls("BucketOwnerPreferred"), 200, ""),
+        ("PUT", controls("Nobody"), 400, "MalformedXML"),
+        ("GET", String::new(), 200, "BucketOwnerPreferred"),
         ("DELETE", String::new(), 204, ""),
         ("GET", String::new(), 404, "OwnershipControlsNotFoundError"),
         ("PUT", controls("BucketOwnerEnforced"), 200, ""),

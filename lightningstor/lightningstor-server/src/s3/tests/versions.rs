@@ -62,7 +62,7 @@ async fn each_object_of_many_is_deleted_only_if_it_is_as_its_client_wants_it() {
     let long = format!("<Key>{}</Key>", "k".repeat(1_025));
     for (object, told) in [
         ("<Key>a</Key><ETag>\"0\"</ETag>", "<Code>PreconditionFailed</Code>"),
-        ("<Key>a</Key><Size>5</Size>", "<Code>NotImplemented</Code>"),
+        ("<Key>a</Key><Size>5</Size>", "<Code>PreconditionFailed</Code>"),
         ("<Key></Key>", "<Code>UserKeyMustBeSpecified</Code>"),
         (&*long, "<Code>KeyTooLongError</Code>"),
         ("<Key>a</Key><ETag>*</ETag>", "<Deleted><Key>a</Key></Deleted>"),

@@ -31,21 +31,17 @@ pub(super) fn wrong(findings: &Findings) -> Vec<String> {
     }
     if findings.weakened_objects > 0 {
         let count = HumanCount(findings.weakened_objects);
-        wrong.push(format!("{count} would bear fewer losses than they should"));
+        wrong.push(format!("{count} with reduced redundancy"));
     }
     let warned = findings.disks.iter().filter(|disk| !disk.warnings.is_empty()).count() as u64;
     if warned > 0 {
         wrong.push(counted(warned, "disk is full or damaged", "disks are full or damaged"));
     }
     if silent > 0 {
-        wrong.push(counted(silent, "disk does not answer", "disks do not answer"));
+        wrong.push(counted(silent, "disk is unreachable", "disks are unreachable"));
     }
     if findings.left_over_data > 0 {
-        wrong.push(counted(
-            findings.left_over_data,
-            "piece of data is left over",
-            "pieces of data are left over",
-        ));
+        wrong.push(counted(findings.left_over_data, "data item is orphaned", "data items are orphaned"));
     }
     wrong
 }
@@ -71,14 +67,14 @@ pub(super) fn rows(findings: &Findings) -> Vec<Finding> {
         ));
     }
     if findings.left_over_data > 0 {
-        let data = counted(findings.left_over_data, "piece of data", "pieces of data");
+        let data = counted(findings.left_over_data, "data item", "data items");
         let found = format!("{data} without a record, {}", HumanBytes(findings.left_over_bytes));
         rows.push(finding("all disks", found, "recover or discard them: photon storage orphan list"));
     }
     if findings.old_uploads > 0 {
-        let uploads = counted(findings.old_uploads, "upload in parts", "uploads in parts");
+        let uploads = counted(findings.old_uploads, "multipart upload", "multipart uploads");
         let found =
-            format!("{uploads}, begun more than a day ago, {}", HumanBytes(findings.old_upload_bytes));
+            format!("{uploads}, started more than a day ago, {}", HumanBytes(findings.old_upload_bytes));
         rows.push(finding("uploads", found, "abort them, or have a lifecycle rule do it"));
     }
     rows
@@ -89,8 +85,8 @@ fn finding(place: impl Into<String>, found: impl Into<String>, advice: impl Into
 }
 
 fn unreadable(place: String) -> Finding {
-    let advice = "start the disks that do not answer; without them, it is lost";
-    finding(place, "cannot be read: too few disks have a part of it", advice)
+    let advice = "bring the unreachable disks back; without them, it is lost";
+    finding(place, "cannot be read: too few shards or replicas are available", advice)
 }
 
 fn name(object: &UnreadableObject) -> String {
@@ -107,14 +103,14 @@ fn of_disk(disk: &DiskFindings) -> Vec<Finding> {
     let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
     let (place, mut findings) = (format!("disk {id} at {address}"), Vec::new());
     if !error.is_empty() {
-        let advice = format!("start its process; if it is gone for good: photon storage disk remove {id}");
-        findings.push(finding(&place, format!("does not answer: {error}"), advice));
+        let advice = format!("start its process; if it is permanently lost: photon storage disk remove {id}");
+        findings.push(finding(&place, format!("is unreachable: {error}"), advice));
     } else if *lacking_objects > 0 {
-        let found = format!("lacks a part of {}", counted(*lacking_objects, "object", "objects"));
+        let found = format!("is missing data of {}", counted(*lacking_objects, "object", "objects"));
         findings.push(finding(
             &place,
             found,
-            "within an hour, it gets what other disks have, if it has room",
+            "it is repaired from other disks within an hour, if it has free space",
         ));
     }
     for warning in warnings {
@@ -185,21 +181,21 @@ mod tests {
             ..Findings::default()
         };
         let wrong = wrong(&findings).join(", ");
-        let words = "1,234 cannot be read, 2 would bear fewer losses than they should, 1 disk does not answer, \
-                     1 piece of data is left over";
+        let words = "1,234 cannot be read, 2 with reduced redundancy, 1 disk is unreachable, \
+                     1 data item is orphaned";
         assert_eq!(wrong, words);
         let rows: Vec<_> =
             rows(&findings).into_iter().map(|row| format!("{}: {}", row.place, row.found)).collect();
-        let lost = "cannot be read: too few disks have a part of it";
+        let lost = "cannot be read: too few shards or replicas are available";
         assert_eq!(
             rows,
             [
                 format!("backups/a/b: {lost}"),
                 format!("backups/a/b, version 01: {lost}"),
                 format!("1,232 other objects: {lost}"),
-                "disk d1 at https://s1:7202: does not answer: away".to_owned(),
-                "disk d2 at https://s1:7202: lacks a part of 4 objects".to_owned(),
-                "all disks: 1 piece of data without a record, 2.00 MiB".to_owned(),
+                "disk d1 at https://s1:7202: is unreachable: away".to_owned(),
+                "disk d2 at https://s1:7202: is missing data of 4 objects".to_owned(),
+                "all disks: 1 data item without a record, 2.00 MiB".to_owned(),
             ]
         );
     }

@@ -3,16 +3,18 @@
 use std::{cell::Cell, collections::HashMap};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use http::StatusCode;
-use lightningstor_client::{At, Listed, Pages, S3, S3Error};
+use http::{HeaderMap, StatusCode};
+use lightningstor_client::{At, Listed, Pages, S3, S3Error, copy};
 
 use super::{
     BucketRow,
     keys::{Key, Keys},
-    object, plan, settings,
+    plan, settings,
 };
 use crate::storage::progress::Progress;
 
+/// Larger objects are copied with a multipart upload.
+const WHOLE_BYTES_MAX: u64 = 64 << 20;
 const KEYS_AT_ONCE: usize = 16;
 /// So many failures are told, and the others counted.
 const TOLD_MAX: u64 = 20;
@@ -64,7 +66,7 @@ pub(super) async fn import(bucket: &str, from: &S3, to: &S3, progress: &Progress
     let Copying { copied, unchanged, failed, untagged, .. } = copying;
     if untagged.get() > 0 {
         let words = "objects, because the access key may not read them";
-        progress.tell(&format!("{bucket}: without the tags of {} {words}", untagged.get()));
+        progress.tell(&format!("{bucket}: could not copy the tags of {} {words}", untagged.get()));
     }
     BucketRow {
         bucket: bucket.to_owned(),
@@ -85,7 +87,7 @@ impl<'a> Copying<'a> {
         let versioning = match self.from.versioning(self.bucket).await {
             Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
                 let words =
-                    "only the newest versions are copied, because nobody may see whether there are others";
+                    "copying only current versions, because the access key cannot read the versioning status";
                 self.progress.tell(&format!("{}: {words}: {error}", self.bucket));
                 None
             }
@@ -132,7 +134,8 @@ impl<'a> Copying<'a> {
         let Some((from, to)) = names().min().zip(names().max()) else { return Ok(there) };
         // A source that lists its keys in another order costs time, but nothing is missed.
         let behind = if last < from { last } else { "" };
-        let mut listed = Keys::new(Pages::new(self.to, self.bucket, "", self.has_versions).behind(behind));
+        let mut listed =
+            Keys::in_order(Pages::new(self.to, self.bucket, "", self.has_versions).behind(behind));
         while let Some(page) = listed.next().await? {
             let is_enough = page.last().is_some_and(|key| key.name.as_str() >= to);
             there.extend(page.into_iter().map(|key| (key.name, key.versions)));
@@ -148,7 +151,7 @@ impl<'a> Copying<'a> {
         for version in &mut key.versions {
             let at = At { version: version.version.as_deref(), ..At::new(self.bucket, &key.name) };
             let is_sealed = plan::is_doubtful(version, &there)
-                && self.from.head(at).await.is_ok_and(|(headers, _)| object::md5(&headers).is_none());
+                && self.from.head(at).await.is_ok_and(|(headers, _)| copy::md5(&headers).is_none());
             if is_sealed {
                 version.etag.clear();
             }
@@ -206,8 +209,20 @@ impl<'a> Copying<'a> {
         if listed.is_marker {
             return self.to.delete(at).await;
         }
-        let at = At { version: listed.version.as_deref(), ..at };
-        let has_all_tags = object::copy(self.from, self.to, at, listed, self.progress).await?;
+        let source = (self.from, At { version: listed.version.as_deref(), ..at });
+        let (mut origin, meter) = (HeaderMap::new(), self.progress.meter());
+        for (name, value) in
+            [(copy::SOURCE_MODIFIED, Some(&listed.modified)), (copy::SOURCE_VERSION, listed.version.as_ref())]
+        {
+            if let Some(value) = value.filter(|value| !value.is_empty()).and_then(|value| value.parse().ok())
+            {
+                origin.insert(name, value);
+            }
+        }
+        if listed.bytes <= WHOLE_BYTES_MAX && !listed.etag.contains('-') {
+            return copy::whole(&source, self.to, at, &origin, &meter).await;
+        }
+        let has_all_tags = copy::by_parts(&source, self.to, at, &origin, &meter).await?;
         add(&self.untagged, usize::from(!has_all_tags));
         Ok(())
     }

@@ -15,11 +15,17 @@ pub(super) struct Keys<'a> {
     pages: Pages<'a>,
     /// The last key of the page before, of which the next may have more.
     open: Option<Key>,
+    is_ordered: bool,
 }
 
 impl<'a> Keys<'a> {
     pub(super) fn new(pages: Pages<'a>) -> Self {
-        Self { pages, open: None }
+        Self { pages, open: None, is_ordered: false }
+    }
+
+    /// For LightningSTOR, which lists versions and delete markers in their true order, whatever their times.
+    pub(super) fn in_order(pages: Pages<'a>) -> Self {
+        Self { pages, open: None, is_ordered: true }
     }
 
     /// The next keys, perhaps none; `None` at the end.
@@ -28,7 +34,7 @@ impl<'a> Keys<'a> {
     /// Any.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Key>>, S3Error> {
         let Some(page) = self.pages.next().await? else { return Ok(None) };
-        let mut keys = gathered(self.open.take(), ordered(page));
+        let mut keys = gathered(self.open.take(), if self.is_ordered { page } else { ordered(page) });
         if !self.pages.is_at_end() {
             self.open = keys.pop();
         }

@@ -1,6 +1,6 @@
 //! What is to be copied, decided by what both sides list. Pure.
 
-use lightningstor_client::Listed;
+use lightningstor_client::{Listed, copy::is_md5};
 
 /// Characters of `2026-12-18T05:20:54`: not everybody tells time more exactly.
 const TO_SECONDS: usize = 19;
@@ -46,11 +46,6 @@ fn time(listed: &Listed) -> Option<&str> {
 /// Whether the ETags say that the data is not the same.
 fn differ(one: &Listed, other: &Listed) -> bool {
     one.etag != other.etag && is_md5(&one.etag) && is_md5(&other.etag)
-}
-
-/// Whether an ETag looks like the MD5 of the data. Those of objects that came in parts end with how many these were.
-pub(super) fn is_md5(etag: &str) -> bool {
-    etag.len() == 32 && etag.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Whether nothing but its ETag says that something is not there. Of encrypted objects, that says nothing about the data.

@@ -17,7 +17,7 @@ const PUBLIC_ACCESS: &str = "publicAccessBlock";
 pub(super) async fn copy(bucket: &str, from: &S3, to: &S3, progress: &Progress) -> Result<(), S3Error> {
     let mut outcome = Ok(());
     for (setting, name) in SETTINGS {
-        let tell = |error: &S3Error| progress.tell(&format!("{bucket}: without its {name}: {error}"));
+        let tell = |error: &S3Error| progress.tell(&format!("{bucket}: could not copy its {name}: {error}"));
         match from.setting(bucket, setting).await {
             Ok(None) => {}
             Ok(Some(document)) => {

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use crc_fast::{CrcAlgorithm, Digest};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lightningstor_client::{At, Crc, S3, S3Error, patiently, text};
+use lightningstor_client::{At, Crc, S3, S3Error, multipart::Content as _, patiently, text};
 use tokio::{
     fs::File,
     io::{AsyncSeekExt as _, AsyncWriteExt as _},

@@ -33,7 +33,7 @@ pub(super) fn find(given: &[PathBuf], key: &str, recursive: bool) -> Result<Vec<
         } else if recursive {
             enter(path, &key, &mut found)?;
         } else {
-            let words = format!("{} is a folder; to store what is in it, add --recursive", path.display());
+            let words = format!("{} is a directory; to upload its contents, add --recursive", path.display());
             return Err(Misuse(words).into());
         }
     }
@@ -64,7 +64,7 @@ fn enter(folder: &Path, key: &str, found: &mut Vec<Source>) -> Result<()> {
             Ok(metadata) if metadata.is_file() => {
                 found.push(Source { path, key, bytes: length(&metadata) });
             }
-            _ => remark(&format!("passed over {}, which is no file", path.display())),
+            _ => remark(&format!("skipped {}: not a regular file", path.display())),
         }
     }
     Ok(())

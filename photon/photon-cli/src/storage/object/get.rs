@@ -50,11 +50,14 @@ pub(super) async fn run(get: Get, client: &LightningStor, context: Option<&str>)
     let Get { from, to, recursive } = &get;
     let (bucket, key) = names::parse(from)?;
     if !recursive && names::is_folder(key) {
-        return Err(Misuse(format!("{from} is no object; to fetch all below it, add --recursive")).into());
+        return Err(Misuse(format!(
+            "{from} is not an object; to download everything under it, add --recursive"
+        ))
+        .into());
     }
     let is_stdout = to.as_os_str() == STDOUT;
     if is_stdout && *recursive {
-        return Err(Misuse("many objects do not fit stdout; name a folder for them".to_owned()).into());
+        return Err(Misuse("cannot write multiple objects to stdout; specify a directory".to_owned()).into());
     }
     // As `cp` has it: into a folder that is there, or else under this name.
     let is_folder = to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/");

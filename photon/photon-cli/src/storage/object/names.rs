@@ -39,7 +39,7 @@ pub(super) fn key_of(file: &Path, key: &str, all: usize) -> Result<String, Misus
 pub(super) fn part_of(name: &Path) -> Result<&str, Misuse> {
     name.to_str().ok_or_else(|| {
         Misuse(format!(
-            "{name:?} is not UTF-8, and every key is; rename the file, or store it under another name"
+            "{name:?} is not UTF-8, which keys must be; rename the file, or store it under another name"
         ))
     })
 }
@@ -48,7 +48,7 @@ pub(super) fn part_of(name: &Path) -> Result<&str, Misuse> {
 pub(super) fn path_of(rest: &str, folder: &Path) -> Result<PathBuf, Misuse> {
     let is_name = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
     if !rest.split('/').all(is_name) {
-        let words = "is no name that a file can have; fetch it alone, and give a file's name behind it";
+        let words = "is not a valid file name; download it separately, with a destination file";
         return Err(Misuse(format!("{rest:?} {words}")));
     }
     Ok(folder.join(rest))

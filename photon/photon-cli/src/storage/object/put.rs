@@ -55,7 +55,7 @@ pub(super) async fn run(put: Put, client: &LightningStor, context: Option<&str>)
     let (bucket, key) = names::parse(&put.to)?;
     let sources = if put.files.iter().any(|file| file.as_os_str() == STDIN) {
         if put.files.len() > 1 || names::is_folder(key) {
-            let words = "what comes from stdin is one object and needs a name: photon storage object put - BUCKET/KEY";
+            let words = "an upload from stdin needs a key: photon storage object put - BUCKET/KEY";
             return Err(Misuse(words.to_owned()).into());
         }
         vec![Source { path: STDIN.into(), key: key.to_owned(), bytes: None }]

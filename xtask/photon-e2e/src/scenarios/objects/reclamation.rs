@@ -75,7 +75,7 @@ impl<'a> Site<'a> {
         let waited = wait_for("the room to come back", BACK_AT_MOST, is_back).await;
         let holds = waited.with_context(|| format!("{live} bytes are alive, held are {:?}", held(&disk)))?;
         let examined = self.cloud.photon(&["storage", "doctor"])?;
-        ensure!(examined.contains("nothing is lost, nothing is left over"), "{examined}");
+        ensure!(examined.contains("nothing is lost or orphaned"), "{examined}");
         let uploads = Asked { query: "uploads", ..Asked::new("GET", BUCKET) };
         let uploads = self.key.ask(self.key.connect().await?, &uploads).await?.must_be(200)?;
         ensure!(uploads.element("UploadId").is_none(), "an upload is left: {}", uploads.words());

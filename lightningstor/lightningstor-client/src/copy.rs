@@ -1,24 +1,29 @@
-//! One object, or one version, on its way from one S3 to the other. Its data is never held, and goes in the parts that it had, so
-//! that its ETag stays what it was.
+//! Copies one object to an S3 service, for import and for replication. Its data is streamed, in the parts that it had, so that it
+//! keeps its ETag.
 
-use std::cell::Cell;
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicU8, Ordering},
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use futures::stream;
+use futures::{future::BoxFuture, stream};
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES},
 };
-use lightningstor_client::{At, Listed, S3, S3Error, patiently, text};
 
-use super::plan::is_md5;
-use crate::storage::{
-    progress::Progress,
-    upload::{Piece, in_parts, part_bytes, ranges},
+use crate::{
+    At, Data, Found, Meter, S3, S3Error,
+    multipart::{self, Content, part_bytes, ranges},
+    objects::MD5,
+    patiently, text,
 };
 
-/// What is larger goes in parts, whatever it did before.
-const WHOLE_BYTES_MAX: u64 = 64 << 20;
+/// Asks LightningSTOR to keep this modification time (RFC 3339) for an upload.
+pub const SOURCE_MODIFIED: &str = "x-amz-photon-source-modified";
+/// Asks LightningSTOR to accept this version ID as an alias of the uploaded version.
+pub const SOURCE_VERSION: &str = "x-amz-photon-source-version";
 /// Smallest part, but for the last one.
 const PART_BYTES_MIN: u64 = 5 << 20;
 
@@ -27,45 +32,99 @@ const KEPT: [HeaderName; 6] =
     [CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES];
 const TAGS: HeaderName = HeaderName::from_static("x-amz-tagging");
 const TAGS_COUNT: &str = "x-amz-tagging-count";
-const MD5: HeaderName = HeaderName::from_static("content-md5");
 
-/// Copies an object to the same key; whether its tags are there as well, as far as anybody can know.
-///
-/// # Errors
-/// Any, of either side.
-pub(super) async fn copy(
-    from: &S3,
-    to: &S3,
-    at: At<'_>,
-    listed: &Listed,
-    progress: &Progress,
-) -> Result<bool, S3Error> {
-    if listed.bytes > WHOLE_BYTES_MAX || listed.etag.contains('-') {
-        by_parts(from, to, at, progress).await
-    } else {
-        whole(from, to, at, progress).await.map(|()| true)
+/// The result of reading from a [`Source`].
+pub type Read<'a, T> = BoxFuture<'a, Result<T, S3Error>>;
+
+/// An object to copy. The methods are those of [`S3`] and [`Content`] with the same names.
+pub trait Source: Sync {
+    /// Its response headers and size.
+    fn head(&self) -> Read<'_, (HeaderMap, u64)>;
+
+    /// Its tags, URL-encoded.
+    fn tags(&self) -> Read<'_, Option<HeaderValue>>;
+
+    /// The number of its parts, and the size of the first.
+    fn first_part(&self) -> Read<'_, Option<(u64, u64)>>;
+
+    /// Its data, if it still has this ETag.
+    fn open<'a>(&'a self, range: Option<Range<u64>>, etag: Option<&'a str>) -> Read<'a, Found>;
+
+    /// The MD5 of a range.
+    fn md5(&self, _range: Range<u64>) -> Read<'_, Option<[u8; 16]>> {
+        Box::pin(async { Ok(None) })
     }
 }
 
-async fn whole(from: &S3, to: &S3, at: At<'_>, progress: &Progress) -> Result<(), S3Error> {
+impl Source for (&S3, At<'_>) {
+    fn head(&self) -> Read<'_, (HeaderMap, u64)> {
+        Box::pin(self.0.head(self.1))
+    }
+
+    fn tags(&self) -> Read<'_, Option<HeaderValue>> {
+        Box::pin(self.0.tags(self.1))
+    }
+
+    fn first_part(&self) -> Read<'_, Option<(u64, u64)>> {
+        Box::pin(self.0.first_part(self.1))
+    }
+
+    fn open<'a>(&'a self, range: Option<Range<u64>>, etag: Option<&'a str>) -> Read<'a, Found> {
+        Box::pin(self.0.open(self.1, range, etag))
+    }
+}
+
+struct SourcePart<'a> {
+    from: &'a dyn Source,
+    etag: Option<&'a str>,
+    range: Range<u64>,
+}
+
+impl Content for SourcePart<'_> {
+    fn bytes(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    fn open(&self) -> Read<'_, Data> {
+        // HTTP has no empty range.
+        let range = Some(self.range.clone()).filter(|range| !range.is_empty());
+        Box::pin(async move { Ok(self.from.open(range, self.etag).await?.data) })
+    }
+
+    fn md5(&self) -> Read<'_, Option<[u8; 16]>> {
+        self.from.md5(self.range.clone())
+    }
+}
+
+/// Copies an object in one request, which gets the `extra` headers too.
+///
+/// # Errors
+/// Any, of either side.
+pub async fn whole(
+    from: &dyn Source,
+    to: &S3,
+    at: At<'_>,
+    extra: &HeaderMap,
+    meter: &Meter,
+) -> Result<(), S3Error> {
     // An ETag that is no MD5 can look like one. Damage is not the same twice, so that decides.
-    let doubts = Cell::new(0);
-    patiently(async || {
-        let found = from.open(at, None, None).await?;
+    let doubts = AtomicU8::new(0);
+    patiently(|| async {
+        let found = from.open(None, None).await?;
         let mut headers = kept(&found.headers);
+        headers.extend(extra.clone());
         if found.headers.contains_key(TAGS_COUNT) {
-            headers.extend(from.tags(at).await?.map(|tags| (TAGS, tags)));
+            headers.extend(from.tags().await?.map(|tags| (TAGS, tags)));
         }
-        let md5 = md5(&found.headers).filter(|_| doubts.get() < 2);
+        let md5 = md5(&found.headers).filter(|_| doubts.load(Ordering::Relaxed) < 2);
         let is_checked = md5.is_some();
         headers.extend(md5.map(|md5| (MD5, md5)));
-        let attempt = progress.attempt();
-        let stored =
-            to.put(At { version: None, ..at }, headers, found.bytes, attempt.count(found.data)).await;
+        let (data, attempt) = meter.count(found.data);
+        let stored = to.put(at, headers, found.bytes, data).await;
         stored.map_err(|error| {
             attempt.undo();
             if is_checked && error.code() == "BadDigest" {
-                doubts.set(doubts.get() + 1);
+                doubts.fetch_add(1, Ordering::Relaxed);
                 return S3Error::Changed;
             }
             error
@@ -74,20 +133,32 @@ async fn whole(from: &S3, to: &S3, at: At<'_>, progress: &Progress) -> Result<()
     .await
 }
 
-async fn by_parts(from: &S3, to: &S3, at: At<'_>, progress: &Progress) -> Result<bool, S3Error> {
-    let (head, bytes) = from.head(at).await?;
+/// Copies an object with a multipart upload. Returns false if its tags could not be read.
+///
+/// # Errors
+/// Any, of either side.
+pub async fn by_parts(
+    from: &dyn Source,
+    to: &S3,
+    at: At<'_>,
+    extra: &HeaderMap,
+    meter: &Meter,
+) -> Result<bool, S3Error> {
+    let (head, bytes) = from.head().await?;
     let mut headers = kept(&head);
+    headers.extend(extra.clone());
     // A server may count tags only for who reads the object.
-    let (tags, has_all_tags) = readable(from.tags(at).await)?;
+    let (tags, has_all_tags) = readable(from.tags().await)?;
     headers.extend(tags.map(|tags| (TAGS, tags)));
-    let first = match from.first_part(at).await {
+    let first = match from.first_part().await {
         Err(error) if error.is_passing() => return Err(error),
         first => first.ok().flatten(),
     };
     let etag = text(&head, "etag");
-    let pieces = ranges(bytes, part_bytes_of(bytes, first));
-    let pieces = pieces.map(|range| Ok(Piece::Object { from, at, etag, range }));
-    in_parts(to, At { version: None, ..at }, headers, stream::iter(pieces), progress).await?;
+    let parts: Vec<_> = ranges(bytes, part_bytes_of(bytes, first))
+        .map(|range| Ok(SourcePart { from, etag, range }))
+        .collect();
+    multipart::upload(to, at, headers, stream::iter(parts), meter).await?;
     Ok(has_all_tags)
 }
 
@@ -111,14 +182,14 @@ fn part_bytes_of(bytes: u64, first: Option<(u64, u64)>) -> u64 {
 }
 
 /// The headers of an object that are its own.
-fn kept(headers: &HeaderMap) -> HeaderMap {
+pub fn kept(headers: &HeaderMap) -> HeaderMap {
     let is_kept = |name: &HeaderName| KEPT.contains(name) || name.as_str().starts_with(OWN_PREFIX);
     let kept = headers.iter().filter(|(name, _)| is_kept(name));
     kept.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// The MD5 of an object's data, as the header has it by which the server compares it. An encrypted object's ETag is another one.
-pub(super) fn md5(headers: &HeaderMap) -> Option<HeaderValue> {
+pub fn md5(headers: &HeaderMap) -> Option<HeaderValue> {
     let is_sealed = text(headers, "x-amz-server-side-encryption")
         .is_some_and(|kind| kind.starts_with("aws:"))
         || headers.contains_key("x-amz-server-side-encryption-customer-algorithm");
@@ -127,6 +198,11 @@ pub(super) fn md5(headers: &HeaderMap) -> Option<HeaderValue> {
     let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
     HeaderValue::try_from(STANDARD.encode(bytes?)).ok()
+}
+
+/// Whether an ETag looks like the MD5 of the data. Those of objects that came in parts end with how many these were.
+pub fn is_md5(etag: &str) -> bool {
+    etag.len() == 32 && etag.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

@@ -1,0 +1,117 @@
+//! Validates replication targets, and reports the status of replication.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures::future::join_all;
+use lightningstor_proto::v1::{Replication, ReplicationTarget, SetBucketReplicationRequest};
+use metadata_store::StoreError;
+use photon_runtime::errors::chain;
+use tonic::Status;
+
+use super::{
+    BucketsApi,
+    buckets::{failed, find},
+    store_failed,
+};
+use crate::{
+    catalog::Bucket,
+    replication::{self, Backlog, REPLICATIONS_MAX, SEALING_PURPOSE, Target},
+};
+
+impl BucketsApi {
+    pub(super) async fn replication(&self, bucket: &Bucket) -> Result<Option<Replication>, StoreError> {
+        let store = &self.objects.store;
+        let Some(id) = bucket.record.replication else { return Ok(None) };
+        let Some((_, record)) = replication::load(store, id).await? else { return Ok(None) };
+        let Backlog { pending_objects, failed_objects, lag_ms, error } =
+            Backlog::read(store, &record).await?;
+        let Target { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted, .. } =
+            record.target;
+        let target =
+            Some(ReplicationTarget { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted });
+        Ok(Some(Replication {
+            target,
+            is_scanning: record.scan_after.is_some(),
+            pending_objects,
+            failed_objects,
+            lag_ms,
+            error: error.unwrap_or_default(),
+        }))
+    }
+
+    pub(super) async fn set_replication(&self, request: SetBucketReplicationRequest) -> Result<(), Status> {
+        let objects = &self.objects;
+        let bucket = find(objects, &request.bucket).await?;
+        let target = self.target(request.target.unwrap_or_default(), &request.secret_key)?;
+        let client = target
+            .connect(objects.catalog.sealing())
+            .map_err(|error| Status::invalid_argument(chain(&error).to_string()))?;
+        // This cloud has many addresses, but an access key identifies it.
+        if target.bucket == bucket.name
+            && !matches!(objects.catalog.access_key(&target.access_key).await, Ok(None))
+        {
+            return Err(Status::invalid_argument("a bucket cannot be replicated to itself"));
+        }
+        let all = replication::list(&objects.store).await.map_err(|error| store_failed(&error))?;
+        if bucket.record.replication.is_none() && all.len() >= REPLICATIONS_MAX {
+            return Err(Status::resource_exhausted(format!(
+                "at most {REPLICATIONS_MAX} buckets can be replicated"
+            )));
+        }
+        self.ensure_upgraded().await?;
+        target.probe(&client).await.map_err(|error| {
+            Status::failed_precondition(format!("could not list the target bucket: {}", chain(&error)))
+        })?;
+        replication::start(objects, &bucket, target).await.map_err(|error| failed(&error))
+    }
+
+    fn target(&self, given: ReplicationTarget, secret_key: &str) -> Result<Target, Status> {
+        let ReplicationTarget { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted } = given;
+        for (field, bytes, least, most) in [
+            ("target.endpoint", endpoint.len(), 1, 512),
+            ("target.region", region.len(), 0, 64),
+            ("target.bucket", bucket.len(), 1, 255),
+            ("target.prefix", prefix.len(), 0, 512),
+            ("target.access_key", access_key.len(), 1, 128),
+            ("target.ca_pem", ca_pem.len(), 0, 64 << 10),
+            ("secret_key", secret_key.len(), 1, 1_024),
+        ] {
+            if !(least..=most).contains(&bytes) {
+                return Err(Status::invalid_argument(format!(
+                    "{field}: {bytes} bytes, expected {least} to {most}"
+                )));
+            }
+        }
+        let sealed = self.objects.catalog.sealing().seal(SEALING_PURPOSE, secret_key);
+        Ok(Target {
+            endpoint: endpoint.trim_end_matches('/').to_owned(),
+            region: if region.is_empty() { "us-east-1".to_owned() } else { region },
+            bucket,
+            prefix,
+            access_key,
+            sealed_secret_key: sealed.map_err(|error| Status::internal(error.to_string()))?,
+            ca_pem,
+            keeps_deleted,
+        })
+    }
+
+    /// An older process would change objects without queueing them.
+    async fn ensure_upgraded(&self) -> Result<(), Status> {
+        let view = self.disks.cluster().view();
+        let addresses: BTreeSet<_> = view
+            .disks
+            .iter()
+            .filter(|(disk, _)| !self.disks.is_own(**disk))
+            .map(|(_, known)| Arc::clone(&known.address))
+            .collect();
+        let older = addresses.into_iter().map(|address| async move {
+            self.disks.peers().lacks_replication(&address).await.then_some(address)
+        });
+        match join_all(older).await.into_iter().flatten().next() {
+            Some(address) => Err(Status::failed_precondition(format!(
+                "the node at {address} does not support replication; upgrade it first"
+            ))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Asynchronous replication of a bucket's current objects to another S3 service.
+//!
+//! The commit that changes an object also puts its key into a queue (a transactional outbox), so no crash loses a change. A worker
+//! makes the target equal to the object as it is by then, and removes the entry unless it was written again meanwhile.
+//!
+//! # Invariants
+//! - The queue has at most one entry per object key.
+//! - Only a queued key is deleted at the target. The two sides are never compared, so restoring an old backup here leaves newer objects
+//!   there alone.
+
+mod queue;
+mod source;
+mod supervisor;
+mod target;
+mod worker;
+
+use metadata_store::{Compare, Entity, MetadataStore as _, StoreError, Version, Write};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+pub(crate) use self::{
+    queue::{Backlog, track},
+    supervisor::Supervisor,
+    target::{SEALING_PURPOSE, Target},
+};
+use crate::{
+    catalog::Bucket,
+    clock,
+    commits::{Change, Refused},
+    metadata::{FlareDbMetadataStore, keys, records::BucketRecord, replacing},
+    objects::{ObjectError, Objects},
+};
+
+/// Replicated buckets in a cloud. Each has a worker that polls its queue.
+pub(crate) const REPLICATIONS_MAX: usize = 100;
+
+/// A bucket's replication. It is in force while the bucket's record names it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplicationRecord {
+    id: Uuid,
+    bucket: String,
+    pub(crate) target: Target,
+    /// The last key that the initial copy has queued; `None`: it has queued all.
+    pub(crate) scan_after: Option<String>,
+    /// No change older than this is pending. A queue entry has only the time of its key's latest change.
+    behind_since_unix_ms: Option<u64>,
+    /// Why the target is unavailable.
+    error: Option<String>,
+}
+
+impl Entity for ReplicationRecord {
+    const KIND: &'static str = "Replication";
+    const SCHEMA: u32 = 1;
+}
+
+/// Why something was not replicated.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplicationError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Commit(#[from] Refused),
+    #[error(transparent)]
+    Source(#[from] ObjectError),
+    #[error("objects encrypted with a customer-provided key (SSE-C) cannot be replicated")]
+    CustomerKey,
+    #[error("could not decrypt the target's secret key")]
+    Secret(#[from] photon_runtime::SealingError),
+    #[error(transparent)]
+    Client(#[from] lightningstor_client::OpenError),
+    #[error(transparent)]
+    Target(#[from] lightningstor_client::S3Error),
+    #[error("the target did not respond in time")]
+    Timeout(#[from] tokio::time::error::Elapsed),
+}
+
+pub(crate) async fn load(
+    store: &FlareDbMetadataStore,
+    id: Uuid,
+) -> Result<Option<(Version, ReplicationRecord)>, StoreError> {
+    let found = store.get(&keys::replication(id), Version::ABSENT).await?;
+    found.map(|found| Ok((found.version, found.decode()?))).transpose()
+}
+
+pub(crate) async fn list(store: &FlareDbMetadataStore) -> Result<Vec<ReplicationRecord>, StoreError> {
+    let (mut all, mut token) = (Vec::new(), None);
+    loop {
+        let page = store.scan(keys::REPLICATIONS, 0, token.as_ref()).await?;
+        for found in &page.records {
+            all.push(found.decode()?);
+        }
+        token = page.next;
+        if token.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Starts replicating a bucket from its first object. Pending deletions are kept if the destination stays the same.
+pub(crate) async fn start(objects: &Objects, bucket: &Bucket, target: Target) -> Result<(), ObjectError> {
+    let (store, bucket) = (&objects.store, objects.again(bucket).await?);
+    let before = match bucket.record.replication {
+        Some(id) => load(store, id).await?,
+        None => None,
+    };
+    let before =
+        before.map(|(_, record)| record).filter(|record| record.target.destination() == target.destination());
+    let id = before.as_ref().map_or_else(Uuid::now_v7, |record| record.id);
+    let behind_since_unix_ms =
+        before.and_then(|record| record.behind_since_unix_ms).or_else(|| Some(clock::unix_ms()));
+    let record = ReplicationRecord {
+        id,
+        bucket: bucket.name.clone(),
+        target,
+        scan_after: Some(String::new()),
+        behind_since_unix_ms,
+        error: None,
+    };
+    let key = keys::bucket(&bucket.name);
+    let value =
+        replacing(store, &key, &BucketRecord { replication: Some(id), ..(*bucket.record).clone() }).await?;
+    let change = Change {
+        compares: vec![Compare { key: key.clone(), version: bucket.version }],
+        writes: vec![
+            Write::Put { key, value },
+            Write::Put { key: keys::replication(id), value: metadata_store::encode(&record)? },
+        ],
+        ..Change::default()
+    };
+    objects.commits.commit(change).await?;
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! The bucket in another S3 service, and how one object is brought up to date there.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use lightningstor_client::{Account, At, Meter, Pages, S3, S3Error, Trusted, copy, text};
+use photon_runtime::SealingKeys;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{ReplicationError, source::LocalObject};
+
+pub(crate) const SEALING_PURPOSE: &str = "secret key of a replication target";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub(crate) endpoint: String,
+    pub(crate) region: String,
+    pub(crate) bucket: String,
+    pub(crate) prefix: String,
+    pub(crate) access_key: String,
+    pub(crate) sealed_secret_key: String,
+    pub(crate) ca_pem: String,
+    pub(crate) keeps_deleted: bool,
+}
+
+impl Target {
+    pub(super) fn destination(&self) -> [&str; 3] {
+        [&self.endpoint, &self.bucket, &self.prefix]
+    }
+
+    pub(crate) fn connect(&self, sealing: &SealingKeys) -> Result<S3, ReplicationError> {
+        let Self { endpoint, region, access_key, ca_pem, .. } = self.clone();
+        let secret_key = sealing.open(SEALING_PURPOSE, &self.sealed_secret_key)?.expose().to_owned();
+        let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
+        Ok(S3::new(Account { endpoint, region, access_key, secret_key, session_token: None }, &trusted)?
+            .advising("specify the CA with --ca FILE"))
+    }
+
+    /// Checks that the bucket exists and accepts the key, with a listing that is almost certainly empty.
+    pub(crate) async fn probe(&self, client: &S3) -> Result<(), ReplicationError> {
+        let prefix = format!("{}photon-probe/", self.prefix);
+        timeout(PROBE_TIMEOUT, Pages::new(client, &self.bucket, &prefix, false).next()).await??;
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self, client: &S3, key: &str) -> Result<(), S3Error> {
+        if self.keeps_deleted {
+            return Ok(());
+        }
+        match client.delete(At::new(&self.bucket, &format!("{}{key}", self.prefix))).await {
+            // The target cannot have an object whose name it rejects.
+            Err(error)
+                if [
+                    "NoSuchKey",
+                    "KeyTooLongError",
+                    "XMinioInvalidObjectName",
+                    "XMinioInvalidResourceName",
+                ]
+                .contains(&error.code()) =>
+            {
+                Ok(())
+            }
+            deleted => deleted,
+        }
+    }
+
+    /// Copies an object. If the target has the same data and headers, only the tags are updated.
+    pub(super) async fn put(&self, client: &S3, key: &str, object: &LocalObject<'_>) -> Result<(), S3Error> {
+        let (key, listed) = (format!("{}{key}", self.prefix), &object.head.listed);
+        let at = At::new(&self.bucket, &key);
+        let is_there = match client.head(at).await {
+            Ok((headers, _)) => {
+                text(&headers, "etag").is_some_and(|etag| listed.has_etag(etag))
+                    && copy::kept(&headers) == copy::kept(&object.headers())
+            }
+            Err(error) if error.is_passing() => return Err(error),
+            Err(_) => false,
+        };
+        if is_there && client.set_tags(at, object.head.tags()).await.is_ok() {
+            return Ok(());
+        }
+        let (extra, meter) = (HeaderMap::new(), Meter::new(drop));
+        match listed.parts {
+            0 => copy::whole(object, client, at, &extra, &meter).await,
+            _ => copy::by_parts(object, client, at, &extra, &meter).await.map(drop),
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! Drains the queue of one replicated bucket, in passes from its first key to its last.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use lightningstor_client::S3;
+use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Version, Write};
+use photon_runtime::errors::chain;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
+use uuid::Uuid;
+
+use super::{
+    ReplicationError, ReplicationRecord, Target, load,
+    queue::{BATCH_MAX, Entry, Failure, enqueue},
+    source::LocalObject,
+};
+use crate::{
+    catalog::Bucket,
+    clock,
+    commits::Change,
+    metadata::{head::Head, keys, replacing},
+    objects::{Listing, Objects, Start},
+};
+
+const OBJECTS_AT_ONCE: usize = 8;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Between attempts while the target is unavailable.
+const BACKOFF: Duration = Duration::from_secs(3);
+/// A failed object waits as long as it has been queued, within these bounds.
+const RETRY_MS_MIN: u64 = 2_000;
+const RETRY_MS_MAX: u64 = 300_000;
+const ERROR_CHARS_MAX: usize = 300;
+
+pub(super) struct Worker {
+    pub(super) objects: Objects,
+    pub(super) id: Uuid,
+    pub(super) bucket: Bucket,
+    pub(super) target: Target,
+    /// Limits the transfers of all workers together.
+    pub(super) transfers: Arc<Semaphore>,
+}
+
+impl Worker {
+    /// Runs until it is aborted, which is safe at any point.
+    pub(super) async fn run(self) {
+        let mut logged = String::new();
+        loop {
+            let Err(error) = self.replicate().await;
+            let error = describe(&error);
+            if error != logged {
+                tracing::warn!(bucket = self.bucket.name, error, "replication failed; retrying");
+                logged.clone_from(&error);
+            }
+            // If this fails too, the lag still shows the problem.
+            drop(self.update(Vec::new(), |record| record.error = Some(error)).await);
+            sleep(BACKOFF).await;
+        }
+    }
+
+    async fn replicate(&self) -> Result<std::convert::Infallible, ReplicationError> {
+        let client = self.target.connect(self.objects.catalog.sealing())?;
+        self.target.probe(&client).await?;
+        self.update(Vec::new(), |record| record.error = None).await?;
+        loop {
+            let (is_scanning, began) = (self.queue_existing().await?, Instant::now());
+            if !self.pass(&client).await? && !is_scanning {
+                // A long queue of failed objects must not keep the metadata store busy.
+                sleep(POLL_INTERVAL + began.elapsed() * 4).await;
+            }
+        }
+    }
+
+    /// Queues the next batch of the initial copy. Returns false if that is finished.
+    async fn queue_existing(&self) -> Result<bool, ReplicationError> {
+        let Some(after) = load(&self.objects.store, self.id).await?.and_then(|(_, record)| record.scan_after)
+        else {
+            return Ok(false);
+        };
+        let listing = Listing { start: Start::Behind(after.clone()), limit: BATCH_MAX, ..Listing::default() };
+        let page = self.objects.list(&self.bucket, &listing).await?;
+        let writes = page.objects.iter().map(|(key, _)| enqueue(self.id, key)).collect::<Result<_, _>>()?;
+        let last = page.objects.last().map_or(after, |(key, _)| key.clone());
+        self.update(writes, |record| record.scan_after = page.next.map(|_| last)).await?;
+        Ok(true)
+    }
+
+    /// Tries each entry that is due once. Returns whether there were any.
+    async fn pass(&self, client: &S3) -> Result<bool, ReplicationError> {
+        let began = clock::unix_ms();
+        let mut scan = Scan { limit: BATCH_MAX, ..Scan::under(keys::replication_queue(self.id)) };
+        let (mut behind_since, mut has_worked) = (None::<u64>, false);
+        loop {
+            // No page token: its revision could be compacted during a long transfer.
+            let page = self.objects.store.page(&scan, None).await?;
+            let (mut due, mut oldest) = (Vec::new(), began);
+            for found in page.records {
+                let entry: Entry = found.decode()?;
+                oldest = oldest.min(entry.unix_ms);
+                if entry.failure.as_ref().is_some_and(|failure| failure.retry_unix_ms > began) {
+                    behind_since = Some(behind_since.unwrap_or(began).min(entry.unix_ms));
+                } else {
+                    due.push((found, entry));
+                }
+            }
+            if !due.is_empty() && !has_worked {
+                has_worked = true;
+                self.update(Vec::new(), |record| {
+                    record.behind_since_unix_ms = record.behind_since_unix_ms.or(Some(oldest))
+                })
+                .await?;
+            }
+            let mut attempts = stream::iter(due)
+                .map(|(found, entry)| self.attempt(client, found, entry))
+                .buffer_unordered(OBJECTS_AT_ONCE)
+                .boxed();
+            while let Some(failed_since) = attempts.try_next().await? {
+                behind_since = Some(behind_since.unwrap_or(began).min(failed_since.unwrap_or(began)));
+            }
+            let Some(next) = page.next else { break };
+            scan.from = next.start().to_vec().into();
+        }
+        self.update(Vec::new(), |record| {
+            if record.scan_after.is_none() {
+                record.behind_since_unix_ms = behind_since;
+            }
+        })
+        .await?;
+        Ok(has_worked)
+    }
+
+    /// Replicates one key. If only this object fails, that is noted in its entry, and the entry's time is returned.
+    async fn attempt(
+        &self,
+        client: &S3,
+        queued: Record,
+        mut entry: Entry,
+    ) -> Result<Option<u64>, ReplicationError> {
+        let _permit = self.transfers.acquire().await;
+        let Objects { store, commits, .. } = &self.objects;
+        let key = &queued.key[keys::replication_queue(self.id).len()..];
+        let path = keys::object(self.bucket.record.id, key);
+        let current = store.get(&path, Version::ABSENT).await?;
+        let (write, failed_since) = match Box::pin(self.transfer(client, key, current.as_ref())).await {
+            Ok(()) => (Write::Delete { key: queued.key.clone() }, None),
+            Err(error) => {
+                if self.target.probe(client).await.is_err() {
+                    return Err(error);
+                }
+                let now = clock::unix_ms();
+                let retry_unix_ms = now + now.saturating_sub(entry.unix_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+                entry.failure = Some(Failure { error: describe(&error), retry_unix_ms });
+                (
+                    Write::Put { key: queued.key.clone(), value: metadata_store::encode(&entry)? },
+                    Some(entry.unix_ms),
+                )
+            }
+        };
+        let compares = vec![Compare { key: queued.key.clone(), version: queued.version }];
+        let is_settled = commits
+            .try_commit(Change { compares, writes: vec![write], ..Change::default() })
+            .await?
+            .is_some();
+        // During a failover two workers can run. This one may have overwritten a newer state that the other has already dequeued.
+        if !is_settled && store.get(&path, Version::ABSENT).await? != current {
+            commits.commit(Change { writes: vec![enqueue(self.id, key)?], ..Change::default() }).await?;
+        }
+        Ok(failed_since)
+    }
+
+    async fn transfer(
+        &self,
+        client: &S3,
+        key: &str,
+        current: Option<&Record>,
+    ) -> Result<(), ReplicationError> {
+        let Some(current) = current else { return Ok(self.target.delete(client, key).await?) };
+        let object =
+            LocalObject::new(&self.objects, Head::decode(&current.value).map_err(StoreError::from)?)?;
+        Ok(self.target.put(client, key, &object).await?)
+    }
+
+    /// Commits progress together with `writes`, unless the replication was reconfigured.
+    async fn update(
+        &self,
+        mut writes: Vec<Write>,
+        change: impl FnOnce(&mut ReplicationRecord),
+    ) -> Result<(), ReplicationError> {
+        let (store, key) = (&self.objects.store, keys::replication(self.id));
+        let Some((version, before)) = load(store, self.id).await? else { return Ok(()) };
+        let mut record = before.clone();
+        change(&mut record);
+        if record.target == self.target && record != before {
+            writes.push(Write::Put { key: key.clone(), value: replacing(store, &key, &record).await? });
+            self.objects
+                .commits
+                .try_commit(Change { compares: vec![Compare { key, version }], writes, ..Change::default() })
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// An error as one short line. Part of it comes from the target.
+fn describe(error: &ReplicationError) -> String {
+    chain(error).to_string().replace(char::is_control, " ").chars().take(ERROR_CHARS_MAX).collect()
+}

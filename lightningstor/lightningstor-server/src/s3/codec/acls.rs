@@ -1,0 +1,276 @@
+//! Object Ownership, and the ACLs of buckets and objects in headers and XML.
+
+use http::HeaderMap;
+use s3s::{
+    S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
+    dto::{
+        self, AccessControlPolicy, DeleteBucketOwnershipControlsInput, DeleteBucketOwnershipControlsOutput,
+        GetBucketAclInput, GetBucketAclOutput, GetBucketOwnershipControlsInput,
+        GetBucketOwnershipControlsOutput, GetObjectAclInput, GetObjectAclOutput, Grantee, ObjectOwnership,
+        Owner, OwnershipControls, OwnershipControlsRule, PutBucketAclInput, PutBucketAclOutput,
+        PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput, PutObjectAclInput,
+        PutObjectAclOutput, Type,
+    },
+};
+
+use super::{Answer, Codec, admitted, invalid, nothing, versions};
+use crate::{
+    acl::{Acl, GRANT_HEADERS, GROUPS, Grant, Ownership},
+    metadata::records::BucketRecord,
+    objects::ObjectError,
+    s3::{
+        access::{Asked, denied, has_grants},
+        failure::bad_request,
+    },
+};
+
+const CANNED: &str = "x-amz-acl";
+const GRANTS_MAX: usize = 100;
+const ID_BYTES_MAX: usize = 64;
+const OWNERSHIPS: [(&str, Option<Ownership>); 3] = [
+    (ObjectOwnership::BUCKET_OWNER_ENFORCED, None),
+    (ObjectOwnership::BUCKET_OWNER_PREFERRED, Some(Ownership::BucketOwnerPreferred)),
+    (ObjectOwnership::OBJECT_WRITER, Some(Ownership::ObjectWriter)),
+];
+
+pub(super) fn owner(project: &str) -> Owner {
+    Owner { id: Some(project.to_owned()), display_name: Some(project.to_owned()) }
+}
+
+fn parse_ownership(given: &ObjectOwnership) -> Option<Option<Ownership>> {
+    OWNERSHIPS.into_iter().find(|(name, _)| *name == given.as_str()).map(|(_, ownership)| ownership)
+}
+
+/// `kind` is the grantee's type as headers name it.
+fn grant(kind: &str, grantee: &str, permission: &str) -> S3Result<Grant> {
+    let is_id = (1..=ID_BYTES_MAX).contains(&grantee.len())
+        && grantee.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    match kind.to_ascii_lowercase().as_str() {
+        "id" if is_id => Ok(Grant::new(&grantee.to_ascii_lowercase(), permission)),
+        "uri" if GROUPS.contains(&grantee) => Ok(Grant::new(grantee, permission)),
+        "emailaddress" => Err(S3Error::new(S3ErrorCode::UnresolvableGrantByEmailAddress)),
+        _ => Err(invalid("a grantee must be the ID or account number of a project, or the URI of a group")),
+    }
+}
+
+fn with_grants(owner: &str, grants: Vec<Grant>) -> S3Result<Acl> {
+    if grants.len() > GRANTS_MAX {
+        return Err(S3Error::with_message(
+            S3ErrorCode::MalformedACLError,
+            format!("an ACL can have at most {GRANTS_MAX} grants"),
+        ));
+    }
+    Ok(Acl { owner: owner.to_owned(), grants })
+}
+
+fn of_headers(headers: &HeaderMap, owner: &str, bucket_owner: &str) -> S3Result<Option<Acl>> {
+    let mut grants = Vec::new();
+    for (name, permission) in GRANT_HEADERS {
+        for item in headers.get_all(name).iter().flat_map(|list| list.to_str().unwrap_or_default().split(','))
+        {
+            let (kind, grantee) = item.split_once('=').unwrap_or_default();
+            grants.push(grant(kind.trim(), grantee.trim().trim_matches('"'), permission)?);
+        }
+    }
+    match (headers.get(CANNED).filter(|name| !name.is_empty()), grants.is_empty()) {
+        (None, true) => Ok(None),
+        (None, false) => with_grants(owner, grants).map(Some),
+        (Some(name), true) => Acl::canned(name.to_str().unwrap_or_default(), owner, bucket_owner)
+            .map(Some)
+            .ok_or_else(|| invalid("x-amz-acl: expected a canned ACL, such as private or public-read")),
+        (Some(_), false) => Err(S3Error::with_message(
+            S3ErrorCode::InvalidRequest,
+            "a canned ACL cannot be combined with grant headers",
+        )),
+    }
+}
+
+fn of_document(document: &AccessControlPolicy, owner: &str) -> S3Result<Acl> {
+    if document.owner.as_ref().and_then(|named| named.id.as_deref()).is_some_and(|id| id != owner) {
+        return Err(denied());
+    }
+    let parse = |given: &dto::Grant| {
+        let permission = given
+            .permission
+            .as_ref()
+            .map(dto::Permission::as_str)
+            .filter(|given| GRANT_HEADERS.iter().any(|(_, known)| known == given));
+        let (grantee, permission) = given
+            .grantee
+            .as_ref()
+            .zip(permission)
+            .ok_or_else(|| S3Error::new(S3ErrorCode::MalformedACLError))?;
+        let (kind, name) = match grantee.type_.as_str() {
+            Type::CANONICAL_USER => ("id", &grantee.id),
+            Type::GROUP => ("uri", &grantee.uri),
+            _ => ("emailaddress", &grantee.email_address),
+        };
+        grant(kind, name.as_deref().unwrap_or_default(), permission)
+    };
+    with_grants(owner, document.grants.iter().flatten().map(parse).collect::<S3Result<_>>()?)
+}
+
+/// The ACL of `PutBucketAcl` or `PutObjectAcl`.
+fn replacement(
+    headers: &HeaderMap,
+    document: Option<&AccessControlPolicy>,
+    owner: &str,
+    bucket: &BucketRecord,
+) -> S3Result<Acl> {
+    bucket.ownership.ok_or(ObjectError::AclsDisabled)?;
+    match (of_headers(headers, owner, &bucket.project)?, document) {
+        (Some(acl), None) => Ok(acl),
+        (None, Some(document)) => of_document(document, owner),
+        (Some(_), Some(_)) => Err(S3Error::new(S3ErrorCode::UnexpectedContent)),
+        (None, None) => Err(S3Error::new(S3ErrorCode::MissingSecurityHeader)),
+    }
+}
+
+/// The ACL to store with a new object. An anonymous upload belongs to the bucket's project.
+pub(super) fn of_upload(asked: &Asked<'_>, bucket: &BucketRecord) -> S3Result<Option<Acl>> {
+    let owner = match bucket.ownership {
+        None if has_grants(asked.headers) => return Err(ObjectError::AclsDisabled.into()),
+        None => return Ok(None),
+        Some(Ownership::BucketOwnerPreferred)
+            if asked.headers.get(CANNED).is_some_and(|name| name == "bucket-owner-full-control") =>
+        {
+            &bucket.project
+        }
+        Some(_) => asked.identity.project().unwrap_or(&bucket.project),
+    };
+    Ok(bucket.accept_acl(
+        of_headers(asked.headers, owner, &bucket.project)?.unwrap_or_else(|| Acl::private(owner)),
+    )?)
+}
+
+/// The ownership and the ACL of a new bucket, which always blocks public access.
+pub(super) fn of_new_bucket(
+    headers: &HeaderMap,
+    ownership: Option<&ObjectOwnership>,
+    project: &str,
+) -> S3Result<BucketRecord> {
+    let ownership = ownership
+        .map_or(Some(None), parse_ownership)
+        .ok_or_else(|| invalid("Invalid x-amz-object-ownership header"))?;
+    let acl = of_headers(headers, project, project)?.filter(|acl| *acl != Acl::private(project));
+    match &acl {
+        Some(_) if ownership.is_none() => Err(bad_request(
+            "InvalidBucketAclWithObjectOwnership",
+            "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting",
+        )),
+        Some(acl) if acl.is_public() => {
+            Err(bad_request("InvalidBucketAclWithBlockPublicAccessError", "a new bucket blocks public ACLs"))
+        }
+        _ => Ok(BucketRecord { ownership, acl, ..BucketRecord::default() }),
+    }
+}
+
+/// The ACL that is in effect.
+fn shown(acl: Option<&Acl>, bucket: &BucketRecord) -> (Option<Owner>, Option<Vec<dto::Grant>>) {
+    let mut acl = bucket.ownership.and(acl).cloned().unwrap_or_else(|| Acl::private(&bucket.project));
+    acl.grants.retain(|grant| !(grant.is_public() && bucket.public_access.ignores_acls()));
+    let shown = |Grant { grantee, permission }| {
+        let (kind, id, uri) = if GROUPS.contains(&grantee.as_str()) {
+            (Type::GROUP, None, Some(grantee))
+        } else {
+            (Type::CANONICAL_USER, Some(grantee), None)
+        };
+        let grantee = Grantee {
+            display_name: id.clone(),
+            email_address: None,
+            id,
+            type_: Type::from_static(kind),
+            uri,
+        };
+        dto::Grant { grantee: Some(grantee), permission: Some(permission.into()) }
+    };
+    (Some(owner(&acl.owner)), Some(acl.grants.into_iter().map(shown).collect()))
+}
+
+pub(super) async fn get_bucket_ownership_controls(
+    _codec: &Codec,
+    request: S3Request<GetBucketOwnershipControlsInput>,
+) -> Answer<GetBucketOwnershipControlsOutput> {
+    let record = admitted(&request)?.record;
+    if record.hides_ownership {
+        return nothing(S3ErrorCode::OwnershipControlsNotFoundError);
+    }
+    let current = OWNERSHIPS.into_iter().filter(|(_, ownership)| *ownership == record.ownership);
+    let rules = current
+        .map(|(name, _)| OwnershipControlsRule { object_ownership: ObjectOwnership::from_static(name) })
+        .collect();
+    Ok(S3Response::new(GetBucketOwnershipControlsOutput {
+        ownership_controls: Some(OwnershipControls { rules }),
+    }))
+}
+
+pub(super) async fn put_bucket_ownership_controls(
+    codec: &Codec,
+    request: S3Request<PutBucketOwnershipControlsInput>,
+) -> Answer<PutBucketOwnershipControlsOutput> {
+    let ownership = match &request.input.ownership_controls.rules[..] {
+        [rule] => parse_ownership(&rule.object_ownership),
+        _ => None,
+    };
+    let ownership = ownership.ok_or_else(|| S3Error::new(S3ErrorCode::MalformedXML))?;
+    codec.objects.try_configure(&admitted(&request)?, |record| record.set_ownership(ownership)).await?;
+    Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
+}
+
+pub(super) async fn delete_bucket_ownership_controls(
+    codec: &Codec,
+    request: S3Request<DeleteBucketOwnershipControlsInput>,
+) -> Answer<DeleteBucketOwnershipControlsOutput> {
+    codec.objects.configure(&admitted(&request)?, |record| record.hides_ownership = true).await?;
+    Ok(S3Response::new(DeleteBucketOwnershipControlsOutput {}))
+}
+
+pub(super) async fn get_bucket_acl(
+    _codec: &Codec,
+    request: S3Request<GetBucketAclInput>,
+) -> Answer<GetBucketAclOutput> {
+    let record = admitted(&request)?.record;
+    let (owner, grants) = shown(record.acl.as_ref(), &record);
+    Ok(S3Response::new(GetBucketAclOutput { owner, grants }))
+}
+
+pub(super) async fn put_bucket_acl(
+    codec: &Codec,
+    request: S3Request<PutBucketAclInput>,
+) -> Answer<PutBucketAclOutput> {
+    let (bucket, document) = (admitted(&request)?, request.input.access_control_policy.as_ref());
+    let acl = replacement(&request.headers, document, &bucket.record.project, &bucket.record)?;
+    let change = |record: &mut BucketRecord| {
+        record.acl = record.accept_acl(acl.clone())?;
+        Ok(())
+    };
+    codec.objects.try_configure(&bucket, change).await?;
+    Ok(S3Response::new(PutBucketAclOutput {}))
+}
+
+pub(super) async fn get_object_acl(
+    codec: &Codec,
+    request: S3Request<GetObjectAclInput>,
+) -> Answer<GetObjectAclOutput> {
+    let (bucket, key, version) =
+        (admitted(&request)?, &request.input.key, request.input.version_id.as_deref());
+    let head = versions::head(&codec.objects, &bucket, key, version).await?;
+    codec.access.confirm(&request, &bucket, ("GetObjectAcl", key, version), &head).await?;
+    let (owner, grants) = shown(head.details.acl.as_ref(), &bucket.record);
+    Ok(S3Response::new(GetObjectAclOutput { owner, grants, ..GetObjectAclOutput::default() }))
+}
+
+pub(super) async fn put_object_acl(
+    codec: &Codec,
+    request: S3Request<PutObjectAclInput>,
+) -> Answer<PutObjectAclOutput> {
+    let (bucket, key, version) =
+        (admitted(&request)?, &request.input.key, request.input.version_id.as_deref());
+    let head = versions::head(&codec.objects, &bucket, key, version).await?;
+    codec.access.confirm(&request, &bucket, ("PutObjectAcl", key, version), &head).await?;
+    let owner = head.details.acl.as_ref().map_or(&bucket.record.project, |acl| &acl.owner);
+    let acl =
+        replacement(&request.headers, request.input.access_control_policy.as_ref(), owner, &bucket.record)?;
+    codec.objects.set_acl(&bucket, key, &head, bucket.record.accept_acl(acl)?).await?;
+    Ok(S3Response::new(PutObjectAclOutput::default()))
+}

@@ -1,0 +1,167 @@
+//! `photon storage replication`: continuous copies of buckets in another S3 service.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Subcommand;
+use lightningstor_client::Account;
+use lightningstor_proto::v1::{
+    Bucket, DeleteBucketReplicationRequest, Replication, ReplicationTarget, SetBucketReplicationRequest,
+};
+use photon_runtime::{
+    operator::Misuse,
+    output::{Output, Row},
+    read_text,
+};
+use serde::Serialize;
+
+use super::usage;
+use crate::{
+    backup::location::{Location, S3Options},
+    connect::LightningStor,
+    outcome::report,
+};
+
+pub(super) const EXAMPLES: &str = "Examples:
+  photon storage replication set photos s3://offsite --endpoint https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
+  photon storage replication status
+  photon storage replication remove photos";
+/// The server stops counting here.
+const PENDING_MAX: u64 = 1_000;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Replicate a bucket's existing objects and all later changes. Replaces the previous target. Operators only.
+    Set {
+        /// Source bucket.
+        bucket: String,
+        /// Existing target bucket, and optionally a path in it.
+        #[arg(value_name = "s3://BUCKET/PATH")]
+        target: String,
+        /// Do not replicate deletions.
+        #[arg(long)]
+        keep_deleted: bool,
+        #[command(flatten)]
+        s3: S3Options,
+    },
+    /// Show the target, lag and errors of replicated buckets.
+    #[command(alias = "list")]
+    Status {
+        /// Only this bucket.
+        bucket: Option<String>,
+    },
+    /// Stop replicating a bucket. The target keeps its objects. Operators only.
+    #[command(alias = "delete")]
+    Remove {
+        /// Source bucket.
+        bucket: String,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct StatusRow {
+    bucket: String,
+    target: String,
+    keeps_deleted: bool,
+    state: &'static str,
+    pending_objects: u64,
+    failed_objects: u64,
+    lag_ms: u64,
+    error: String,
+}
+
+impl StatusRow {
+    fn of(source: Bucket) -> Option<Self> {
+        let Replication { target, is_scanning, pending_objects, failed_objects, lag_ms, error } =
+            source.replication?;
+        let ReplicationTarget { endpoint, bucket, prefix, keeps_deleted, .. } = target?;
+        let state = match (error.is_empty(), is_scanning, pending_objects) {
+            (false, ..) => "failing",
+            (_, true, _) => "initial copy",
+            (.., 0) => "in sync",
+            _ => "copying",
+        };
+        let target = format!("{endpoint}/{bucket}/{prefix}");
+        Some(Self {
+            bucket: source.name,
+            target,
+            keeps_deleted,
+            state,
+            pending_objects,
+            failed_objects,
+            lag_ms,
+            error,
+        })
+    }
+}
+
+impl Row for StatusRow {
+    const COLUMNS: &'static [&'static str] = &["BUCKET", "TARGET", "STATE", "PENDING", "LAG", "ERROR"];
+
+    fn cells(&self) -> Vec<String> {
+        let more = if self.pending_objects < PENDING_MAX { "" } else { "+" };
+        vec![
+            self.bucket.clone(),
+            self.target.clone(),
+            self.state.to_owned(),
+            format!("{}{more}", self.pending_objects),
+            format!("{} s", self.lag_ms.div_ceil(1_000)),
+            self.error.clone(),
+        ]
+    }
+}
+
+pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> Result<()> {
+    match verb {
+        Verb::Set { bucket, target: location, keep_deleted, s3 } => {
+            let (target, secret_key) = target(&location, keep_deleted, &s3)?;
+            let request = client.request(SetBucketReplicationRequest {
+                bucket: bucket.clone(),
+                target: Some(target),
+                secret_key,
+            });
+            client
+                .buckets()
+                .set_bucket_replication(request)
+                .await
+                .with_context(|| format!("could not replicate bucket {bucket}"))?;
+            Ok(report(&format!(
+                "replicating {bucket} to {location}; see: photon storage replication status"
+            ))?)
+        }
+        Verb::Status { bucket } => {
+            let mut rows: Vec<_> =
+                usage::buckets(client).await?.into_iter().filter_map(StatusRow::of).collect();
+            if let Some(bucket) = bucket {
+                rows.retain(|row| row.bucket == bucket);
+                ensure!(!rows.is_empty(), "bucket {bucket} does not exist or is not replicated");
+            }
+            Ok(output.rows(&rows)?)
+        }
+        Verb::Remove { bucket } => {
+            let request = client.request(DeleteBucketReplicationRequest { bucket: bucket.clone() });
+            client
+                .buckets()
+                .delete_bucket_replication(request)
+                .await
+                .with_context(|| format!("could not stop replicating bucket {bucket}"))?;
+            Ok(report(&format!("stopped replicating {bucket}"))?)
+        }
+    }
+}
+
+/// The target and its secret key.
+fn target(location: &str, keeps_deleted: bool, s3: &S3Options) -> Result<(ReplicationTarget, String)> {
+    let Location::Remote { bucket, key, .. } = Location::parse(location, s3)? else {
+        return Err(Misuse("expected s3://BUCKET or s3://BUCKET/PATH".to_owned()).into());
+    };
+    let Account { endpoint, region, access_key, secret_key, session_token } = s3.account(location)?;
+    ensure!(
+        session_token.is_none(),
+        Misuse("replication needs a permanent key, but AWS_SESSION_TOKEN is set".to_owned())
+    );
+    let prefix = if key.is_empty() { key } else { format!("{key}/") };
+    let ca_pem = s3.ca.as_deref().map(read_text).transpose()?.unwrap_or_default();
+    Ok((
+        ReplicationTarget { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted },
+        secret_key,
+    ))
+}
