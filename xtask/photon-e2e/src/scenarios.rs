@@ -30,6 +30,7 @@ mod patroni;
 mod power_cuts;
 mod prefixes;
 mod programs;
+mod public_dns;
 mod recovery;
 mod refusals;
 mod registry;
