@@ -242,15 +242,15 @@ impl<T> fmt::Display for Report<'_, T> {
             State::Unchecked => write!(f, "not checked")?,
             State::Up => write!(f, "up")?,
             State::Down => write!(f, "down: {}", self.reason)?,
-            State::Ejected => write!(f, "left out for a while, because requests failed: {}", self.reason)?,
-            State::Drained => write!(f, "gets no new requests: its weight is 0")?,
+            State::Ejected => write!(f, "temporarily ejected after failed requests: {}", self.reason)?,
+            State::Drained => write!(f, "draining: weight is 0")?,
             State::Disabled => write!(f, "disabled")?,
         }
         match (self.state, self.is_in_turn) {
             (State::Down | State::Ejected, true) => {
-                write!(f, " (it gets requests all the same, as hardly any member is up)")
+                write!(f, " (still receives traffic: the pool is failing open)")
             }
-            (State::Unchecked | State::Up, false) => write!(f, " (others get the requests)"),
+            (State::Unchecked | State::Up, false) => write!(f, " (on standby)"),
             _ => Ok(()),
         }
     }

@@ -67,6 +67,7 @@ mod rules;
 mod selection;
 mod session;
 mod slots;
+pub mod stats;
 mod wheel;
 
 pub use crate::{

@@ -8,6 +8,8 @@ use std::{
     },
 };
 
+use crate::stats::Stats;
+
 /// A server that answers a pool's requests.
 ///
 /// While its pool changes, it stays the same object, and so keeps its health and what it is busy with.
@@ -17,6 +19,8 @@ pub struct Member<T> {
     pub id: u128,
     /// What the user of this crate needs to know of it, such as its address.
     pub target: T,
+    /// Its traffic so far.
+    pub stats: Stats,
     load: AtomicU32,
     failures: AtomicU32,
     state: AtomicU8,
@@ -50,6 +54,7 @@ impl<T> Member<T> {
         Self {
             id,
             target,
+            stats: Stats::default(),
             load: AtomicU32::new(0),
             failures: AtomicU32::new(0),
             state: AtomicU8::new(State::Unchecked as u8),
@@ -60,6 +65,7 @@ impl<T> Member<T> {
     #[must_use = "it counts for as long as it lives"]
     pub fn begin(self: &Arc<Self>) -> Work<T> {
         self.load.fetch_add(1, Relaxed);
+        self.stats.requests.fetch_add(1, Relaxed);
         Work(Arc::clone(self))
     }
 

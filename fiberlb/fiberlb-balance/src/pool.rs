@@ -65,7 +65,7 @@ impl<T> Pool<T> {
             Algorithm::SourceIp | Algorithm::SourceIpPort => takers(&seats).map(|takers| Table::new(&takers)),
             _ => Default::default(),
         };
-        let roster = ArcSwap::from_pointee(Roster::new(&seats, rules.up_percent_min));
+        let roster = ArcSwap::from_pointee(Roster::new(&seats, &rules));
         Self { rules, seats: seats.into(), tables, roster }
     }
 
@@ -95,6 +95,6 @@ impl<T> Pool<T> {
 
     /// Tells the workers what the members' states are now.
     pub(crate) fn publish(&self) {
-        self.roster.store(Arc::new(Roster::new(&self.seats, self.rules.up_percent_min)));
+        self.roster.store(Arc::new(Roster::new(&self.seats, &self.rules)));
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     member::State,
     pool::Seat,
+    rules::Rules,
     wheel::{Taker, Wheel},
 };
 
@@ -16,12 +17,14 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    pub(crate) fn new<T>(seats: &[Seat<T>], up_percent_min: u8) -> Self {
+    pub(crate) fn new<T>(seats: &[Seat<T>], rules: &Rules) -> Self {
         // Read once: the checker may be changing them.
         let states: Vec<State> = seats.iter().map(Seat::state).collect();
         let count = |state| states.iter().filter(|other| **other == state).count();
         // A newcomer waits for its first check. Where most were not checked yet, as after a start, the others would have to bear it all.
-        let trusts_unchecked = count(State::Unchecked) > count(State::Up);
+        // A pool that fails closed never guesses: an unchecked member may be a read-only replica.
+        let needs_check = rules.up_percent_min == 0 && rules.monitor.is_some();
+        let trusts_unchecked = !needs_check && count(State::Unchecked) > count(State::Up);
         let is_up = |taker: &Taker| match states[taker.position] {
             State::Up => true,
             State::Unchecked => trusts_unchecked,
@@ -31,7 +34,7 @@ impl Roster {
         let all = takers(seats);
         let up = all.each_ref().map(|takers| takers.iter().copied().filter(is_up).collect::<Vec<_>>());
         let count = all[0].len() + all[1].len();
-        let are_enough = !up[1].is_empty() || up[0].len() * 100 >= count * usize::from(up_percent_min);
+        let are_enough = !up[1].is_empty() || up[0].len() * 100 >= count * usize::from(rules.up_percent_min);
         let takers = if are_enough { up } else { all };
 
         let mut takes = vec![false; seats.len()];

@@ -9,7 +9,7 @@ pub enum SessionEnd {
     #[error("{0}")]
     Told(Notification),
     /// It is not the one that was expected.
-    #[error("it is in AS {found}, and {expected} was expected")]
+    #[error("the peer is in AS {found}, expected {expected}")]
     OtherAs {
         /// Its autonomous system.
         found: u32,
@@ -20,13 +20,13 @@ pub enum SessionEnd {
     #[error("{0}")]
     Unacceptable(&'static str),
     /// It has said nothing for the hold time.
-    #[error("nothing was heard of it for {0} s")]
+    #[error("no message from the peer for {0} s")]
     Silence(u64),
     /// It has sent what cannot be understood, or what has no place there.
-    #[error("it sends what makes no sense to this machine (BGP error {}/{})", _0.code, _0.subcode)]
+    #[error("invalid message from the peer (BGP error {}/{})", _0.code, _0.subcode)]
     Nonsense(Notification),
     /// The speaker itself has ended it.
-    #[error("this machine has ended the session")]
+    #[error("this node closed the session")]
     Closed,
 }
 
@@ -34,9 +34,9 @@ pub enum SessionEnd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MissingCapability {
     /// It has not turned them on for this session.
-    #[error("it takes no addresses of {0} from this machine")]
+    #[error("the peer does not accept {0} routes from this node")]
     Untaken(Family),
     /// Packets would not know where to go.
-    #[error("this machine has no address of {0} in its network, where it could send clients")]
+    #[error("this node has no {0} next hop on the peer's network")]
     NoNextHop(Family),
 }

@@ -47,23 +47,23 @@ impl Notification {
 
     fn words(&self) -> &'static str {
         match (self.code, self.subcode) {
-            (1, _) => "it understands nothing",
-            (2, 2) => "it expects another AS of this machine",
-            (2, 3) => "it does not take this machine's router id",
-            (2, 6) => "it does not take the hold time",
-            (2, _) => "it does not take this machine's greeting",
-            (3, _) => "it does not understand the addresses",
-            (4, _) => "it has heard nothing for its hold time",
-            (5, _) => "it has expected another message",
-            (CEASE, 1) => "it takes fewer addresses",
-            (CEASE, 2) => "its operator has ended the session",
-            (CEASE, 3) => "it does not know this machine any more",
-            (CEASE, 4 | 9) => "its operator has reset the session",
-            (CEASE, 5) => "it takes no session with this machine",
-            (CEASE, 6) => "its configuration has changed",
-            (CEASE, 7) => "it has another session with this machine",
-            (CEASE, 8) => "it is short of memory",
-            _ => "it gives an unusual reason",
+            (1, _) => "the peer reports a message header error",
+            (2, 2) => "the peer expects a different AS",
+            (2, 3) => "the peer rejected the router ID",
+            (2, 6) => "the peer rejected the hold time",
+            (2, _) => "the peer rejected the OPEN message",
+            (3, _) => "the peer rejected an UPDATE message",
+            (4, _) => "the peer's hold timer expired",
+            (5, _) => "the peer reports an unexpected message",
+            (CEASE, 1) => "the peer's prefix limit was reached",
+            (CEASE, 2) => "administrative shutdown by the peer",
+            (CEASE, 3) => "the peer removed this neighbor",
+            (CEASE, 4 | 9) => "administrative reset by the peer",
+            (CEASE, 5) => "the peer rejected the connection",
+            (CEASE, 6) => "the peer's configuration changed",
+            (CEASE, 7) => "connection collision",
+            (CEASE, 8) => "the peer is out of resources",
+            _ => "unknown error from the peer",
         }
     }
 }
@@ -88,7 +88,7 @@ mod tests {
         let sent = Notification::shutdown("FiberLB ends");
         assert_eq!(sent.body(), b"\x06\x02\x0cFiberLB ends");
         let read = Notification::read(&sent.body()).unwrap();
-        assert_eq!(read.to_string(), "its operator has ended the session, \"FiberLB ends\" (BGP error 6/2)");
+        assert_eq!(read.to_string(), "administrative shutdown by the peer, \"FiberLB ends\" (BGP error 6/2)");
         let long = Notification::shutdown(&"é".repeat(65));
         assert_eq!(long.text(), Some("é".repeat(64).as_str()));
     }
@@ -97,7 +97,7 @@ mod tests {
     fn text_that_is_none_is_passed_over() {
         for data in [&b""[..], b"\0", b"\x05four", b"\x01\xff"] {
             let shown = Notification::new(6, 2, data).to_string();
-            assert_eq!(shown, "its operator has ended the session (BGP error 6/2)");
+            assert_eq!(shown, "administrative shutdown by the peer (BGP error 6/2)");
         }
         assert!(Notification::new(6, 4, b"\x01\x1b").to_string().contains(r#""\u{1b}""#));
         assert!(Notification::read(&[6]).is_none());

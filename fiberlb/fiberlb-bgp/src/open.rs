@@ -9,6 +9,8 @@ const VERSION: u8 = 4;
 pub(crate) const AS_TRANS: u16 = 23_456;
 /// The only kind of parameters that there still is.
 const CAPABILITIES: u8 = 2;
+/// Marks parameters with two-byte lengths (RFC 9072 §2).
+const EXTENDED: u8 = 255;
 const MULTIPROTOCOL: u8 = 1;
 const ROUTE_REFRESH: u8 = 2;
 const FOUR_BYTE_AS: u8 = 65;
@@ -58,7 +60,11 @@ impl Open {
         if *version != VERSION {
             return Err(Notification::new(2, 1, &[0, VERSION]));
         }
-        if parameters.len() != usize::from(*length) {
+        let (length, width, parameters) = match parameters {
+            [EXTENDED, high, low, rest @ ..] if *length > 0 => (u16::from_be_bytes([*high, *low]), 2, rest),
+            _ => (u16::from(*length), 1, parameters),
+        };
+        if parameters.len() != usize::from(length) {
             return Err(malformed());
         }
         let mut open = Self {
@@ -68,11 +74,11 @@ impl Open {
             families: BTreeSet::new(),
             has_four_byte_as: false,
         };
-        for (kind, capabilities) in pieces(parameters).ok_or_else(malformed)? {
+        for (kind, capabilities) in pieces(parameters, width).ok_or_else(malformed)? {
             if kind != CAPABILITIES {
                 return Err(Notification::new(2, 4, &[]));
             }
-            for (kind, value) in pieces(capabilities).ok_or_else(malformed)? {
+            for (kind, value) in pieces(capabilities, 1).ok_or_else(malformed)? {
                 open.learn(kind, value);
             }
         }
@@ -97,15 +103,17 @@ impl Open {
     }
 }
 
-/// Values behind a kind and a length of one byte each; `None`: they do not end where the data does.
-fn pieces(mut data: &[u8]) -> Option<Vec<(u8, &[u8])>> {
+/// Values behind a type byte and a length of `width` bytes; `None`: they do not end where the data does.
+fn pieces(mut data: &[u8], width: usize) -> Option<Vec<(u8, &[u8])>> {
     let mut pieces = Vec::new();
-    while let Some(([kind, length], rest)) = data.split_first_chunk::<2>() {
-        let (value, behind) = rest.split_at_checked(usize::from(*length))?;
+    while let Some((kind, rest)) = data.split_first() {
+        let (length, rest) = rest.split_at_checked(width)?;
+        let (value, behind) =
+            rest.split_at_checked(length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))?;
         pieces.push((*kind, value));
         data = behind;
     }
-    data.is_empty().then_some(pieces)
+    Some(pieces)
 }
 
 #[cfg(test)]
@@ -117,6 +125,15 @@ mod tests {
         4, 0xfc, 0x01, 0, 240, 10, 0, 0, 1, 30, 2, 28, 1, 4, 0, 1, 0, 1, 1, 4, 0, 2, 0, 1, 2, 0, 64, 2, 0,
         120, 65, 4, 0, 0, 0xfc, 0x01, 70, 0, 71, 0,
     ];
+
+    #[test]
+    fn extended_parameters_are_read() {
+        let open = Open::new(4_200_000_000, 9, Ipv4Addr::LOCALHOST);
+        let body = open.body();
+        let extended = [&body[..9], &[255, EXTENDED, 0, body[11] + 3, CAPABILITIES, 0], &body[11..]].concat();
+        assert_eq!(Open::read(&extended), Ok(open));
+        assert!(Open::read(&extended[..extended.len() - 1]).is_err());
+    }
 
     #[test]
     fn greeting_of_a_router_is_understood() {

@@ -56,6 +56,7 @@ pub struct Session {
     speaker: Speaker,
     router_asn: u32,
     stage: Stage,
+    link_local: Option<Ipv6Addr>,
     end: Option<SessionEnd>,
     /// The beginning of the next message.
     input: Vec<u8>,
@@ -90,6 +91,7 @@ impl Session {
             router_asn,
             stage: Stage::OpenSent,
             end: None,
+            link_local: None,
             input: Vec::new(),
             output: message::open(&greeting),
             families: BTreeSet::new(),
@@ -125,6 +127,12 @@ impl Session {
             told,
             ..Self::new(speaker, router_asn, now)
         })
+    }
+
+    /// Adds a link-local address to IPv6 next hops, for a router on the same link (RFC 2545 §3).
+    #[must_use]
+    pub fn with_link_local(self, link_local: Option<Ipv6Addr>) -> Self {
+        Self { link_local, ..self }
     }
 
     /// What another process needs to go on with the session. `None`: nobody can, since something is half said.
@@ -272,10 +280,13 @@ impl Session {
             return Err((SessionEnd::OtherAs { found, expected }, refusal(2)));
         }
         if greeting.id.is_unspecified() || (greeting.id, found) == (self.speaker.id, self.speaker.asn) {
-            return Err((SessionEnd::Unacceptable("it has no router id of its own"), refusal(3)));
+            return Err((
+                SessionEnd::Unacceptable("the peer's router ID is zero or the same as ours"),
+                refusal(3),
+            ));
         }
         if greeting.hold_time_s < HOLD_TIME_S_MIN {
-            let why = "it has no hold time, and would never notice that a machine is dead";
+            let why = "the peer's hold time is too low to detect a failed node";
             return Err((SessionEnd::Unacceptable(why), refusal(6)));
         }
         self.hold_time_s = self.speaker.hold_time_s.min(greeting.hold_time_s);
@@ -318,7 +329,11 @@ impl Session {
                 return Some(update::withdrawal(family, &lost));
             }
         }
-        let router = Router { asn: self.router_asn, has_four_byte_as: self.has_four_byte_as };
+        let router = Router {
+            asn: self.router_asn,
+            link_local: self.link_local,
+            has_four_byte_as: self.has_four_byte_as,
+        };
         for family in Family::ALL {
             if self.gap_of(family).is_some() {
                 continue;

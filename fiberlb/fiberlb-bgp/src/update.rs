@@ -1,6 +1,6 @@
 //! UPDATE messages: a router is told which addresses are here, and which are not any more (RFC 4271 §4.3, RFC 4760).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use crate::{family::Family, open::AS_TRANS, session::Speaker};
 
@@ -30,6 +30,8 @@ const USUAL_PREFERENCE: u32 = 100;
 pub(crate) struct Router {
     pub(crate) asn: u32,
     pub(crate) has_four_byte_as: bool,
+    /// Our link-local address, if the router is on the same link.
+    pub(crate) link_local: Option<Ipv6Addr>,
 }
 
 /// The body that tells a router that some addresses of one kind are here. `None`: packets would not know where to go.
@@ -41,9 +43,11 @@ pub(crate) fn announcement(speaker: &Speaker, to: Router, addresses: &[IpAddr]) 
         }
         Family::V6 => {
             let [high, low] = Family::V6.number().to_be_bytes();
-            let next_hop = speaker.next_hop_v6?.octets();
+            let next_hop: Vec<u8> =
+                [speaker.next_hop_v6?].iter().chain(&to.link_local).flat_map(Ipv6Addr::octets).collect();
+            let length = u8::try_from(next_hop.len()).ok()?;
             // Behind the next hop there is a byte that means nothing any more.
-            let reached = [&[high, low, UNICAST, 16][..], &next_hop, &[0], &listed(addresses)].concat();
+            let reached = [&[high, low, UNICAST, length][..], &next_hop, &[0], &listed(addresses)].concat();
             // It is the first one, for routers that survive what they do not understand (RFC 7606 §5.1).
             let reached = attribute(OPTIONAL, MP_REACH_NLRI, &reached);
             body(&[], &[reached, way(speaker, to, &[])].concat(), &[])
@@ -133,11 +137,26 @@ mod tests {
         }
     }
 
-    const ROUTER: Router = Router { asn: 64_513, has_four_byte_as: true };
+    const ROUTER: Router = Router { asn: 64_513, has_four_byte_as: true, link_local: None };
 
     const WAY: [u8; 13] = [0x40, 1, 1, 0, 0x40, 2, 6, 2, 1, 0, 0, 0xfc, 0];
 
     /// BIRD 2.0.12 makes routes of these bytes.
+    #[test]
+    fn link_local_next_hop_follows_the_global_one() {
+        let [global, local] = ["fd00::1", "fe80::1"].map(|text| text.parse::<Ipv6Addr>().unwrap());
+        let speaker = Speaker {
+            asn: 1,
+            id: [1; 4].into(),
+            hold_time_s: 9,
+            next_hop_v4: None,
+            next_hop_v6: Some(global),
+        };
+        let body =
+            announcement(&speaker, Router { link_local: Some(local), ..ROUTER }, &[global.into()]).unwrap();
+        assert_eq!(body[10..43], [&[32][..], &global.octets(), &local.octets()].concat());
+    }
+
     #[test]
     fn announcements_are_those_that_routers_understand() {
         let addresses = ["192.0.2.1", "192.0.2.2"].map(|address| address.parse::<IpAddr>().unwrap());

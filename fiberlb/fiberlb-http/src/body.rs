@@ -1,6 +1,7 @@
 //! The data of a message while it passes: which of the bytes that arrive belong to it. Nothing is copied or changed.
 
 mod parts;
+mod transcode;
 
 use httparse::{EMPTY_HEADER, Status};
 use memchr::memchr;

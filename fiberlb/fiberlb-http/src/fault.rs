@@ -8,54 +8,52 @@ use crate::{CHUNK_LINE_BYTES_MAX, HEAD_BYTES_MAX, HEADERS_MAX, Reply, TRAILERS_B
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// No end after [`HEAD_BYTES_MAX`].
-    #[error("the head has more than {} bytes", HEAD_BYTES_MAX)]
+    #[error("the headers exceed {} bytes", HEAD_BYTES_MAX)]
     HeadSize,
     /// More than [`HEADERS_MAX`].
     #[error("there are more than {} headers", HEADERS_MAX)]
     HeaderCount,
     /// Neither a request nor an answer.
-    #[error("the first line is none of HTTP/1.1")]
+    #[error("invalid HTTP/1.1 start line")]
     FirstLine,
     /// HTTP, but another one.
     #[error("the version is neither HTTP/1.0 nor HTTP/1.1")]
     Version,
     /// `head` is `HEAD` to some, and its answer then has no data.
-    #[error("the method is not in capitals")]
+    #[error("the method is not upper case")]
     Method,
     /// Nothing that the method can be applied to, or a character that some take for the target's end.
-    #[error(
-        "the target is no path, and no http URL with one; other characters than ASCII's are percent-encoded"
-    )]
+    #[error("the target must be a percent-encoded path or http URL")]
     Target,
     /// A bare LF, or a CR that ends nothing.
     #[error("a line does not end in CRLF")]
     LineBreak,
     /// White space before a colon, a line that goes on with the one before (obs-fold), or no colon.
-    #[error("a header's name is empty, or has white space or another character that names do not have")]
+    #[error("invalid header name")]
     HeaderName,
     /// NUL, a bare CR and their like.
     #[error("a header's value has a control character")]
     HeaderValue,
     /// Two of them, one that is none, or none in HTTP/1.1.
-    #[error("Host must be there once, and be a name or an address, with a port or without")]
+    #[error("Host is missing, repeated or invalid")]
     Host,
     /// Two of them, be they equal, or one that is no number.
-    #[error("Content-Length must be there once, and be a number in plain digits")]
+    #[error("Content-Length is repeated or invalid")]
     ContentLength,
     /// Two of them, another coding, or one for a side that speaks HTTP/1.0.
-    #[error("Transfer-Encoding must be there once, be \"chunked\" and nothing else, and be of HTTP/1.1")]
+    #[error("Transfer-Encoding must be a single \"chunked\", and requires HTTP/1.1")]
     TransferEncoding,
     /// The message ends in two places.
     #[error("there are both Content-Length and Transfer-Encoding")]
     TwoFramings,
     /// More words than anybody needs, each of which costs a look at all headers.
-    #[error("Connection has too many words")]
+    #[error("Connection has too many options")]
     Connection,
     /// A member that says 200 to everything would get requests through the tunnel that nobody here has read.
     #[error("CONNECT is for forward proxies")]
     Connect,
     /// An answer that leaves HTTP when nobody asked for it, or does not say for what.
-    #[error("the answer changes to another protocol, for which the request did not ask")]
+    #[error("unrequested protocol upgrade")]
     Switch,
     /// No size, one beyond 60 bits, white space, or too much behind it.
     #[error(
@@ -64,13 +62,10 @@ pub enum Fault {
     )]
     ChunkLine,
     /// The size was not that of the data.
-    #[error("a chunk is longer than its size says")]
+    #[error("a chunk exceeds its declared size")]
     ChunkEnd,
     /// Trailers that are malformed, too long, or would mean something if they were headers.
-    #[error(
-        "the trailers are malformed, have more than {} bytes, or name a header that only a head may have",
-        TRAILERS_BYTES_MAX
-    )]
+    #[error("the trailers are malformed, exceed {} bytes, or contain a forbidden field", TRAILERS_BYTES_MAX)]
     Trailers,
 }
 

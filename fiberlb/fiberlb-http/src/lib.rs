@@ -41,8 +41,8 @@
 //! ```
 //!
 //! Invariants:
-//! - There is one way to read a message. Where programs differ on where it ends, or for whom it is, it is refused and not
-//!   repaired.
+//! - There is one way to read a message. Where programs differ on where it ends, or for whom it is, it is refused. Only
+//!   responses can be [repaired](repair_response_head), by writing them again in canonical form.
 //! - A message that goes on has one framing at most. What was for this hop ends here, and what it says of the client is ours.
 //! - How a message is cut into packets makes no difference.
 //! - Nothing that arrives makes it panic, and nothing costs much more than its length.
@@ -62,6 +62,7 @@ mod forwarded;
 mod head;
 mod known_headers;
 mod name;
+mod repair;
 mod reply;
 mod request;
 mod response;
@@ -73,6 +74,7 @@ pub use crate::{
     fault::{Fault, Refusal},
     forwarded::{Forwarded, Scheme},
     head::{HEAD_BYTES_MAX, HEADERS_MAX, Version},
+    repair::repair_response_head,
     reply::Reply,
     request::Request,
     response::{RequestSummary, ResponseHead},

@@ -101,7 +101,11 @@ impl<'a> ResponseHead<'a> {
         if status < 200 || status == 204 || framing == Framing::Tunnel {
             without |= known.set(Name::ContentLength) | known.set(Name::TransferEncoding);
         }
-        let goes_on = !matches!(framing, Framing::UntilClose | Framing::Tunnel);
+        if asked.version == Version::Http10 {
+            without |= known.set(Name::TransferEncoding);
+        }
+        let is_dechunked = framing == Framing::Chunked && asked.version == Version::Http10;
+        let goes_on = !is_dechunked && !matches!(framing, Framing::UntilClose | Framing::Tunnel);
         Ok(Self {
             status,
             framing,
@@ -118,6 +122,11 @@ impl<'a> ResponseHead<'a> {
     /// Names and values, in the order of their arrival, with those that clients do not get.
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
         self.head.headers()
+    }
+
+    /// Whether the body is chunked although the client speaks HTTP/1.0. The caller must [transcode](crate::Body::transcode) it.
+    pub fn needs_dechunking(&self) -> bool {
+        self.framing == Framing::Chunked && self.asked.version == Version::Http10
     }
 
     /// Whether another answer to the same request follows, which is the one that counts.
@@ -197,10 +206,7 @@ fn framing(
     asked: RequestSummary,
 ) -> Result<Framing, Fault> {
     let named = known.framing(version)?;
-    // The member was asked in HTTP/1.0, which has no chunks.
-    if named == Some(Framing::Chunked) && asked.version == Version::Http10 {
-        return Err(Fault::TransferEncoding);
-    }
+
     match status {
         101 if asked.upgrades && connection.upgrade && known.protocol().is_some() => Ok(Framing::Tunnel),
         101 => Err(Fault::Switch),

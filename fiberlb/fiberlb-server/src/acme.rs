@@ -8,6 +8,8 @@
 //! The CA asks at port 443 whether a host is ours (TLS-ALPN-01, RFC 8737). Any machine may be asked, so the answers are in the record as well,
 //! and the CA begins only when all machines work by it. `tls::answers` shows them.
 //!
+//! Orders with a wildcard are validated through FlashDNS instead (`dns`).
+//!
 //! # Invariants
 //! - Only listeners of the certificate's own project answer, and each project has an account of its own at the CA. Otherwise, one project
 //!   could get certificates for hosts of another one.
@@ -17,6 +19,7 @@
 
 mod ca;
 mod config;
+mod dns;
 mod error;
 mod http;
 mod metrics;
@@ -44,6 +47,7 @@ pub use self::config::AcmeConfig;
 pub(crate) use self::schedule::{Failure, NOBODY_ANSWERS, NOBODY_ORDERS, OrderStatus};
 use self::{
     ca::Ca,
+    dns::DnsChallenges,
     error::OrderError,
     metrics::OrderMetrics,
     order::OrderTask,
@@ -156,7 +160,7 @@ impl Clerk {
                 _ = listeners.changed() => {}
                 Some(ended) = errands.join_next() => {
                     if let Err(error) = ended {
-                        tracing::error!(%error, "an order has ended half-way; its claim ends by itself");
+                        tracing::error!(%error, "an ACME order was aborted; its claim will expire");
                     }
                 }
                 () = sleep(until.map_or(LOOK_EVERY, |until| until.min(LOOK_EVERY))) => {}
@@ -199,7 +203,7 @@ impl Clerk {
             }
             Err(error) => {
                 let certificate = due.certificate;
-                tracing::warn!(%certificate, error = %chain(&error), "a certificate is not ordered now");
+                tracing::warn!(%certificate, error = %chain(&error), "could not start an ACME order");
                 self.stopping.run_until_cancelled(sleep(REST)).await;
             }
         }
@@ -215,20 +219,26 @@ impl Clerk {
         let (claimed, version) = self.editor.order(project, &wanted).await?;
         let Some(acme) = claimed.and_then(|record| record.acme) else { return Ok(version) };
         let (ca, editor, machines) = (&self.ca, &self.editor, &self.machines);
-        let errand = OrderTask { ca, editor, machines, project, certificate, claim };
+        let dns = DnsChallenges::new(&editor.cloud, &acme);
+        let errand = OrderTask { dns: &dns, ca, editor, machines, project, certificate, claim };
         let ordered = timeout(ORDER_WITHIN, errand.run(&acme, listeners));
-        let step = match self.stopping.run_until_cancelled(ordered).await {
+        let outcome = self.stopping.run_until_cancelled(ordered).await;
+        // Whoever resumes an interrupted order still needs its records.
+        if outcome.is_some() {
+            self.stopping.run_until_cancelled(dns.remove()).await;
+        }
+        let step = match outcome {
             None => Step::Left,
             Some(outcome) => match outcome.unwrap_or(Err(OrderError::Slow)) {
                 Ok(version) => {
-                    tracing::info!(%certificate, hosts = acme.hosts.join(", "), "a CA has signed a certificate");
+                    tracing::info!(%certificate, hosts = acme.hosts.join(", "), "certificate issued");
                     return Ok(version);
                 }
                 Err(OrderError::Lost) => return Ok(version),
                 Err(order_error) => {
                     self.ca.forget(project).await;
                     let failure = order_error.failure();
-                    tracing::warn!(%certificate, why = failure.why, "a certificate does not come from its CA");
+                    tracing::warn!(%certificate, why = failure.why, "ACME order failed");
                     Step::Failed(failure)
                 }
             },

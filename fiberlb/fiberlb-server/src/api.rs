@@ -14,6 +14,7 @@ mod pools;
 mod projects;
 mod rollback;
 mod stats;
+pub(crate) mod traffic;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};

@@ -8,6 +8,7 @@
 //! A private key never leaves in the clear: neither in answers nor in records, messages or debug output. Its bytes are wiped when nobody
 //! needs them any more. What the TLS library makes of them, it keeps for itself.
 
+mod ec;
 mod file;
 mod generate;
 mod pair;

@@ -2,16 +2,13 @@
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 /// All addresses that begin with the same bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) struct Cidr {
-    /// Its other bits are 0.
-    first: IpAddr,
-    bits: u8,
-}
+pub(crate) struct Cidr(IpNet);
 
 /// A text that is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -21,22 +18,7 @@ pub(crate) struct NoCidr;
 impl Cidr {
     /// Whether an address is in it, which may be one of IPv4 in IPv6's clothes.
     pub(crate) fn contains(self, address: IpAddr) -> bool {
-        masked(address.to_canonical(), self.bits) == Some(self.first)
-    }
-}
-
-/// An address of which all is 0 but the first bits; `None` if it has not as many.
-fn masked(address: IpAddr, bits: u8) -> Option<IpAddr> {
-    match address {
-        IpAddr::V4(address) if bits <= 32 => {
-            let behind = u32::MAX.checked_shr(bits.into()).unwrap_or(0);
-            Some(IpAddr::V4((address.to_bits() & !behind).into()))
-        }
-        IpAddr::V6(address) if bits <= 128 => {
-            let behind = u128::MAX.checked_shr(bits.into()).unwrap_or(0);
-            Some(IpAddr::V6((address.to_bits() & !behind).into()))
-        }
-        _ => None,
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -55,21 +37,15 @@ impl FromStr for Cidr {
         let bits = match bits {
             Some(bits) if !bits.starts_with('+') => bits.parse().map_err(|_malformed| NoCidr)?,
             Some(_) => return Err(NoCidr),
-            None => {
-                if address.is_ipv4() {
-                    32
-                } else {
-                    128
-                }
-            }
+            None => return Ok(Self(address.into())),
         };
-        Ok(Self { first: masked(address, bits).ok_or(NoCidr)?, bits })
+        IpNet::new(address, bits).map(|network| Self(network.trunc())).map_err(|_too_long| NoCidr)
     }
 }
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.bits)
+        self.0.fmt(f)
     }
 }
 

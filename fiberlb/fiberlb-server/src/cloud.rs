@@ -1,4 +1,4 @@
-//! What FiberLB asks PrismNET and PlasmaVMC. No request of a client ever waits for them.
+//! What FiberLB asks PrismNET, PlasmaVMC and FlashDNS. No request of a client ever waits for them.
 
 pub(crate) mod membership;
 
@@ -8,6 +8,7 @@ use std::{
     str::FromStr,
 };
 
+use flashdns_proto::v1::{SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient};
 use photon_addresses::{channel, dns::Publisher};
 use photon_runtime::{ConfigError, Context};
 use plasmavmc_proto::v1::{ResolvePortsRequest, ResolvePortsResponse, groups_client::GroupsClient};
@@ -34,6 +35,7 @@ const BATCH: usize = 200;
 pub(crate) struct Cloud {
     networks: Option<Channel>,
     instances: Option<Channel>,
+    zones: Option<Channel>,
     pub(crate) dns: Publisher,
 }
 
@@ -44,6 +46,7 @@ impl Cloud {
         Ok(Self {
             networks: open("networks_api", &config.networks_api)?,
             instances: open("instances_api", &config.instances_api)?,
+            zones: open("dns_api", &config.dns_api)?,
             dns: Publisher::new("fiberlb", config.dns_api.as_deref(), context)?,
         })
     }
@@ -104,6 +107,27 @@ impl Cloud {
         ))
     }
 
+    /// Adds or removes a DNS-01 record; with an empty value, only checks that a zone holds it. Returns whether that zone has secondaries.
+    pub(crate) async fn set_acme_challenge(
+        &self,
+        domain: &str,
+        value: &str,
+        remove: bool,
+    ) -> Result<bool, Status> {
+        let channel = self
+            .zones
+            .clone()
+            .ok_or_else(|| Status::failed_precondition("wildcard certificates need the setting dns_api"))?;
+        let request = SetAcmeChallengeRequest {
+            owner: "fiberlb".to_owned(),
+            domain: domain.trim_start_matches("*.").to_owned(),
+            value: value.to_owned(),
+            remove,
+        };
+        Ok(answer("FlashDNS", OwnedNamesClient::new(channel).set_acme_challenge(request).await)?
+            .has_secondaries)
+    }
+
     pub(crate) async fn delete_vip(&self, project: &str, balancer: Uuid) -> Result<(), Status> {
         let request =
             DeleteVipRequest { project: project.to_owned(), load_balancer_id: balancer.to_string() };
@@ -122,7 +146,7 @@ pub(crate) fn guest(member: &ResolvedMember) -> Option<GuestRecord> {
 }
 
 pub(crate) fn parse<T: FromStr>(text: &str) -> Result<T, Status> {
-    text.parse().map_err(|_error| Status::internal(format!("another service has answered with {text:?}")))
+    text.parse().map_err(|_error| Status::internal(format!("invalid value from another service: {text:?}")))
 }
 
 fn answer<T>(service: &str, answered: Result<Response<T>, Status>) -> Result<T, Status> {

@@ -11,7 +11,7 @@ pub(crate) struct Codes(Vec<RangeInclusive<u16>>);
 
 /// A text that names no statuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no statuses of HTTP")]
+#[error("invalid HTTP status codes")]
 pub(crate) struct MalformedCodes;
 
 impl Default for Codes {

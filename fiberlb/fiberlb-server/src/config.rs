@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::{AcmeConfig, BgpConfig};
 
 const WORKERS_MAX: usize = 1_024;
+const ACCESS_LOG_BYTES: RangeInclusive<u64> = (1 << 20)..=(1 << 30);
+const RELOAD_DRAIN_MS: RangeInclusive<u64> = 0..=30 * 24 * 3_600_000;
 
 /// Everything that can be configured.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -51,8 +53,12 @@ pub struct Config {
     pub networks_api: Option<String>,
     /// URL of PlasmaVMC's control API. Without it, instances and groups cannot be named as members.
     pub instances_api: Option<String>,
-    /// URL of FlashDNS's control API. Without it, load balancers have no DNS names.
+    /// URL of FlashDNS's control API. Without it, load balancers have no DNS names and no wildcard certificates from ACME.
     pub dns_api: Option<String>,
+    /// Size at which a project's access log is rotated. One rotated file is kept.
+    pub access_log_bytes_max: u64,
+    /// How long the old process keeps serving its connections after a reload. Not with the embedded backend, whose database it holds.
+    pub reload_drain_timeout_ms: u64,
 }
 
 /// `[node]`
@@ -143,6 +149,8 @@ impl Default for Config {
             networks_api: None,
             instances_api: None,
             dns_api: None,
+            access_log_bytes_max: 32 << 20,
+            reload_drain_timeout_ms: 3_600_000,
             reserved_ports: reserved.map(Ports).to_vec(),
         }
     }
@@ -160,12 +168,23 @@ impl Config {
         self.node.as_ref().map_or(Ok(()), NodeConfig::check)?;
         self.bgp.as_ref().map_or(Ok(()), BgpConfig::check)?;
         if self.bgp.is_some() && self.node.is_none() {
-            let accepted =
-                "a section [node]: without it, the process has no addresses that [bgp] could be for";
+            let accepted = "a [node] section, which [bgp] requires";
             return Err(ConfigError::invalid("node", "nothing", accepted));
         }
         self.octavia.as_ref().map_or(Ok(()), OctaviaConfig::check)?;
         self.acme.as_ref().map_or(Ok(()), AcmeConfig::check)?;
+        for (key, found, range) in [
+            ("access_log_bytes_max", self.access_log_bytes_max, ACCESS_LOG_BYTES),
+            ("reload_drain_timeout_ms", self.reload_drain_timeout_ms, RELOAD_DRAIN_MS),
+        ] {
+            if !range.contains(&found) {
+                return Err(ConfigError::invalid(
+                    key,
+                    found.to_string(),
+                    format!("{} to {}", range.start(), range.end()),
+                ));
+            }
+        }
         self.registry.check()?;
         self.registry.check_reached_at(self.server.listen)
     }

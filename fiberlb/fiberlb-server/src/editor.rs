@@ -9,6 +9,7 @@ mod certificate_refs;
 mod certificates;
 mod dependencies;
 mod guests;
+mod hosts;
 mod isolation;
 mod listeners;
 mod members;
@@ -41,6 +42,7 @@ pub(crate) use self::{
     balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
     guests::SyncGuests,
+    hosts::SyncHost,
     listeners::{CreateListener, DeleteListener, UpdateListener},
     members::{CreateMember, DeleteMember, UpdateMember},
     orders::{ClaimOrder, NoteOrder, Step},
@@ -87,7 +89,7 @@ pub(crate) enum EditError {
         /// `None`: it is another project's.
         listener: Option<Uuid>,
     },
-    #[error("the pool has a member at {address} already")]
+    #[error("the pool already has a member at {address}")]
     Seated { address: SocketAddr },
     #[error("the {} is in use by {by} {user}", kind.word())]
     InUse { kind: Kind, by: String, user: String },
@@ -98,10 +100,10 @@ pub(crate) enum EditError {
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(
-        "there are too many listeners, pools and members in one request; some hundred are accepted, and more can be added afterwards"
+        "too many listeners, pools and members in one request; create a few hundred and add the rest afterwards"
     )]
     TooMuch,
-    #[error("this process asks no CA for certificates, as its configuration has no section [acme]")]
+    #[error("ACME is not enabled; add an [acme] section to FiberLB's configuration")]
     NoCa,
     #[error(transparent)]
     Unsealed(#[from] Unsealed),
@@ -146,7 +148,7 @@ impl From<PageError> for EditError {
 }
 
 fn taken_at(address: Option<IpAddr>, listener: Option<Uuid>) -> String {
-    let at = address.map_or_else(|| "on all machines".to_owned(), |address| format!("at {address}"));
+    let at = address.map_or_else(|| "on all nodes".to_owned(), |address| format!("at {address}"));
     match listener {
         Some(listener) => format!("{at} by listener {listener}"),
         None => at,

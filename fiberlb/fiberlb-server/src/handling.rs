@@ -6,7 +6,9 @@
 mod entry;
 mod identity;
 mod local_response;
+mod normalize;
 mod policies;
+pub(crate) mod rewrite;
 mod rule;
 mod view;
 
@@ -24,7 +26,7 @@ pub(crate) use self::{
 };
 use crate::{
     metadata::{
-        handling::{HandlingRecord, Passed},
+        handling::{HandlingRecord, Passed, RewriteRecord},
         tls::CertificateHeader,
     },
     plan::Pool,
@@ -40,6 +42,9 @@ pub(crate) struct Handling {
     pub(crate) policies: Option<Arc<Policies>>,
     /// Those that policies choose.
     pub(crate) pools: Vec<Arc<Pool>>,
+    pub(crate) rewrite: Option<Arc<RewriteRecord>>,
+    pub(crate) access_log: bool,
+    pub(crate) abort_on_close: bool,
 }
 
 impl Handling {
@@ -52,13 +57,16 @@ impl Handling {
         let entry = before.and_then(|before| before.entry.as_ref());
         let policies = before.and_then(|before| before.policies.as_ref());
         let answers = |pool: Uuid| pools.get(&pool).is_some_and(|pool| pool.is_enabled());
-        let mut chosen: Vec<Uuid> = record.policies.iter().filter_map(|policy| policy.pool()).collect();
+        let mut chosen: Vec<Uuid> = record.policies.iter().flat_map(|policy| policy.pools()).collect();
         chosen.sort_unstable();
         chosen.dedup();
         Self {
             passed: record.passed,
+            rewrite: record.rewrite.shared(),
+            access_log: record.access_log,
+            abort_on_close: record.abort_on_close,
             entry: Entry::next(entry, record),
-            policies: Policies::next(policies, &record.policies, answers),
+            policies: Policies::next(policies, &rewrite::inherited(record), answers),
             pools: chosen.iter().filter_map(|pool| pools.get(pool)).cloned().collect(),
         }
     }

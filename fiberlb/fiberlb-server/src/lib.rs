@@ -24,6 +24,7 @@
 //! # What it refuses
 //! Members of projects do not get at what the machines keep for themselves: neither their loopback addresses nor their ports.
 
+mod access_log;
 mod acme;
 mod addresses;
 mod api;
@@ -50,11 +51,13 @@ mod proxy_protocol;
 mod quota;
 mod reconciler;
 mod reports;
+mod resolver;
 mod server;
 mod spec;
 mod stats;
 mod status;
 mod tls;
+mod traffic;
 mod workers;
 
 pub use acme::AcmeConfig;

@@ -167,6 +167,11 @@ impl PartialEq for Pool {
 impl Eq for Pool {}
 
 impl Pool {
+    /// Whether connections end when their member is marked down.
+    pub(crate) fn closes_on_down(&self) -> bool {
+        self.source.record.as_ref().is_some_and(|record| record.close_on_down)
+    }
+
     /// If not, its members get no requests.
     pub(crate) fn is_enabled(&self) -> bool {
         self.source.record.as_ref().is_some_and(|record| record.is_enabled)
@@ -368,7 +373,8 @@ fn rules(record: &PoolRecord) -> Rules {
         rise: monitor.rise,
         fall: monitor.fall,
     });
-    Rules { algorithm, monitor, ..Rules::default() }
+    let rules = Rules { algorithm, monitor, ..Rules::default() };
+    if record.fail_closed { Rules { up_percent_min: 0, ..rules } } else { rules }
 }
 
 fn check(monitor: &MonitorRecord) -> Check {

@@ -58,6 +58,7 @@ pub(crate) use self::{
     failure::{Failure, is_lack},
     frontend::{ConnectionGuard, Frontend, Route},
     retries::Retries,
+    transport::Traffic,
 };
 use crate::{checks::Failing, plan::Target};
 
@@ -119,11 +120,12 @@ impl WorkerContext {
     /// A member has not answered a request.
     fn blame(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
         let Some(pool) = &route.listener.pool else { return };
+        member.stats.record_error();
         let lines = self.lines.get();
         if lines < LINES_MAX {
             self.lines.set(lines + 1);
             let (listener, error) = (route.listener.id, chain(failure));
-            tracing::warn!(%listener, member = %member.target.address, %error, "a member has failed a request");
+            tracing::warn!(%listener, member = %member.target.address, %error, "request to a member failed");
         }
         if pool.members.failed(member) {
             let reason = chain(failure).to_string();

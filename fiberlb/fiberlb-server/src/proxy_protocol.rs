@@ -42,17 +42,17 @@ pub(crate) struct Header {
 /// Why a header is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
-    #[error("it begins with no header of the PROXY protocol")]
+    #[error("the PROXY protocol header is missing")]
     NoHeader,
     #[error("the header is too long")]
     TooLong,
-    #[error("the header names no family of addresses that there is")]
+    #[error("unsupported address family")]
     Family,
     #[error("the addresses in the header are malformed")]
     Addresses,
-    #[error("the header has a version or command that there is not")]
+    #[error("unsupported version or command")]
     Command,
-    #[error("the additions to the header are malformed")]
+    #[error("malformed TLVs")]
     Additions,
     #[error("the header's checksum is wrong")]
     Checksum,

@@ -1,4 +1,4 @@
-//! Keeps members in step with their ports and groups, and DNS records with their load balancers. The first living node does it.
+//! Keeps members in step with their ports, groups and host names, and DNS records with their load balancers. The first living node does it.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -6,24 +6,31 @@ use std::{
     time::Duration,
 };
 
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use metadata_store::Version;
 use photon_addresses::dns::Names;
-use photon_runtime::{Context, errors::chain};
+use photon_runtime::{BoxError, Context, errors::chain};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
+use uuid::Uuid;
 
 use crate::{
     cloud::membership,
-    editor::{Author, Editor, SyncGuests},
+    desired_state::DesiredPool,
+    editor::{Author, Editor, SyncGuests, SyncHost},
     machines::Machines,
+    metadata::networks::HostRecord,
     plan::Plan,
+    resolver,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A long pass is followed by a pause of so many times its length.
 const PAUSE_FACTOR: u32 = 4;
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUPS_MAX: usize = 16;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciler {
@@ -37,6 +44,10 @@ impl Reconciler {
     pub(crate) fn start(self, context: &Context) {
         let (publisher, stop) = (self.clone(), context.tasks.shutdown());
         self.editor.cloud.dns.spawn(context, move || publisher.clone().dns_names());
+        let (hosts, stopping) = (self.clone(), stop.clone());
+        context.tasks.spawn("members by host name", async move {
+            while stopping.run_until_cancelled(hosts.sync_hosts()).await.is_some() {}
+        });
         context.tasks.spawn("members in networks", async move {
             while self.editor.cloud.has_networks()
                 && stop.run_until_cancelled(self.sync_members()).await.is_some()
@@ -68,9 +79,54 @@ impl Reconciler {
         Some(names)
     }
 
+    fn author(&self) -> Author {
+        Author { name: format!("service fiberlb/{}", self.node), is_operator: false }
+    }
+
+    async fn sync_hosts(&self) {
+        sleep(RESOLVE_INTERVAL).await;
+        let (plan, _) = self.lead().await.unwrap_or_default();
+        let mut lookups = FuturesUnordered::new();
+        for (id, pool) in &plan.source.pools {
+            let Some(record) = &pool.record else { continue };
+            let project = plan.source.project_of(record.balancer);
+            for host in &record.hosts {
+                if lookups.len() == LOOKUPS_MAX {
+                    lookups.next().await;
+                }
+                lookups.push(async move {
+if let Err(error) = self.sync_host(project, *id, pool, host).await {
+tracing::warn!(pool = %id, host = host.name, error = %chain(error.as_ref()), "could not update the members of a host name");
+}
+});
+            }
+        }
+        while lookups.next().await.is_some() {}
+    }
+
+    /// A failed lookup changes nothing.
+    async fn sync_host(
+        &self,
+        project: &str,
+        id: Uuid,
+        pool: &DesiredPool,
+        host: &HostRecord,
+    ) -> Result<(), BoxError> {
+        let addresses = resolver::resolve(host).await?;
+        let has_stale = pool
+            .members
+            .iter()
+            .any(|(address, member)| host.owns(*address, member) && !addresses.contains(address));
+        if !has_stale && addresses.iter().all(|address| pool.members.contains_key(address)) {
+            return Ok(());
+        }
+        let (refusal, _) =
+            self.editor.edit(project, &self.author(), &SyncHost { pool: id, host, addresses }).await?;
+        refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+    }
+
     async fn sync_members(&self) {
-        let (began, author) =
-            (Instant::now(), Author { name: format!("service fiberlb/{}", self.node), is_operator: false });
+        let (began, author) = (Instant::now(), self.author());
         let (plan, _) = self.lead().await.unwrap_or_default();
         for (id, pool) in &plan.source.pools {
             let Some(record) = &pool.record else { continue };

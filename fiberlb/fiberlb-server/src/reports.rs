@@ -162,11 +162,13 @@ impl Reports {
         &self,
         (name, node): (&str, String),
         listen: IpAddr,
+        api_url: String,
         store: &FlareDbMetadataStore,
         context: &Context,
     ) {
         let record = move |seen: &Seen| MachineRecord {
             node: node.clone(),
+            api_url: api_url.clone(),
             node_addresses: link::node_addresses(),
             public_address: Some(listen)
                 .filter(|address| link::is_routable(*address) && !address.is_unspecified())

@@ -1,6 +1,6 @@
 //! The server process: what is opened, what is started, and in which order.
 
-use std::{path::Path, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use fiberlb_proto::{
     FILE_DESCRIPTOR_SET,
@@ -8,7 +8,7 @@ use fiberlb_proto::{
         address_pools_server::AddressPoolsServer, certificates_server::CertificatesServer,
         listeners_server::ListenersServer, load_balancers_server::LoadBalancersServer,
         machines_server::MachinesServer, members_server::MembersServer, policies_server::PoliciesServer,
-        pools_server::PoolsServer, projects_server::ProjectsServer,
+        pools_server::PoolsServer, projects_server::ProjectsServer, traffic_server::TrafficServer,
     },
 };
 use metadata_store::ConfigIssue;
@@ -20,11 +20,13 @@ use photon_runtime::{
 };
 
 use crate::{
+    access_log::{LogFiles, LogQueue},
     acme::{self, AcmeConfig},
     addresses,
     api::{
         Api,
         octavia::{OFFERS, Octavia},
+        traffic::TrafficApi,
     },
     certificates::Vault,
     cloud::Cloud,
@@ -38,6 +40,7 @@ use crate::{
     reconciler::Reconciler,
     reports::Reports,
     stats,
+    traffic::NodeTraffic,
     workers::{self, Scoreboard},
 };
 
@@ -94,16 +97,26 @@ impl Service for FiberLb {
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let machines = Machines::follow(&store, verdicts);
         let editor = Editor::new(store, config.reserved_ports).sealing_in(vault).in_cloud(cloud);
-        if let Some(((board, plans), node)) = board.zip(node) {
-            stats::expose(&board, &machines, &context);
-            Reconciler { node: node.machine()?, plans, editor: editor.clone(), machines: machines.clone() }
-                .start(&context);
+        if let Some((board, traffic)) = &board {
+            stats::expose(board, &machines, &context);
+            Reconciler {
+                node: traffic.node.clone(),
+                plans: traffic.plans.clone(),
+                editor: editor.clone(),
+                machines: machines.clone(),
+            }
+            .start(&context);
         }
         let editor = acme::start(config.acme, editor, &machines, &context)?;
         let api = Api { editor, machines, projects: projects.clone() };
         let projects = Arc::new(projects);
         let octavia = port.map(|port| (port, octavia(&api, Arc::clone(&projects), &context)));
-        let started = Started::new(grpc(api, config.server.message_size_max())).tokens(projects);
+        let traffic = TrafficApi {
+            api: api.clone(),
+            local: board.map(|(_, traffic)| traffic),
+            context: context.clone(),
+        };
+        let started = Started::new(grpc(api, traffic, config.server.message_size_max())).tokens(projects);
         Ok(match octavia {
             Some((port, octavia)) => started.open(port, octavia),
             None => started,
@@ -122,20 +135,45 @@ fn balance(
     store: &FlareDbMetadataStore,
     vault: &Arc<Vault>,
     context: &Context,
-) -> Result<(Scoreboard, tokio::sync::watch::Receiver<Arc<Plan>>), StartError> {
+) -> Result<(Scoreboard, NodeTraffic), StartError> {
     let (name, reports) = (node.machine()?, Reports::default());
     let (first, condition) = (Plan::opening_by(Arc::clone(vault)), context.health.condition("balancers"));
     let (feed, plans) = Informer::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
     let kernel_plans = plans.clone();
     let closing = addresses::start(&name, config, plans.clone(), &reports, context)?;
     let drain = config.server.drain_timeout();
-    let board = workers::start(node, drain, plans.clone(), reports.clone(), closing, context)?;
+    // The next process cannot open an embedded database until this one exits.
+    if config.metadata.data_dir.is_none() {
+        context.takeover.extend_drain(Duration::from_millis(config.reload_drain_timeout_ms));
+    }
+    let logs = LogFiles::new(&config.data_dir, config.access_log_bytes_max);
+    let queue = LogQueue::start(logs.clone(), context);
+    let board = workers::start(node, &queue, plans.clone(), reports.clone(), (closing, drain), context)?;
     kernel::start(&name, kernel_plans, &reports, &board, context);
     let feed = feed.pass_on(&context.takeover);
     context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
     stats::tell(&name, &board, store, context);
-    reports.tell((&name, config.registry.machine()), config.server.listen.ip(), store, context);
-    Ok((board, plans))
+    reports.tell(
+        (&name, config.registry.machine()),
+        config.server.listen.ip(),
+        api_url(config, context),
+        store,
+        context,
+    );
+    let traffic = NodeTraffic { node: name, plans, logs, takeover: context.takeover.clone() };
+    context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(traffic.clone())));
+    Ok((board, traffic))
+}
+
+/// Where other nodes reach this process's control API.
+fn api_url(config: &Config, context: &Context) -> String {
+    if !config.registry.address.is_empty() {
+        return config.registry.address.clone();
+    }
+    let (scheme, bound) = (if context.tls.is_some() { "https" } else { "http" }, context.grpc.ip());
+    let ip =
+        if bound.is_unspecified() { photon_addresses::default_route::find().unwrap_or(bound) } else { bound };
+    format!("{scheme}://{}", SocketAddr::new(ip, context.grpc.port()))
 }
 
 /// Opens the port of Octavia's API.
@@ -153,10 +191,11 @@ fn octavia(api: &Api, projects: Arc<Projects>, context: &Context) -> GrpcServer 
     GrpcServer::new().http(Octavia::new(api, keystone).routes(), &[])
 }
 
-fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
+fn grpc(api: Api, traffic: TrafficApi, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
+        .service(TrafficServer::new(traffic).max_decoding_message_size(message_bytes_max))
         .service(LoadBalancersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ListenersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PoolsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

@@ -12,6 +12,7 @@ mod notes;
 mod packets;
 mod policy;
 mod protocol;
+mod rewrite;
 mod streams;
 mod tls;
 
@@ -21,10 +22,10 @@ use fiberlb_proto::v1::{LbAlgorithm, ListenerSpec, LoadBalancerSpec, PoolSpec};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    acme::hosts,
+    acme::{hosts, is_host_name},
     certificate::certificate,
     member::{member, new_member},
-    policy::policy,
+    policy::{policy, weights},
     streams::ensure_fits,
     tls::{client_tls, member_tls, needless_tls},
 };
@@ -76,7 +77,7 @@ impl Reach<'_> {
             return Ok(());
         }
         let reserved: Vec<String> = self.reserved.iter().map(ToString::to_string).collect();
-        let accepted = format!("1 to 65535, but for what is the machines' own: {}", reserved.join(", "));
+        let accepted = format!("1 to 65535, except the reserved ports {}", reserved.join(", "));
         Err(Invalid::new("protocol_port", port, accepted))
     }
 
@@ -84,8 +85,7 @@ impl Reach<'_> {
     fn own(&self, address: Option<IpAddr>) -> Result<(), Invalid> {
         match address {
             Some(address) if !self.is_operator => {
-                let accepted =
-                    "nothing, which stands for all machines; an address of its own is for operators to give";
+                let accepted = "no value (all nodes); only operators may choose an address";
                 Err(Invalid::new("vip_address", address, accepted))
             }
             _ => Ok(()),
@@ -100,7 +100,7 @@ impl Reach<'_> {
             IpAddr::V6(address) => address.is_loopback() || address.is_unicast_link_local(),
         };
         if is_machine && !self.is_operator {
-            let accepted = "an address outside the machines that balance the load; others are for operators";
+            let accepted = "an address that is not loopback or link-local; those are for operators";
             return Err(Invalid::new(field, address, accepted));
         }
         Ok(address)
@@ -121,11 +121,7 @@ pub(crate) fn balancer(
             fixed("vip_subnet", Some(spec.vip_subnet.as_str()), "")?;
             if !spec.address_pool.is_empty() {
                 let found = quoted(&spec.address_pool);
-                return Err(Invalid::new(
-                    "address_pool",
-                    found,
-                    "nothing: a load balancer keeps its address",
-                ));
+                return Err(Invalid::new("address_pool", found, "no value: the address cannot be changed"));
             }
             only_at_first("listeners", &spec.listeners)?;
             only_at_first("pools", &spec.pools)?;
@@ -245,6 +241,9 @@ pub(crate) fn pool(spec: &PoolSpec, before: Option<PoolRecord>) -> Result<PoolRe
         proxy: None,
         tls: MemberTlsRecord::default(),
         groups: Vec::new(),
+        hosts: Vec::new(),
+        fail_closed: false,
+        close_on_down: false,
         stamp: Stamp::default(),
         notes: Notes::default(),
     });
@@ -262,6 +261,8 @@ pub(crate) fn pool(spec: &PoolSpec, before: Option<PoolRecord>) -> Result<PoolRe
             Some(spec) => handling::persistence(spec, protocol)?,
             None => before.persistence,
         },
+        fail_closed: spec.fail_open.map_or(before.fail_closed, |is_open| !is_open),
+        close_on_down: spec.close_on_down.unwrap_or(before.close_on_down),
         proxy: streams::introduction(spec, protocol, before.proxy)?,
         ..before
     })
@@ -291,7 +292,7 @@ fn address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_one);
-    address.ok_or_else(|| Invalid::new(field, quoted(text), "the IP address of a node, such as 10.0.0.5"))
+    address.ok_or_else(|| Invalid::new(field, quoted(text), "a unicast IP address, such as 10.0.0.5"))
 }
 
 /// `None` for an empty text.
@@ -333,7 +334,11 @@ fn text(field: &str, wanted: Option<&str>, before: String) -> Result<String, Inv
 
 /// A text as an error shows it: a long one by its length.
 pub(crate) fn quoted(text: &str) -> String {
-    if text.len() > TEXT_BYTES_MAX { format!("a text of {} bytes", text.len()) } else { format!("{text:?}") }
+    if text.len() > TEXT_BYTES_MAX {
+        format!("a string of {} bytes", text.len())
+    } else {
+        format!("{text:?}")
+    }
 }
 
 fn in_range<T: PartialOrd + Copy + fmt::Display>(
@@ -351,7 +356,7 @@ fn in_range<T: PartialOrd + Copy + fmt::Display>(
 fn fixed<T: PartialEq + fmt::Debug>(field: &str, wanted: Option<T>, now: T) -> Result<(), Invalid> {
     match wanted {
         Some(wanted) if wanted != now => {
-            let accepted = format!("{now:?}, with which it was created");
+            let accepted = format!("{now:?}; it cannot be changed");
             Err(Invalid::new(field, format!("{wanted:?}"), accepted))
         }
         _ => Ok(()),
@@ -364,7 +369,7 @@ fn only_at_first<T>(field: &str, found: &[T]) -> Result<(), Invalid> {
         found => Err(Invalid::new(
             field,
             format!("a list of {found}"),
-            "nothing in an update: each is changed by itself",
+            "no value in an update; change each one separately",
         )),
     }
 }

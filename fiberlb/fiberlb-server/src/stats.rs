@@ -92,7 +92,7 @@ pub(crate) fn sums(
             match found.decode() {
                 Ok(record) => add(&mut sums, record, living.contains_key(&found.key[prefix.len()..])),
                 Err(error) => {
-                    tracing::warn!(error = %chain(&error), "what a machine has counted is passed over")
+                    tracing::warn!(error = %chain(&error), "skipping a node's unreadable statistics")
                 }
             }
         }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const OLDER: &str = "this node has not applied the latest change yet";
-const UNKNOWN: &str = "not known: so much is not well there that the machine does not tell of everything";
+const UNKNOWN: &str = "unknown: the node's status report is truncated";
 
 /// A load balancer with all that it has.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Tree {
     ) -> Vec<Finding> {
         let newest = self.balancer.version.max(listener.version);
         let wanted = if self.balancer.record.is_enabled {
-            if listener.record.is_enabled { Ok(()) } else { Err("it is disabled") }
+            if listener.record.is_enabled { Ok(()) } else { Err("disabled") }
         } else {
             Err("the load balancer is disabled")
         };
@@ -65,7 +65,7 @@ impl Tree {
             _ if listener.record.pool.is_none() && listener.record.handling.policies.is_empty() => {
                 (true, without_pool(listener.record.protocol).to_owned())
             }
-            _ => (true, "it listens".to_owned()),
+            _ => (true, "listening".to_owned()),
         })
     }
 
@@ -81,7 +81,7 @@ impl Tree {
         let newest = versions.fold(self.balancer.version.max(pool.version).max(*version), Version::max);
         let unwanted = self
             .unwanted(pool, member)
-            .or_else(|| listeners.is_empty().then_some("no listener that is enabled uses the pool"));
+            .or_else(|| listeners.is_empty().then_some("no enabled listener uses the pool"));
         let is_checked = pool.record.checked_by().is_some();
         gather(machines, |machine| {
             if let Some(why) = unwanted {
@@ -94,7 +94,7 @@ impl Tree {
                 said(&machine.listeners, listener.id).is_some_and(|(gets_traffic, _)| !gets_traffic)
             };
             if listeners.iter().all(is_off) {
-                return (false, "no listener of the pool is served there".to_owned());
+                return (false, "the node serves none of the pool's listeners".to_owned());
             }
             of_machine(machine, member.id, is_checked)
         })
@@ -107,9 +107,9 @@ impl Tree {
         } else if !pool.record.is_enabled {
             Some("the pool is disabled")
         } else if !member.is_enabled {
-            Some("it is disabled")
+            Some("disabled")
         } else if member.weight == 0 {
-            Some("its weight is 0: it ends what it has begun")
+            Some("draining: weight is 0")
         } else {
             None
         }
@@ -124,12 +124,10 @@ impl Tree {
 
 fn without_pool(protocol: ListenerProtocol) -> &'static str {
     match protocol {
-        ListenerProtocol::Http | ListenerProtocol::TerminatedHttps => {
-            "it has no pool, so all answers are 503"
-        }
-        ListenerProtocol::Tcp => "it has no pool, so all connections are ended",
-        ListenerProtocol::Udp => "it has no pool, so nobody gets the datagrams",
-        ListenerProtocol::Prometheus => "it answers /metrics",
+        ListenerProtocol::Http | ListenerProtocol::TerminatedHttps => "no pool: all requests get 503",
+        ListenerProtocol::Tcp => "no pool: all connections are closed",
+        ListenerProtocol::Udp => "no pool: all datagrams are dropped",
+        ListenerProtocol::Prometheus => "serving /metrics",
     }
 }
 
@@ -203,7 +201,7 @@ mod tests {
         let machines = machines.map(|(name, machine)| (name.to_owned(), machine)).into();
         let expected = [
             (false, "down: refused", "d"),
-            (false, "no listener of the pool is served there", "e"),
+            (false, "the node serves none of the pool's listeners", "e"),
             (false, OLDER, "c"),
             (true, "not checked, as the pool has no health monitor", "a b"),
         ];
@@ -212,7 +210,7 @@ mod tests {
         let listener: Vec<_> = tree.of_listener(&tree.listeners[0], &machines);
         let listener: Vec<_> =
             listener.iter().map(|found| (found.message.as_str(), found.machines.join(" "))).collect();
-        assert_eq!(listener, [("the port is taken", "e".to_owned()), ("it listens", "a b c d".to_owned())]);
+        assert_eq!(listener, [("the port is taken", "e".to_owned()), ("listening", "a b c d".to_owned())]);
     }
 
     #[test]
@@ -224,8 +222,8 @@ mod tests {
             findings(&tree, &machines).remove(0).1
         };
         assert_eq!(why(|_| {}), OLDER);
-        assert!(why(|tree| tree.pools[0].members[0].2.weight = 0).starts_with("its weight is 0"));
-        assert_eq!(why(|tree| tree.pools[0].members[0].2.is_enabled = false), "it is disabled");
+        assert!(why(|tree| tree.pools[0].members[0].2.weight = 0).starts_with("draining"));
+        assert_eq!(why(|tree| tree.pools[0].members[0].2.is_enabled = false), "disabled");
         assert_eq!(why(|tree| tree.pools[0].pool.record.is_enabled = false), "the pool is disabled");
         assert_eq!(why(|tree| tree.balancer.record.is_enabled = false), "the load balancer is disabled");
         assert!(why(|tree| tree.listeners[0].record.pool = None).starts_with("no listener"));

@@ -54,7 +54,7 @@ use crate::{
 pub(crate) const ALPN: [&str; 2] = ["h2", "http/1.1"];
 
 /// What is wrong with a certificate that a CA has yet to sign.
-const PLACEHOLDER: &str = "clients do not trust its certificate, as no CA has signed it yet";
+const PLACEHOLDER: &str = "serving an untrusted placeholder until the CA issues the certificate";
 
 /// The header by which browsers are told to use HTTPS alone.
 pub(crate) const HSTS: &str = "Strict-Transport-Security";
@@ -120,11 +120,11 @@ impl Trusted {
 enum Unspoken {
     #[error(transparent)]
     Tls(#[from] rustls::Error),
-    #[error("nobody can be verified")]
+    #[error("invalid CA or CRL")]
     Verifier(#[from] VerifierBuilderError),
-    #[error("there is no certificate to show: {0}")]
+    #[error("no usable certificate: {0}")]
     Certificate(String),
-    #[error("this machine does not know by what others are verified")]
+    #[error("the CA or CRL is missing on this node")]
     Unknown,
 }
 
@@ -192,7 +192,7 @@ impl Certificates {
             }
             let before = self.usable.get(&id);
             let Some(source) = wanted.certificates.get(&id) else {
-                next.errors.insert(id, "this machine does not know the certificate".to_owned());
+                next.errors.insert(id, "the certificate is missing on this node".to_owned());
                 next.usable.extend(before.map(|before| (id, Arc::clone(before))));
                 continue;
             };
@@ -264,7 +264,7 @@ impl Tls {
             .or_else(|| Some(Arc::new(Tickets::new(vault, listener, shown.tls.authentication, &trusted)?)));
         let (config, problem) = match config(choice, tickets, shown, &trusted, &answers) {
             Ok(config) => (Some(Arc::new(config)), problem),
-            Err(error) => (None, Some((false, format!("TLS cannot be spoken: {}", chain(&error))))),
+            Err(error) => (None, Some((false, format!("invalid TLS configuration: {}", chain(&error))))),
         };
         Arc::new(Self {
             config,

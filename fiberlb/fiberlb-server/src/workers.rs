@@ -9,6 +9,7 @@
 mod accept;
 mod datagrams;
 mod errors;
+mod port_probe;
 mod scoreboard;
 mod sockets;
 mod thread;
@@ -17,9 +18,10 @@ mod worker;
 use std::{io, sync::Arc, thread::available_parallelism, time::Duration};
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use photon_runtime::{BoxError, Context, StartError, open_files};
+use photon_runtime::{BoxError, Context, StartError, Takeover, open_files};
 use prometheus_client::registry::Registry;
 use tokio::{
+    signal::unix::{SignalKind, signal},
     sync::{mpsc, oneshot, watch},
     time::{Instant, sleep},
 };
@@ -33,6 +35,7 @@ use self::{
     worker::{Order, Worker},
 };
 use crate::{
+    access_log::LogQueue,
     checks::{self, Checks},
     config::NodeConfig,
     plan::Plan,
@@ -59,6 +62,7 @@ struct Crew {
     sockets: Sockets,
     datagrams: UdpSockets,
     board: Scoreboard,
+    takeover: Takeover,
     reports: Reports,
 }
 
@@ -68,18 +72,20 @@ struct Crew {
 /// The system gives no threads.
 pub(crate) fn start(
     node: &NodeConfig,
-    drain: Duration,
+    log: &LogQueue,
     plans: watch::Receiver<Arc<Plan>>,
     reports: Reports,
-    closing: CancellationToken,
+    (closing, drain): (CancellationToken, Duration),
     context: &Context,
 ) -> Result<Scoreboard, StartError> {
     let workers = if node.workers == 0 { available_parallelism()?.get() } else { node.workers };
     let clients_max = u32::try_from(open_files::limit() / 100 * CLIENTS_PERCENT).unwrap_or(u32::MAX);
-    let mut crew =
-        context.metrics.register_unprefixed(|registry| Crew::new(workers, clients_max, reports, registry))?;
+    let mut crew = context
+        .metrics
+        .register_unprefixed(|registry| Crew::new(workers, clients_max, log, reports, registry))?;
     crew.sockets.pass_on(context.takeover.clone());
     crew.datagrams.pass_on(context.takeover.clone());
+    crew.takeover = context.takeover.clone();
     let board = crew.board.clone();
     tracing::info!(workers, "balancing load");
     context.tasks.spawn_critical("workers", crew.run(plans, drain, closing));
@@ -88,7 +94,13 @@ pub(crate) fn start(
 
 impl Crew {
     /// As many workers, who let in at most `clients_max` together.
-    fn new(workers: usize, clients_max: u32, reports: Reports, metrics: &mut Registry) -> io::Result<Self> {
+    fn new(
+        workers: usize,
+        clients_max: u32,
+        log: &LogQueue,
+        reports: Reports,
+        metrics: &mut Registry,
+    ) -> io::Result<Self> {
         let (house, (failing, failures)) = (ProcessLimit::new(clients_max), mpsc::channel(FAILING_MAX));
         let (seed, board, ended) = (rand::random(), Scoreboard::default(), FuturesUnordered::new());
         metrics.register_collector(Box::new(board.clone()));
@@ -102,15 +114,24 @@ impl Crew {
         let worker = |number: usize| {
             let (orders, received) = mpsc::channel(1);
             let (board, failing, house) = (board.clone(), failing.clone(), house.clone());
-            let downs = downs.clone();
+            let (downs, log) = (downs.clone(), log.clone());
             ended.push(thread::run(format!("lb-worker-{number}"), move || {
-                Worker::new(number, seed, board, WorkerContext::new(failing, house), downs).run(received)
+                Worker::new(number, seed, board, log, WorkerContext::new(failing, house), downs).run(received)
             })?);
             Ok::<_, io::Error>(orders)
         };
         let orders = (0..workers).map(worker).collect::<io::Result<_>>()?;
         let (sockets, datagrams) = (Sockets::new(workers), UdpSockets::new(workers));
-        Ok(Self { workers: orders, checks, ended, sockets, datagrams, board, reports })
+        Ok(Self {
+            workers: orders,
+            checks,
+            ended,
+            sockets,
+            datagrams,
+            board,
+            reports,
+            takeover: Takeover::default(),
+        })
     }
 
     /// Leads the threads until the process drains, and ends them within `drain` from then on.
@@ -134,7 +155,18 @@ impl Crew {
                 }
             }
         }
-        self.end(Instant::now() + drain * 9 / 10).await;
+        let extended = self.takeover.extended_drain();
+        // A replaced process may stay for long, so it still has to obey SIGTERM.
+        let mut terminate = (extended > drain).then(|| signal(SignalKind::terminate())).transpose()?;
+        let terminated = async {
+            terminate.as_mut()?.recv().await?;
+            sleep(drain * 9 / 10).await;
+            Some(())
+        };
+        tokio::select! {
+            () = self.end(Instant::now() + drain.max(extended) - drain / 10) => {}
+            Some(()) = terminated => {}
+        }
         Ok(())
     }
 
@@ -146,7 +178,7 @@ impl Crew {
         let (done, checked) = oneshot::channel();
         followed.push(checked);
         let order = checks::Order { plan: Arc::clone(plan), done };
-        self.checks.send(order).await.map_err(|_gone| "nobody checks members any more")?;
+        self.checks.send(order).await.map_err(|_gone| "the health check thread has exited")?;
         tokio::select! {
             biased;
             () = self.sockets.succeed(plan) => {}

@@ -17,10 +17,12 @@ pub enum Error {
     #[error("{} is not in a file system of type bpf; `mount -t bpf bpf /sys/fs/bpf` mounts one", .0.display())]
     NoPins(PathBuf),
     /// The kernel is too old, or the process has no right to load programs.
-    #[error("the program cannot be loaded; that takes Linux 5.15, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN")]
+    #[error(
+        "could not load the eBPF program; it requires Linux 5.15, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN"
+    )]
     Load(#[source] Box<EbpfError>),
     /// The same, of one of its forms.
-    #[error("the program cannot run at {interface}")]
+    #[error("could not attach the eBPF program to {interface}")]
     Attach {
         /// Where it was to run.
         interface: String,
@@ -38,10 +40,10 @@ pub enum Error {
     #[error("the program has no {0}")]
     Missing(&'static str),
     /// A table cannot be read or written.
-    #[error("a table of the program cannot be used")]
+    #[error("could not access an eBPF map")]
     Table(#[from] MapError),
     /// There are more than the tables can hold.
-    #[error("there is no room for more {0}")]
+    #[error("too many {0}")]
     Full(&'static str),
     /// The folder or the interfaces cannot be read.
     #[error(transparent)]

@@ -3,13 +3,12 @@
 use std::{collections::BTreeMap, io, net::IpAddr};
 
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
+use rtnetlink::packet_route::{
+    RouteNetlinkMessage::{GetLink, NewLink},
+    link::{LinkAttribute, LinkMessage},
+};
 
 use crate::netlink;
-
-const RTM_GETLINK: u16 = 18;
-/// `struct ifinfomsg`.
-const HEAD_BYTES: usize = 16;
-const IFLA_LINKINFO: u16 = 18;
 
 /// An interface on which there is Ethernet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,11 +54,10 @@ pub fn interfaces() -> io::Result<Vec<Interface>> {
 
 /// What the kernel makes itself is of some kind, such as `bridge`. A card has none.
 fn is_card(index: u32) -> io::Result<bool> {
-    let mut question = vec![0; 4];
-    question.extend(index.to_ne_bytes());
-    question.resize(HEAD_BYTES, 0);
-    let answer = netlink::ask(RTM_GETLINK, &question)?;
-    Ok(answer.get(HEAD_BYTES..).is_some_and(|attributes| netlink::find(attributes, IFLA_LINKINFO).is_none()))
+    let mut query = LinkMessage::default();
+    query.header.index = index;
+    let Some(NewLink(link)) = netlink::request(GetLink(query), 0)?.pop() else { return Ok(false) };
+    Ok(!link.attributes.iter().any(|attribute| matches!(attribute, LinkAttribute::LinkInfo(_))))
 }
 
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {

@@ -18,7 +18,7 @@ mod hop;
 mod interface;
 mod kernel;
 mod layout;
-mod netlink;
+pub mod netlink;
 mod slots;
 mod tables;
 

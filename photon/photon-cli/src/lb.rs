@@ -14,11 +14,14 @@ pub(crate) mod forward;
 mod https;
 mod issue;
 mod listener;
+mod logs;
 mod machine;
 mod member;
+mod member_stats;
 mod parse;
 mod policy;
 mod pool;
+mod rewrite;
 mod rows;
 mod show;
 mod stats;
@@ -40,6 +43,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   photon lb create web --listen 80 --member 10.0.0.5:8080 --member 10.0.0.6:8080
   photon lb create shop --listen 443 --certificate cert.pem --key key.pem --member 10.0.0.5:8080
   photon lb create blog --listen 443 --acme blog.example,www.blog.example --member 10.0.0.6:8080
+  photon lb create apps --listen 443 --acme '*.apps.example' --member backend.example:8080 --access-log
   photon lb create api --listen 8000 --member 10.0.0.5:9000 --check http:/health
   photon lb create db --listen 5432/tcp --member 10.0.0.5:5432 --member 10.0.0.6:5432
   photon lb create dns --listen 53/udp,53/tcp --member 10.0.0.5:53
@@ -80,6 +84,8 @@ const CERTIFICATE_EXAMPLES: &str = "Examples:
 
 const POLICY_EXAMPLES: &str = "Examples:
   photon lb policy create web --to-https
+  photon lb policy create web --split web=90,canary=10
+  photon lb policy create web --if 'path starts with /api/' --to-pool api --strip-prefix /api
   photon lb policy create web --if 'host = shop.example' --if 'path starts with /api' --to-pool api
   photon lb policy create web --if 'path starts with /old/' --to-url https://www.example.org/ --code 301
   photon lb policy create web --if 'header User-Agent matches (?i)bot' --reject
@@ -92,7 +98,8 @@ const MACHINE_EXAMPLES: &str = "Examples:
 const MEMBER_EXAMPLES: &str = "Examples:
   photon lb member add web 10.0.0.7:8080
   photon lb member add web instance:web-3:80 port:web-4:80 10.0.0.7:80@shop group:web:80
-  photon lb member drain web 10.0.0.5:8080
+  photon lb member stats web
+  photon lb member drain web 10.0.0.5:8080 --until-idle
   photon lb member update web 10.0.0.5:8080 --weight 1
   photon lb member remove web 10.0.0.5:8080";
 
@@ -122,6 +129,8 @@ enum Verb {
         /// Load balancer name or ID.
         name: String,
     },
+    /// Show the access log, merged from all nodes. Enable it with --access-log on `create` or `listener update`.
+    Logs(logs::Logs),
     /// Rename, enable or disable a load balancer, or set its description.
     Update(balancer::Update),
     /// Delete a load balancer. Asks for confirmation on a terminal.
@@ -164,6 +173,7 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Verb::List => balancer::list(&session).await,
         Verb::Show { name } => show::run(&name, &session).await,
         Verb::Stats { name } => stats::run(&name, &session).await,
+        Verb::Logs(options) => logs::run(options, &session).await,
         Verb::Update(wanted) => balancer::update(wanted, &session).await,
         Verb::Delete(wanted) => balancer::delete(wanted, &session).await,
         Verb::Listener(verb) => listener::run(verb, &session).await,

@@ -3,6 +3,7 @@
 use std::{
     sync::{
         OnceLock,
+        atomic::{AtomicBool, Ordering},
         mpsc::{Receiver, sync_channel},
     },
     thread,
@@ -13,7 +14,16 @@ use nix::sys::signal::{SigSet, Signal};
 
 /// Stops the services, and leaves the guests running.
 pub(crate) const KEEP_GUESTS: Signal = Signal::SIGUSR1;
+/// Replaces FiberLB without dropping connections.
+const RELOAD: Signal = Signal::SIGUSR2;
+
+static IS_RELOAD_PENDING: AtomicBool = AtomicBool::new(false);
 static FIRST: OnceLock<Signal> = OnceLock::new();
+
+/// Whether a reload was requested since the last call.
+pub(crate) fn take_reload() -> bool {
+    IS_RELOAD_PENDING.swap(false, Ordering::Relaxed)
+}
 
 /// Whether any signal has come.
 pub(crate) fn has_come() -> bool {
@@ -34,6 +44,7 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     set.add(Signal::SIGINT);
     set.add(Signal::SIGTERM);
     set.add(KEEP_GUESTS);
+    set.add(RELOAD);
     // Under `nohup`, a closed terminal stops nothing.
     if !is_ignored(Signal::SIGHUP) {
         set.add(Signal::SIGHUP);
@@ -42,6 +53,10 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     let (sender, receiver) = sync_channel(4);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         while let Ok(signal) = set.wait() {
+            if signal == RELOAD {
+                IS_RELOAD_PENDING.store(true, Ordering::Relaxed);
+                continue;
+            }
             FIRST.get_or_init(|| signal);
             if sender.send(signal).is_err() {
                 return;

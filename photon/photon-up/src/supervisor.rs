@@ -33,6 +33,8 @@ pub(crate) struct Supervisor {
 struct Kept {
     planned: layout::Process,
     state: State,
+    /// Earlier processes that serve until this one takes over, and then drain.
+    replaced: Vec<Process>,
     ends: ExitHistory,
 }
 
@@ -62,7 +64,7 @@ impl Supervisor {
     pub(crate) fn add(&mut self, planned: &layout::Process) -> Result<()> {
         let process = start(&self.binaries, planned)?;
         let (planned, ends) = (planned.clone(), ExitHistory::none(&planned.endpoint));
-        self.kept.push(Kept { planned, state: State::Up(process), ends });
+        self.kept.push(Kept { planned, state: State::Up(process), replaced: Vec::new(), ends });
         Ok(())
     }
 
@@ -103,7 +105,12 @@ impl Supervisor {
                 Err(RecvTimeoutError::Disconnected) => bail!("the signal thread has ended"),
                 Err(RecvTimeoutError::Timeout) => {}
             }
+            let is_reload = crate::signals::take_reload();
             for kept in &mut self.kept {
+                if is_reload && kept.planned.binary == "fiberlb" {
+                    kept.reload();
+                }
+                kept.replaced.retain_mut(|process| matches!(process.ended(), Ok(None)));
                 kept.look(&self.binaries, &self.cloud)?;
             }
             let is_over = self.kept.iter().all(|kept| matches!(kept.state, State::Over));
@@ -146,11 +153,12 @@ impl Supervisor {
 fn drain(all: Vec<Kept>) -> Result<()> {
     let (mut running, mut outcome) = (Vec::new(), Ok(()));
     for kept in all {
-        if let State::Up(mut process) = kept.state
-            && process.ended()?.is_none()
-        {
-            process.ask_to_end()?;
-            running.push((kept.planned.name, process));
+        let current = if let State::Up(process) = kept.state { Some(process) } else { None };
+        for mut process in kept.replaced.into_iter().chain(current) {
+            if process.ended()?.is_none() {
+                process.ask_to_end()?;
+                running.push((kept.planned.name.clone(), process));
+            }
         }
     }
     for (name, mut process) in running {
@@ -162,6 +170,14 @@ fn drain(all: Vec<Kept>) -> Result<()> {
 }
 
 impl Kept {
+    /// Has a new process start beside the running one, which keeps serving if the new one fails.
+    fn reload(&mut self) {
+        remark(&format!("reloading {}", self.planned.name));
+        if let State::Up(process) = std::mem::replace(&mut self.state, State::Down(Instant::now())) {
+            self.replaced.push(process);
+        }
+    }
+
     fn is_store(&self) -> bool {
         matches!(self.planned.binary, "flaredb" | "chainfire")
     }

@@ -32,7 +32,7 @@ fn a_member_is_left_out_while_its_requests_fail_and_for_longer_each_time() {
     assert!(fail(&mut checker, &pool, SECOND, 2, 1));
     assert_eq!(next(&pool, &mut pool.turn(0), 4), [1, 3, 4, 1]);
     let report = checker.reports().nth(1).unwrap().to_string();
-    assert_eq!(report, "left out for a while, because requests failed: reset");
+    assert_eq!(report, "temporarily ejected after failed requests: reset");
 
     checker.step(SECOND * 2);
     assert_eq!(next(&pool, &mut pool.turn(0), 4), [1, 2, 3, 4]);

@@ -67,7 +67,7 @@ fn requests_go_to_all_where_hardly_anybody_is_up() {
     checker.step(Duration::ZERO);
     assert_eq!(next(&pool, &mut turn, 4), [1, 2, 3, 4]);
     let report = checker.reports().nth(1).unwrap();
-    let expected = "down: refused (it gets requests all the same, as hardly any member is up)";
+    let expected = "down: refused (still receives traffic: the pool is failing open)";
     assert_eq!(report.to_string(), expected);
 }
 
@@ -79,7 +79,7 @@ fn a_backup_waits_until_no_other_is_up() {
     let mut checker = checker(&pool, 3);
     let mut turn = pool.turn(0);
     assert_eq!(next(&pool, &mut turn, 3), [2, 3, 2]);
-    assert_eq!(checker.reports().next().unwrap().to_string(), "up (others get the requests)");
+    assert_eq!(checker.reports().next().unwrap().to_string(), "up (on standby)");
     checker.checked(2, Err("refused".to_owned()));
     checker.step(Duration::ZERO);
     assert_eq!(next(&pool, &mut turn, 2), [3, 3]);

@@ -169,9 +169,9 @@ fn wrong_router_is_refused_with_the_reason() {
         assert_eq!(table.last, Some(3), "it is told");
         session.end().unwrap().to_string()
     };
-    assert_eq!(refused(|greeting| greeting.asn = 64_999), "it is in AS 64999, and 64513 was expected");
+    assert_eq!(refused(|greeting| greeting.asn = 64_999), "the peer is in AS 64999, expected 64513");
     assert!(refused(|greeting| greeting.hold_time_s = 0).contains("hold time"));
-    assert!(refused(|greeting| greeting.id = Ipv4Addr::UNSPECIFIED).contains("router id"));
+    assert!(refused(|greeting| greeting.id = Ipv4Addr::UNSPECIFIED).contains("router ID"));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn session_ends_with_a_last_word() {
     assert_eq!((table.last, session.end()), (Some(3), Some(&SessionEnd::Closed)));
     let mut other = established();
     other.receive(&message::notification(&Notification::shutdown("")), NOW);
-    assert!(other.end().unwrap().to_string().starts_with("its operator has ended the session"));
+    assert!(other.end().unwrap().to_string().starts_with("administrative shutdown by the peer"));
 }
 
 #[test]

@@ -83,6 +83,12 @@ const CHANGED: &[(char, &str, &str, Framing)] = &[
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: keep-alive\r\n\r\n",
         Framing::Length(5),
     ),
+    (
+        '0',
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n",
+        Framing::Chunked,
+    ),
     ('0', "HTTP/1.1 100 Continue\r\n\r\n", "", Framing::Length(0)),
 ];
 
@@ -101,7 +107,6 @@ const REFUSED: &[(char, &str, Fault)] = &[
     ('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n", Fault::TwoFramings),
     ('G', "HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n", Fault::TransferEncoding),
     ('G', "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", Fault::TransferEncoding),
-    ('0', "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", Fault::TransferEncoding),
     (
         'G',
         "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
@@ -205,5 +210,22 @@ fn our_own_answers_are_whole() {
         let data = &reply.bytes()[answer.head_bytes..];
         assert_eq!(answer.framing, Framing::Length(data.len().try_into().unwrap()), "{reply:?}");
         assert_eq!(reply.head(), &reply.bytes()[..answer.head_bytes]);
+    }
+}
+
+#[test]
+fn sloppy_chunks_are_transcoded_however_they_are_split() {
+    let sloppy = b"2  \r\nok\r\n1 ;a=b\n\n\n0\n\n";
+    for (is_chunked, expected) in [(true, "2\r\nok\r\n1\r\n\n\r\n0\r\n\r\n"), (false, "ok\n")] {
+        for size in 1..=sloppy.len() {
+            let (mut body, mut buffer, mut output) =
+                (fiberlb_http::Body::new(Framing::Chunked), Vec::new(), Vec::new());
+            for packet in sloppy.chunks(size) {
+                buffer.extend_from_slice(packet);
+                buffer.drain(..body.transcode(&buffer, is_chunked, &mut output).unwrap());
+            }
+            assert!(body.is_complete() && buffer.is_empty());
+            assert_eq!(output, expected.as_bytes());
+        }
     }
 }

@@ -308,5 +308,5 @@ fn a_refusal_comes_with_the_answer_to_the_client() {
     assert_eq!(reply("GET /\r\n"), Refusal { fault: Fault::FirstLine, reply: Reply::BadRequest });
     assert_eq!(reply("GET / HTTP/3.0\r\n").reply, Reply::VersionNotSupported);
     assert_eq!(reply(&"A".repeat(HEAD_BYTES_MAX)).reply, Reply::HeadTooLarge);
-    assert_eq!(reply("get / HTTP/1.1\r\n\r\n").to_string(), "the method is not in capitals");
+    assert_eq!(reply("get / HTTP/1.1\r\n\r\n").to_string(), "the method is not upper case");
 }

@@ -77,7 +77,7 @@ impl Ca {
                         project,
                         directory = self.directory,
                         error = %chain(&error),
-                        "a new account takes the place of the one at the CA"
+                        "replacing the ACME account"
                     ),
                 }
             }

@@ -81,7 +81,7 @@ impl AcmeConfig {
             let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
             roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
         }
-        if roots.is_empty() { Err(wrong("it has no certificate in PEM".to_owned())) } else { Ok(roots) }
+        if roots.is_empty() { Err(wrong("no PEM certificate found".to_owned())) } else { Ok(roots) }
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
         }
         let file = NamedTempFile::new().unwrap();
         let config = AcmeConfig { ca: Some(file.path().to_owned()), ..AcmeConfig::default() };
-        assert!(config.examine().unwrap_err().to_string().contains("it has no certificate"));
+        assert!(config.examine().unwrap_err().to_string().contains("no PEM certificate"));
         fs::write(file.path(), ca("Root", None).pem()).unwrap();
         assert_eq!(config.roots().unwrap().len(), 1);
         fs::write(file.path(), web(&["a.example"]).1).unwrap();

@@ -16,26 +16,26 @@ const CHARS_MAX: usize = 500;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OrderError {
     /// The CA does not sign, and says why.
-    #[error("the CA refuses {what}: {why}")]
+    #[error("the CA rejected {what}: {why}")]
     Refused { what: String, why: String, until_unix_ms: u64, is_passing: bool },
-    #[error("the CA cannot be asked: {0}")]
+    #[error("could not reach the CA: {0}")]
     Unasked(String),
-    #[error("the CA has not come to a decision in time")]
+    #[error("timed out waiting for the CA")]
     Slow,
-    #[error("the CA is not asked, as these machines would not answer it yet: {0}")]
+    #[error("these nodes are not serving the challenge yet: {0}")]
     Behind(String),
-    #[error("the CA is not asked, as no machine balances load and could answer it")]
+    #[error("no load balancer node is available to serve the challenge")]
     NoMachine,
-    #[error("no new key can be made")]
+    #[error("could not generate a key")]
     NoKey(#[from] rcgen::Error),
-    #[error("what the CA has signed cannot be used")]
+    #[error("the issued certificate is unusable")]
     Unusable(#[from] Invalid),
     #[error(transparent)]
     Unsealed(#[from] Unsealed),
     #[error(transparent)]
     Edit(#[from] EditError),
     /// Nobody waits for this order any more, or somebody else goes on with it.
-    #[error("the order is somebody else's")]
+    #[error("another process took over the order")]
     Lost,
 }
 
@@ -107,7 +107,7 @@ mod tests {
     fn reason_of_the_ca_is_told_with_its_host() {
         let refusal = Refusal { why: "no such host".to_owned(), until_unix_ms: 7, is_passing: false };
         let failure = OrderError::from(Error::Other(Box::new(refusal.clone()))).about("a.example").failure();
-        let why = "the CA refuses a.example: no such host".to_owned();
+        let why = "the CA rejected a.example: no such host".to_owned();
         assert_eq!(failure, Failure { why, is_refused: true, barred_until_unix_ms: 7 });
         let busy = Refusal { is_passing: true, ..refusal };
         let failure = OrderError::from(Error::Other(Box::new(busy))).about("a.example").failure();
@@ -124,7 +124,7 @@ mod tests {
         let away = OrderError::from(Error::Other("connection refused".into())).about("a.example").failure();
         assert_eq!(
             (away.why.as_str(), away.is_refused),
-            ("the CA cannot be asked: connection refused", false)
+            ("could not reach the CA: connection refused", false)
         );
     }
 }

@@ -74,7 +74,7 @@ impl HttpClient for Http {
         let sent = self.0.request(request);
         Box::pin(async move {
             let answered = timeout(ANSWER_WITHIN, async { read(sent.await?).await }).await;
-            let late = |_elapsed| Err(format!("there is no answer in {} s", ANSWER_WITHIN.as_secs()).into());
+            let late = |_elapsed| Err(format!("no response within {} s", ANSWER_WITHIN.as_secs()).into());
             answered.unwrap_or_else(late).map_err(Error::Other)
         })
     }
@@ -91,7 +91,7 @@ async fn read<B: Body<Error: Into<BoxError>> + Unpin>(
             data.put(piece);
         }
         if data.len() > BYTES_MAX {
-            return Err(format!("an answer has more than {BYTES_MAX} bytes").into());
+            return Err(format!("the response exceeds {BYTES_MAX} bytes").into());
         }
     }
     let problem = serde_json::from_slice::<Problem>(&data).ok().filter(|_| !parts.status.is_success());
@@ -105,7 +105,7 @@ async fn read<B: Body<Error: Into<BoxError>> + Unpin>(
         // The CA has not said so itself, but something on the way to it.
         None => parts.status != StatusCode::NOT_FOUND,
     };
-    let why = problem.map_or_else(|| format!("it answers with {}", parts.status), |found| words(&found));
+    let why = problem.map_or_else(|| format!("HTTP status {}", parts.status), |found| words(&found));
     let until_unix_ms = retry_unix_ms(&parts.headers, unix_ms());
     Err(Refusal { why, until_unix_ms, is_passing }.into())
 }
@@ -122,7 +122,7 @@ pub(super) fn is_passing(problem: &Problem) -> bool {
 /// What is wrong, in the CA's own words.
 pub(super) fn words(problem: &Problem) -> String {
     let said = problem.detail.as_ref().or(problem.r#type.as_ref()).map(|said| said.trim().to_owned());
-    let mut words = said.unwrap_or_else(|| "it does not say why".to_owned());
+    let mut words = said.unwrap_or_else(|| "no reason given".to_owned());
     for part in &problem.subproblems {
         words += &format!("; {part}");
     }
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(refused.why, "too many certificates");
         assert!(refused.until_unix_ms > unix_ms() + 3_500_000);
         let broken = answer(502, "<html>").await.unwrap_err().downcast::<Refusal>().unwrap();
-        assert_eq!(broken.why, "it answers with 502 Bad Gateway");
+        assert_eq!(broken.why, "HTTP status 502 Bad Gateway");
         let gone = answer(404, "{}").await.unwrap_err().downcast::<Refusal>().unwrap();
         assert!(refused.is_passing && broken.is_passing && !gone.is_passing);
         for status in [400, 403] {

@@ -34,7 +34,7 @@ pub(super) struct OrderMetrics {
 
 impl OrderMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Certificates that a CA is to sign and renew, by whether it does";
+        let help = "ACME certificates by renewal state";
         registry.register("acme_certificates", help, self.counts.clone());
     }
 
@@ -58,7 +58,7 @@ impl OrderMetrics {
                 OrderStatus::Neglected => {
                     if !self.neglected.contains(&id) {
                         let hosts = acme.hosts.join(", ");
-                        tracing::warn!(certificate = %id, hosts, "a certificate will end: {NOBODY_ORDERS}");
+                        tracing::warn!(certificate = %id, hosts, "a certificate will expire: {NOBODY_ORDERS}");
                     }
                     neglected.insert(id);
                 }
@@ -101,7 +101,7 @@ mod tests {
         };
         let (now, before, later) = (now_unix_ms, now_unix_ms - 7_200_000, now_unix_ms + 7_200_000);
         assert_eq!(look(&[now, before, later], ""), [2, 0, 1]);
-        assert_eq!(look(&[before, later], "the CA refuses a.example: no"), [0, 1, 1]);
+        assert_eq!(look(&[before, later], "the CA rejected a.example: no"), [0, 1, 1]);
         assert_eq!(look(&[], ""), [0, 0, 0]);
     }
 }

@@ -16,7 +16,7 @@ use metadata_store::Version;
 use photon_records::{Progress, unix_ms};
 use uuid::Uuid;
 
-use super::{ca::Ca, error::OrderError, http::words, schedule::renewal_unix_ms};
+use super::{ca::Ca, dns::DnsChallenges, error::OrderError, http::words, schedule::renewal_unix_ms};
 use crate::{
     certificates::{Facts, Files, Key, Pair},
     editor::{EditError, Editor, NoteOrder, Step},
@@ -35,6 +35,7 @@ const TIMEOUT: RetryPolicy = RetryPolicy::new()
 /// An order that this process has claimed.
 pub(super) struct OrderTask<'a> {
     pub(super) ca: &'a Ca,
+    pub(super) dns: &'a DnsChallenges<'a>,
     pub(super) editor: &'a Editor,
     pub(super) machines: &'a Machines,
     pub(super) project: &'a str,
@@ -51,12 +52,20 @@ impl OrderTask<'_> {
     ) -> Result<Version, OrderError> {
         let account = self.ca.account(self.editor, self.project).await?;
         let (mut order, record, key) = self.begin(&account, acme).await?;
-        let answers = answers(&mut order).await?;
+        let kind = if acme.uses_dns() { ChallengeType::Dns01 } else { ChallengeType::TlsAlpn01 };
+        let answers = answers(&mut order, &kind).await?;
         let is_asked = !answers.is_empty();
-        let version = self.note(Step::Asked(OrderRecord { listeners, answers, ..record.clone() })).await?;
+        let pending = match acme.uses_dns() {
+            true => OrderRecord { dns_challenges: self.dns.add(answers).await, ..record.clone() },
+            false => OrderRecord { listeners, answers, ..record.clone() },
+        };
+        let version = self.note(Step::Asked(pending)).await?;
         if is_asked {
-            self.until_answered(version).await?;
-            invite(&mut order).await?;
+            match acme.uses_dns() {
+                true => self.dns.publish().await?,
+                false => self.until_answered(version).await?,
+            }
+            invite(&mut order, &kind).await?;
         }
         if order.state().status == OrderStatus::Pending
             && order.poll_ready(&TIMEOUT).await? != OrderStatus::Ready
@@ -129,7 +138,7 @@ impl OrderTask<'_> {
 }
 
 /// What the CA wants to be answered, by hosts. It knows by itself which ones were ours just before.
-async fn answers(order: &mut Order) -> Result<BTreeMap<String, String>, OrderError> {
+async fn answers(order: &mut Order, kind: &ChallengeType) -> Result<BTreeMap<String, String>, OrderError> {
     let mut answers = BTreeMap::new();
     if order.state().status != OrderStatus::Pending {
         return Ok(answers);
@@ -141,10 +150,14 @@ async fn answers(order: &mut Order) -> Result<BTreeMap<String, String>, OrderErr
         match authorization.status {
             AuthorizationStatus::Valid => continue,
             AuthorizationStatus::Pending => {}
-            _ => return Err(OrderError::refused("an older order has failed".to_owned()).about(&host)),
+            _ => return Err(OrderError::refused("an earlier authorization failed".to_owned()).about(&host)),
         }
-        let Some(challenge) = authorization.challenge(ChallengeType::TlsAlpn01) else {
-            let why = "it does not take the challenge TLS-ALPN-01, the only one that is answered here";
+        let Some(challenge) = authorization.challenge(kind.clone()) else {
+            let why = if *kind == ChallengeType::Dns01 {
+                "it does not offer the DNS-01 challenge"
+            } else {
+                "it does not offer the TLS-ALPN-01 challenge"
+            };
             return Err(OrderError::refused(why.to_owned()).about(&host));
         };
         answers.insert(host, challenge.key_authorization().dns_value());
@@ -153,7 +166,7 @@ async fn answers(order: &mut Order) -> Result<BTreeMap<String, String>, OrderErr
 }
 
 /// Has the CA ask for each host.
-async fn invite(order: &mut Order) -> Result<(), OrderError> {
+async fn invite(order: &mut Order, kind: &ChallengeType) -> Result<(), OrderError> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
@@ -162,7 +175,7 @@ async fn invite(order: &mut Order) -> Result<(), OrderError> {
         }
         let host = authorization.identifier().to_string();
         // Whoever had the order before may have said so already, which some CAs do not take twice.
-        if let Some(mut challenge) = authorization.challenge(ChallengeType::TlsAlpn01)
+        if let Some(mut challenge) = authorization.challenge(kind.clone())
             && challenge.status == ChallengeStatus::Pending
         {
             challenge.set_ready().await.map_err(|error| OrderError::from(error).about(&host))?;
@@ -181,5 +194,5 @@ async fn reason(order: &mut Order) -> OrderError {
             return OrderError::refused(words(problem)).about(&state.identifier().to_string());
         }
     }
-    OrderError::refused("it does not say why".to_owned())
+    OrderError::refused("no reason given".to_owned())
 }

@@ -33,7 +33,7 @@ pub(crate) const NOBODY_ANSWERS: &str = "the CA is not asked, as no listener of 
 
 /// What is said of a certificate that nobody orders, as after the section was taken out of all configurations.
 pub(crate) const NOBODY_ORDERS: &str =
-    "nobody asks the CA; for that, FiberLB needs the section [acme] in its configuration";
+    "renewal is overdue; FiberLB needs an [acme] section in its configuration";
 /// What is due is ordered within minutes, also if much is due at the same time. After so long, nobody does it.
 const NEGLECTED_AFTER_MS: u64 = 3_600_000;
 
@@ -114,7 +114,9 @@ pub(super) fn agenda(
             continue;
         }
         // That is said once, and looked at again when the listeners change.
-        let is_in_vain = !answering.contains(&wish.project) && wish.acme.failure == NOBODY_ANSWERS;
+        let is_in_vain = !answering.contains(&wish.project)
+            && wish.acme.failure == NOBODY_ANSWERS
+            && !wish.acme.uses_dns();
         // A host has one answer at a time, and a CA gives each order another question.
         let hosts = hosts(wish);
         if is_in_vain || hosts.iter().any(|host| asked.contains(host)) {

@@ -170,7 +170,7 @@ impl Site {
             if let Some((stream, left)) = inherited.remove(&router).zip(sessions.remove(&router))
                 && neighbor.resume(stream, left, &told)
             {
-                tracing::info!(%router, "the session with a router goes on");
+                tracing::info!(%router, "resumed a BGP session");
             }
         }
         // Those routers are not in the configuration any more.

@@ -51,7 +51,7 @@ impl Leases {
             match self.claim(&addresses).await {
                 Ok(found) => drop(told.send_replace(found)),
                 Err(error) => {
-                    tracing::debug!(error = %chain(&error), "whose the addresses are is not known");
+                    tracing::debug!(error = %chain(&error), "could not check whose the addresses are");
                     // Whoever was another machine's stays so: two that have it are worse than none that asks.
                     told.send_modify(|told| told.retain(|_, lease| *lease == Lease::Others));
                 }

@@ -155,7 +155,7 @@ impl AddressReconciler {
             };
             if is_due && machines.contains(&self.machine) {
                 let opened = Link::open(interface).map_err(|error| {
-                    tracing::warn!(interface, %error, "the machine can have no addresses there; it needs CAP_NET_RAW");
+                    tracing::warn!(interface, %error, "cannot announce virtual IPs on this interface; CAP_NET_RAW is required");
                     Instant::now()
                 });
                 self.links.insert(interface.clone(), opened);
@@ -168,13 +168,13 @@ impl AddressReconciler {
         for step in steps {
             match step {
                 Step::Take(address) => match self.take(address) {
-                    Ok(()) => tracing::info!(%address, "the machine has an address now"),
+                    Ok(()) => tracing::info!(%address, "acquired a virtual IP"),
                     Err(error) => self.fail(address, &error),
                 },
                 Step::Leave(address) => {
                     self.leave(address);
                     left.push(address);
-                    tracing::info!(%address, "the machine leaves an address to another one");
+                    tracing::info!(%address, "released a virtual IP");
                 }
                 Step::Announce(address) => self.announce(address),
             }
@@ -200,7 +200,7 @@ impl AddressReconciler {
     }
 
     fn fail(&mut self, address: IpAddr, error: &io::Error) {
-        tracing::warn!(%address, %error, "the machine cannot have an address; others may");
+        tracing::warn!(%address, %error, "could not acquire a virtual IP; another node may take it");
         self.leave(address);
         self.election.note_failure(address, self.began.elapsed());
     }
@@ -210,7 +210,7 @@ impl AddressReconciler {
         if let Some(Ok(link)) = self.links.get(&had.interface)
             && let Err(error) = netlink::remove(link.index, address)
         {
-            tracing::warn!(%address, %error, "an address stays for two more seconds");
+            tracing::warn!(%address, %error, "could not remove a virtual IP; it expires in two seconds");
         }
     }
 
@@ -223,7 +223,7 @@ impl AddressReconciler {
         if let Some(link) = self.link(address)
             && let Err(error) = link.announce(address)
         {
-            tracing::warn!(%address, %error, "others are not told where an address is");
+            tracing::warn!(%address, %error, "could not announce a virtual IP");
         }
     }
 

@@ -67,7 +67,7 @@ fn pool(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result<AddressPool,
     let machines = request.machines.clone();
     let pool = AddressPool { first, last, interface, machines, announcement, stamp };
     if first.is_ipv4() != last.is_ipv4() || first > last || pool.span() >= ADDRESSES_MAX {
-        let accepted = format!("one that is at most {ADDRESSES_MAX} addresses from {first} on");
+        let accepted = format!("a range of at most {ADDRESSES_MAX} addresses starting at {first}");
         return Err(Invalid::new("last_address", last, accepted));
     }
     Ok(pool)
@@ -97,7 +97,7 @@ impl Api {
         let known = self.machines.all().await?;
         match named.iter().find(|name| !known.contains_key(*name)) {
             Some(unknown) => {
-                let accepted = "names of machines that serve load balancers; see photon lb machine list";
+                let accepted = "names of load balancer nodes; see photon lb machine list";
                 Err(Invalid::new("machines", quoted(unknown), accepted).into())
             }
             None => Ok(named),
@@ -154,7 +154,7 @@ impl AddressPools for Api {
         self.editor.change_address_pool(&name, change).await?;
         let (version, mut pools) = self.editor.address_pools().await.map_err(EditError::from)?;
         let pool = pools.pools.remove(&name);
-        let pool = pool.ok_or_else(|| Status::aborted("the address pool was deleted meanwhile"))?;
+        let pool = pool.ok_or_else(|| Status::aborted("the address pool was deleted concurrently"))?;
         Ok(Response::new(shown(name, pool, version)))
     }
 

@@ -13,7 +13,7 @@ use zeroize::Zeroize as _;
 
 use super::{Api, Caller, Listed, Place, given, wire::signed};
 use crate::{
-    acme::{NOBODY_ORDERS, OrderStatus},
+    acme::{NOBODY_ANSWERS, NOBODY_ORDERS, OrderStatus},
     certificates::Facts,
     editor::{CreateCertificate, DeleteCertificate, Stored, UpdateCertificate},
     metadata::{acme::AcmeRecord, keys::Kind, records::CertificateRecord},
@@ -36,7 +36,15 @@ fn acme(record: AcmeRecord) -> Acme {
         dns_names: record.hosts,
         placeholder: record.is_placeholder,
         next_order_unix_ms: signed(record.due_unix_ms),
-        failure: if is_neglected { NOBODY_ORDERS.to_owned() } else { record.failure },
+        failure: match record.failure.as_str() {
+            _ if is_neglected => NOBODY_ORDERS.to_owned(),
+            // The stored text is a marker that earlier releases compare.
+            NOBODY_ANSWERS => {
+                "the project has no HTTPS listener to serve the challenge; the order starts once it has one"
+                    .to_owned()
+            }
+            _ => record.failure,
+        },
     }
 }
 

@@ -3,7 +3,7 @@
 use fiberlb_proto::v1::{
     CompareType, CreatePolicyRequest, DeletePolicyRequest, DeletePolicyResponse, GetPolicyRequest,
     ListPoliciesRequest, ListPoliciesResponse, Policy, PolicyAction, PolicyRule, RuleType,
-    UpdatePolicyRequest, policies_server::Policies,
+    UpdatePolicyRequest, WeightedPool, policies_server::Policies,
 };
 use metadata_store::Version;
 use photon_runtime::Action;
@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Api, Caller, Place, given,
-    wire::{notes, signed},
+    wire::{self, notes, signed},
 };
 use crate::{
     editor::{CreatePolicy, DeletePolicy, Stored, UpdatePolicy, find_policy},
@@ -32,7 +32,7 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
         description: record.description,
         admin_state_up: record.is_enabled,
         position: u32::try_from(index + 1).unwrap_or(u32::MAX),
-        rules: record.rules.into_iter().map(rule).collect(),
+        rules: record.rules.into_iter().map(|stored| rule(stored, record.stamp.created_unix_ms)).collect(),
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
         updated_unix_ms: signed(record.stamp.updated_unix_ms),
@@ -50,6 +50,15 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
             (policy.redirect_prefix, policy.redirect_http_code) = (prefix, status.into());
             PolicyAction::RedirectPrefix
         }
+        ActionRecord::Forward { pools, rewrite } => {
+            policy.redirect_pool_id = pools.first().map(|share| share.pool.to_string()).unwrap_or_default();
+            policy.weighted_pools = pools
+                .iter()
+                .map(|share| WeightedPool { pool: share.pool.to_string(), weight: share.weight })
+                .collect();
+            policy.rewrite = wire::rewrite(&rewrite);
+            PolicyAction::RedirectToPool
+        }
         ActionRecord::RedirectToPool { pool } => {
             policy.redirect_pool_id = pool.to_string();
             PolicyAction::RedirectToPool
@@ -59,7 +68,9 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
     policy
 }
 
-fn rule(record: RuleRecord) -> PolicyRule {
+fn rule(record: RuleRecord, policy_created_unix_ms: u64) -> PolicyRule {
+    let [created_unix_ms, updated_unix_ms] =
+        record.times_unix_ms.unwrap_or([policy_created_unix_ms; 2]).map(signed);
     let (kind, key) = match record.part {
         PartRecord::HostName => (RuleType::HostName, String::new()),
         PartRecord::Path => (RuleType::Path, String::new()),
@@ -84,6 +95,8 @@ fn rule(record: RuleRecord) -> PolicyRule {
         key,
         value: record.value,
         invert: record.is_inverted,
+        created_unix_ms,
+        updated_unix_ms,
         admin_state_up: Some(record.is_enabled),
         notes: notes(record.notes),
     }

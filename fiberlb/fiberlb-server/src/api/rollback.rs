@@ -70,9 +70,7 @@ impl Api {
 fn refusal(why: String, undone: Result<(), Status>) -> Status {
     match undone {
         Ok(()) => Status::failed_precondition(why),
-        Err(failure) => {
-            Status::unknown(format!("{why}; what was created may still be there: {}", failure.message()))
-        }
+        Err(failure) => Status::unknown(format!("{why}; the rollback failed: {}", failure.message())),
     }
 }
 

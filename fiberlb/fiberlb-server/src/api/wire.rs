@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::{
     editor::{Seat, Stored},
     metadata::{
-        handling::{Passed, PersistenceRecord},
+        handling::{HeaderRuleRecord, Passed, PersistenceRecord, RewriteRecord},
         keys::Kind,
         notes::Notes,
         records::{
@@ -72,6 +72,9 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
             .collect(),
         insert_headers: Some(inserted(handling.passed)),
         allowed_cidrs: handling.allowed_cidrs.iter().map(ToString::to_string).collect(),
+        access_log: handling.access_log,
+        abort_on_close: handling.abort_on_close,
+        rewrite: rewrite(&handling.rewrite),
         client_request_limit: handling.client_requests_max,
         client_connection_limit: handling.client_connections_max,
         tls: shown.map(|shown| tls::of_clients(shown.tls.clone())),
@@ -88,6 +91,16 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
     }
+}
+
+pub(super) fn rewrite(record: &RewriteRecord) -> Option<v1::Rewrite> {
+    let rule =
+        |rule: &HeaderRuleRecord| v1::HeaderRule { name: rule.name.clone(), value: rule.value.clone() };
+    (*record != RewriteRecord::default()).then(|| v1::Rewrite {
+        request_headers: record.request_headers.iter().map(rule).collect(),
+        response_headers: record.response_headers.iter().map(rule).collect(),
+        strip_path_prefix: Some(record.strip_path_prefix.clone()),
+    })
 }
 
 fn kernel_path(path: Option<KernelPath>) -> v1::KernelPath {
@@ -128,6 +141,13 @@ pub(super) fn pool(stored: Stored<PoolRecord>) -> v1::Pool {
     };
     v1::Pool {
         id: id.to_string(),
+        hosts: record
+            .hosts
+            .into_iter()
+            .map(|host| v1::MemberHost { host: host.name, protocol_port: host.port.into() })
+            .collect(),
+        fail_open: !record.fail_closed,
+        close_on_down: record.close_on_down,
         groups: record
             .groups
             .into_iter()
@@ -206,6 +226,7 @@ pub(super) fn member(project: &str, seat: &Seat, version: Version, record: Membe
         name: record.name,
         address: address.ip().to_string(),
         protocol_port: address.port().into(),
+        host: record.host.unwrap_or_default(),
         weight: record.weight.into(),
         backup: record.is_backup,
         admin_state_up: record.is_enabled,

@@ -46,19 +46,17 @@ impl Strange {
         let (found, accepted) = match self {
             Self::Encrypted => (
                 "a key with a passphrase",
-                "a key without one, which this makes of it: openssl pkey -in FILE -out plain.pem",
+                "an unencrypted key; convert it with: openssl pkey -in FILE -out plain.pem",
             ),
             Self::Pkcs12 => (
-                "a file of PKCS#12 that has a passphrase, or is encrypted in an unknown way",
-                "PEM, which this makes of it: openssl pkcs12 -in FILE -out plain.pem -nodes \
-                 (and -legacy, if OpenSSL 3 calls something unsupported)",
+                "a PKCS#12 file with a passphrase or an unsupported cipher",
+                "PEM; convert it with: openssl pkcs12 -in FILE -out plain.pem -nodes (add -legacy for old ciphers)",
             ),
-            Self::Pkcs7 => (
-                "a file of PKCS#7",
-                "PEM, which this makes of it: openssl pkcs7 -print_certs -in FILE -out cert.pem",
-            ),
-            Self::Request => ("a request for a certificate", "the certificate that the CA has made of it"),
-            Self::OpenSsh => ("a key of OpenSSH", "the private key of the certificate, in PEM"),
+            Self::Pkcs7 => {
+                ("a PKCS#7 file", "PEM; convert it with: openssl pkcs7 -print_certs -in FILE -out cert.pem")
+            }
+            Self::Request => ("a certificate signing request", "the certificate issued by the CA"),
+            Self::OpenSsh => ("an OpenSSH key", "the private key of the certificate, in PEM"),
             Self::PublicKey => ("a public key", "the private key of the certificate, in PEM"),
         };
         Invalid::new(field, found, accepted)
@@ -87,7 +85,7 @@ impl Found {
             let block = split(begun, DASHES)
                 .and_then(|(label, behind)| split(behind, END).map(|(data, rest)| (label, data, rest)));
             let Some((label, data, rest)) = block else {
-                return Err(Invalid::new(field, "a file that ends too early", "the whole file"));
+                return Err(Invalid::new(field, "a truncated file", "the whole file"));
             };
             self.add_block(field, label, data)?;
             text = rest;
@@ -97,20 +95,24 @@ impl Found {
 
     fn add_block(&mut self, field: &str, label: &[u8], data: &[u8]) -> Result<(), Invalid> {
         match label {
-            b"CERTIFICATE" | b"X509 CERTIFICATE" => {
-                let certificate = decode(data).filter(|der| is_certificate(der));
-                let certificate = certificate.ok_or_else(|| {
-                    Invalid::new(field, "a damaged certificate", "one as the CA has sent it, in PEM")
-                })?;
-                self.certificates.push(CertificateDer::from(certificate.to_vec()));
+            b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" => {
+                let certificate = decode(data).and_then(|der| {
+                    // OpenSSL appends its trust settings under the last label.
+                    let (rest, _) = parse_x509_certificate(&der).ok()?;
+                    (rest.is_empty() || label.starts_with(b"TRUSTED"))
+                        .then(|| der[..der.len() - rest.len()].to_vec())
+                });
+                let certificate = certificate
+                    .ok_or_else(|| Invalid::new(field, "a damaged certificate", "a valid PEM certificate"))?;
+                self.certificates.push(CertificateDer::from(certificate));
             }
             // Keys in OpenSSL's old form say so in a line of their own.
             b"PRIVATE KEY" | b"RSA PRIVATE KEY" | b"EC PRIVATE KEY"
                 if split(data, b"Proc-Type:").is_none() =>
             {
                 let key = decode(data).filter(|der| PrivateKeyDer::try_from(&der[..]).is_ok());
-                let key =
-                    key.ok_or_else(|| Invalid::new(field, "a damaged private key", "a whole one, in PEM"))?;
+                let key = key
+                    .ok_or_else(|| Invalid::new(field, "a damaged private key", "a valid PEM private key"))?;
                 self.keys.push(Key(key));
             }
             b"RSA PRIVATE KEY" | b"EC PRIVATE KEY" | b"ENCRYPTED PRIVATE KEY" => {
@@ -232,7 +234,7 @@ mod tests {
         let (certificate, _) = web(&["a.example"]);
         let refused =
             |file: &str| Found::default().add("certificate", file.as_bytes()).unwrap_err().to_string();
-        assert!(refused(&certificate[..200]).contains("a file that ends too early"));
+        assert!(refused(&certificate[..200]).contains("a truncated file"));
         assert!(refused(&certificate.replacen("MII", "AII", 1)).contains("a damaged certificate"));
     }
 

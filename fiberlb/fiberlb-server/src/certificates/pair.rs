@@ -1,7 +1,7 @@
 //! A certificate, those that lead to its root, and its private key, out of whatever somebody has given.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use rustls::{pki_types::CertificateDer, sign::CertifiedKey};
+use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::{
     certificate::X509Certificate,
@@ -144,12 +144,15 @@ fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 
 /// The certificate that a key is of: of several, the one that lasts longest.
 fn fitting(certificates: &[CertificateDer<'static>], keys: Vec<Key>) -> Result<(usize, Key), Invalid> {
-    let mut is_any_usable = false;
+    let mut is_any_usable = keys.iter().any(super::ec::lacks_public_key);
     for key in keys {
+        let key = super::ec::with_public_key(&key, certificates).unwrap_or(key);
         let Ok(signing) = key.signing() else { continue };
         is_any_usable = true;
+        // rustls's own comparison fails for X.509 version 1, which it can nevertheless serve.
         let fits = |certificate: &CertificateDer<'static>| {
-            CertifiedKey::new(vec![certificate.clone()], signing.clone()).keys_match().is_ok()
+            let pair = parse_x509_certificate(certificate).ok().zip(signing.public_key());
+            pair.is_some_and(|((_, parsed), public)| parsed.public_key().raw == public.as_ref())
         };
         let own = (0..certificates.len()).filter(|index| fits(&certificates[*index]));
         if let Some(own) = own.max_by_key(|index| not_after_unix_s(&certificates[*index])) {
@@ -157,10 +160,14 @@ fn fitting(certificates: &[CertificateDer<'static>], keys: Vec<Key>) -> Result<(
         }
     }
     Err(if is_any_usable {
-        Invalid::new(PRIVATE_KEY, "a key that does not fit the certificate", "the one that it was made with")
+        Invalid::new(
+            PRIVATE_KEY,
+            "a key that does not match the certificate",
+            "the certificate's own private key",
+        )
     } else {
         let accepted = "RSA of 2,048 to 4,096 bits, ECDSA on P-256 or P-384, or Ed25519";
-        Invalid::new(PRIVATE_KEY, "a key of another kind", accepted)
+        Invalid::new(PRIVATE_KEY, "an unsupported key type", accepted)
     })
 }
 
@@ -170,13 +177,13 @@ fn not_after_unix_s(certificate: &[u8]) -> i64 {
 }
 
 fn in_force(certificate: &[u8], now_unix_s: i64) -> Result<(), Invalid> {
-    let accepted = "one that clients take now";
+    let accepted = "a currently valid certificate";
     let Ok((_, certificate)) = parse_x509_certificate(certificate) else {
         return Err(Invalid::new(CERTIFICATE, "a damaged certificate", accepted));
     };
     let (from, to) = (certificate.validity().not_before, certificate.validity().not_after);
     if to.timestamp() < now_unix_s {
-        let found = format!("a certificate that has expired on {}", to.to_datetime().date());
+        let found = format!("a certificate that expired on {}", to.to_datetime().date());
         return Err(Invalid::new(CERTIFICATE, found, accepted));
     }
     if from.timestamp() > now_unix_s + SKEW_S {
@@ -194,14 +201,14 @@ fn chain(
     now_unix_s: i64,
 ) -> Vec<CertificateDer<'static>> {
     let mut chain = vec![others.swap_remove(own)];
-    others.retain(|certificate| not_after_unix_s(certificate) >= now_unix_s);
+    others.retain(|certificate| {
+        not_after_unix_s(certificate) >= now_unix_s && !has_signed(certificate, certificate)
+    });
     while let Some(last) = chain.last()
         && let Some(next) = others.iter().position(|other| has_signed(other, last))
     {
         let next = others.swap_remove(next);
-        if has_signed(&next, &next) {
-            break;
-        }
+        others.retain(|other| *other != next);
         chain.push(next);
     }
     chain

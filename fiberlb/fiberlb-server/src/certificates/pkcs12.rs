@@ -20,12 +20,12 @@ use zeroize::Zeroizing;
 
 use self::legacy_kdf::Purpose;
 
-const INTEGER: u8 = 0x02;
-const BYTES: u8 = 0x04;
+pub(super) const INTEGER: u8 = 0x02;
+pub(super) const BYTES: u8 = 0x04;
 const OID: u8 = 0x06;
-const SEQUENCE: u8 = 0x30;
+pub(super) const SEQUENCE: u8 = 0x30;
 /// `[0]`, around a value and in place of its tag.
-const AROUND: u8 = 0xa0;
+pub(super) const AROUND: u8 = 0xa0;
 const INSTEAD: u8 = 0x80;
 
 const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
@@ -193,7 +193,7 @@ fn open<C: BlockCipherDecrypt + KeyInit>(
 }
 
 /// Takes the value at the beginning and returns what is in it, if it has this tag.
-fn take<'a>(der: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
+pub(super) fn take<'a>(der: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     let whole: &'a [u8] = der;
     let (found, rest) = whole.split_first()?;
     let (first, rest) = rest.split_first()?;

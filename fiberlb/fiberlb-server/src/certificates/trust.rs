@@ -43,7 +43,7 @@ pub(crate) fn trusted(
     };
     let refuse = |accepted: &str| Err(Invalid::new(field, "a file", accepted));
     if certificate.or(private_key).is_some() || (ca.is_some() && crl.is_some()) {
-        return refuse("nothing beside another file");
+        return refuse("only one kind of file");
     }
     if !record.sealed_key.is_empty() {
         return refuse("nothing, as this is a certificate with its private key");
@@ -58,7 +58,7 @@ pub(crate) fn trusted(
         return refuse("nothing, as this is a CA");
     }
     let crl = revoked(CRL, file)?;
-    let crl = crl.ok_or_else(|| Invalid::new(CRL, "something else", "lists of a CA (CRL), in PEM or DER"))?;
+    let crl = crl.ok_or_else(|| Invalid::new(CRL, "something else", "CRLs in PEM or DER"))?;
     Ok(Some(CertificateRecord { crl, ..record.clone() }))
 }
 
@@ -69,19 +69,18 @@ fn authorities(file: &[u8]) -> Result<String, Invalid> {
     let mut roots = RootCertStore::empty();
     for certificate in &found.certificates {
         roots.add(certificate.clone()).map_err(|error| {
-            Invalid::new(CA, format!("a certificate ({error})"), "certificates of CAs, in PEM")
+            Invalid::new(CA, format!("a certificate ({error})"), "CA certificates in PEM")
         })?;
     }
     match roots.is_empty() {
-        true => Err(Invalid::new(CA, "a file without a certificate", "certificates of CAs, in PEM")),
+        true => Err(Invalid::new(CA, "a file without a certificate", "CA certificates in PEM")),
         false => Ok(pem("CERTIFICATE", &found.certificates)),
     }
 }
 
 /// Lists of revoked certificates, as text; `None` if a file has none.
 pub(super) fn revoked(field: &str, file: &[u8]) -> Result<Option<String>, Invalid> {
-    let refuse =
-        |why: &dyn Display| Invalid::new(field, format!("a list ({why})"), "whole lists of a CA (CRL)");
+    let refuse = |why: &dyn Display| Invalid::new(field, format!("a CRL ({why})"), "complete CRLs");
     let lists = match memmem::find(file, BEGIN) {
         // One that was passed over would let in whom it is about.
         Some(_) => {

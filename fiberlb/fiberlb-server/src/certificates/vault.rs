@@ -20,11 +20,9 @@ pub(crate) struct Vault(pub(super) Option<SealingKeys>);
 /// Why a private key cannot be sealed or opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsealed {
-    #[error(
-        "this process has no keys to seal private keys under; see `sealing_keys_file` in its configuration"
-    )]
+    #[error("no sealing keys are configured; set `sealing_keys_file`")]
     NoKeys,
-    #[error("a private key cannot be sealed or opened")]
+    #[error("could not encrypt or decrypt a private key")]
     Refused(#[from] SealingError),
 }
 

@@ -49,7 +49,7 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     };
     match timeout(check.timeout, seen).await {
         Ok(seen) => judge(seen),
-        Err(_elapsed) => Some(Err(format!("it took longer than {} ms", check.timeout.as_millis()))),
+        Err(_elapsed) => Some(Err(format!("timed out after {} ms", check.timeout.as_millis()))),
     }
 }
 
@@ -103,7 +103,7 @@ async fn ask(
     request: &CheckRequest,
 ) -> io::Result<Result<(), String>> {
     let status = status(stream, address, request).await?;
-    Ok(if request.codes.contains(status) { Ok(()) } else { Err(format!("it answered {status}")) })
+    Ok(if request.codes.contains(status) { Ok(()) } else { Err(format!("HTTP status {status}")) })
 }
 
 async fn status(
@@ -124,11 +124,15 @@ async fn status(
     let (mut arrived, mut seen) = (Vec::with_capacity(ANSWER_BYTES), 0);
     loop {
         if stream.read_buf(&mut arrived).await? == 0 {
-            return Err(io::Error::other("it ended the connection without an answer"));
+            return Err(io::Error::other("connection closed without a response"));
         }
-        while let Some(answer) =
-            ResponseHead::read(&arrived, seen, RequestSummary::by(method)).map_err(io::Error::other)?
-        {
+        loop {
+            if let Some((head, original_bytes)) = fiberlb_http::repair_response_head(&arrived) {
+                arrived.splice(..original_bytes, head);
+                seen = 0;
+            }
+            let read = ResponseHead::read(&arrived, seen, RequestSummary::by(method));
+            let Some(answer) = read.map_err(io::Error::other)? else { break };
             if !answer.is_interim() {
                 return Ok(answer.status);
             }
@@ -187,9 +191,9 @@ mod tests {
         for (answer, expected) in [
             ("HTTP/1.1 204 No Content\r\n\r\n", Ok(())),
             ("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", Ok(())),
-            ("HTTP/1.1 503 Service Unavailable\r\n\r\n", Err("it answered 503")),
-            ("", Err("it ended the connection without an answer")),
-            ("220 mail.example ESMTP\r\n", Err("the first line is none of http/1.1")),
+            ("HTTP/1.1 503 Service Unavailable\r\n\r\n", Err("HTTP status 503")),
+            ("", Err("connection closed without a response")),
+            ("220 mail.example ESMTP\r\n", Err("invalid http/1.1 start line")),
         ] {
             let (listener, address) = listener();
             let member = thread::spawn(move || {
@@ -213,7 +217,7 @@ mod tests {
     async fn member_that_hangs_fails_in_time() {
         let (_listener, address) = listener();
         let hurried = Check { timeout: Duration::from_millis(20), ..http("200") };
-        assert_eq!(check(&at(address), &hurried).await, Some(Err("it took longer than 20 ms".to_owned())));
+        assert_eq!(check(&at(address), &hurried).await, Some(Err("timed out after 20 ms".to_owned())));
     }
 
     #[tokio::test]

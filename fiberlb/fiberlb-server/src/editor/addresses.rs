@@ -29,9 +29,9 @@ pub(crate) enum AddressError {
     Taken(IpAddr),
     #[error("address pool {0} has no address left")]
     NoneLeft(String),
-    #[error("there is an address pool {0} already")]
+    #[error("address pool {0} already exists")]
     Exists(String),
-    #[error("address pool {0} has some of these addresses")]
+    #[error("the range overlaps address pool {0}")]
     Overlaps(String),
     #[error("load balancer {user} has an address of the pool")]
     InUse { user: Uuid },
@@ -52,7 +52,9 @@ impl Transaction<'_, '_> {
             self.records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
         let (name, address) = match wanted {
             Some(_) if !pool.is_empty() => {
-                return Err(Invalid::new("address_pool", quoted(pool), "nothing beside vip_address").into());
+                return Err(
+                    Invalid::new("address_pool", quoted(pool), "no value together with vip_address").into()
+                );
             }
             Some(address) => match pools.of(address) {
                 None => {
@@ -141,7 +143,7 @@ async fn adopt(
     }
     // The pools themselves are compared and written as well.
     if !records.has_room_for(balancers.len() + adopted.len() + 2) {
-        let accepted = "a smaller range: too many load balancers have addresses of this one already";
+        let accepted = "a smaller range: too many load balancers already use this one";
         return Err(Invalid::new("last_address", pool.last, accepted).into());
     }
     for (key, version) in balancers {

@@ -51,7 +51,7 @@ impl Change for UpdateCertificate<'_> {
         let mut record = spec::certificate(self.spec, Some(before.clone()))?;
         record.stamp = transaction.restamp(&before.stamp);
         let files = files(self.spec);
-        if let Some(ordered) = transaction.ordered(self.id, self.spec, &record)? {
+        if let Some(ordered) = transaction.ordered(self.id, self.spec, &record).await? {
             record = ordered;
         } else if let Some(trusted) = trusted(self.spec, &record)? {
             record = trusted;
@@ -114,7 +114,7 @@ impl Transaction<'_, '_> {
     ) -> Result<(Uuid, CertificateRecord), EditError> {
         let id = Uuid::now_v7();
         let record = spec::certificate(spec, None)?;
-        if let Some(ordered) = self.ordered(id, spec, &record)? {
+        if let Some(ordered) = self.ordered(id, spec, &record).await? {
             return self.keep_certificate(id, ordered).await;
         }
         if let Some(trusted) = trusted(spec, &record)? {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use fiberlb_proto::v1::{MemberSpec, PoolSpec};
-use metadata_store::{MetadataStore as _, Page};
+use metadata_store::{MetadataStore as _, Page, Version};
 use prismnet_proto::v1::MemberQuery;
 use tonic::Code;
 use uuid::Uuid;
@@ -137,22 +137,30 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Adds, moves and removes the members that follow ports, as far as one commit holds that.
-    pub(super) async fn sync_guests(&mut self, pool: Uuid, groups: &[GroupRecord]) -> Result<(), EditError> {
-        let (mut before, mut versions, mut token) = (BTreeMap::new(), BTreeMap::new(), None);
+    /// The members of a pool before this transaction, and their versions.
+    pub(super) async fn stored_members(
+        &self,
+        pool: Uuid,
+    ) -> Result<(BTreeMap<SocketAddr, MemberRecord>, BTreeMap<SocketAddr, Version>), EditError> {
+        let (mut members, mut versions, mut token) = (BTreeMap::new(), BTreeMap::new(), None);
         loop {
             let Page { records, next, .. } =
                 self.records.store().scan(&keys::members(self.project, pool), 0, token.as_ref()).await?;
             for found in &records {
                 let (address, version, record) = member_of(found)?;
-                before.insert(address, record);
+                members.insert(address, record);
                 versions.insert(address, version);
             }
             token = next;
             if token.is_none() {
-                break;
+                return Ok((members, versions));
             }
         }
+    }
+
+    /// Adds, moves and removes the members that follow ports, as far as one commit holds that.
+    pub(super) async fn sync_guests(&mut self, pool: Uuid, groups: &[GroupRecord]) -> Result<(), EditError> {
+        let (before, versions) = self.stored_members(pool).await?;
         let mut changes =
             Vec::from_iter(membership::changes(self.cloud, self.project, groups, &before).await?);
         // Removals free the quota for the rest.

@@ -78,6 +78,10 @@ impl Change for DeleteMember {
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record) = member(transaction, &self.seat, self.expected).await?;
+        if let Some(host) = &record.host {
+            let user = format!("{host}; drain it, or remove {host}:{}", self.seat.address.port());
+            return Err(EditError::InUse { kind: Kind::Member, by: "host name".to_owned(), user });
+        }
         if let Some(group) = record.guest.and_then(|guest| guest.group) {
             return Err(EditError::InUse {
                 kind: Kind::Member,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use fiberlb_proto::v1::CertificateSpec;
 use metadata_store::Version;
 use photon_records::unix_ms;
+use tonic::Status;
 use uuid::Uuid;
 
 use super::{Author, Change, EditError, Editor, certificates::files, transaction::Transaction};
@@ -46,7 +47,7 @@ impl Change for ClaimOrder {
         };
         let claimed = |acme: AcmeRecord| acme.claimed(self.claim, self.looked_at_unix_ms, unix_ms());
         let Some(acme) = record.acme.clone().and_then(claimed) else { return Ok(None) };
-        if self.is_answered {
+        if self.is_answered || acme.uses_dns() {
             let record = CertificateRecord { acme: Some(acme), ..record };
             transaction.records.replace(key, version, &record)?;
             return Ok(Some(record));
@@ -148,9 +149,22 @@ impl ListenerRecord {
 }
 
 impl Transaction<'_, '_> {
+    /// FiberLB writes DNS-01 records with its own credentials, so the author must be allowed to edit the zones.
+    async fn ensure_zones_editable(&self, hosts: &[String]) -> Result<(), Status> {
+        if !self.reach.is_operator {
+            return Err(Status::permission_denied(
+                "a wildcard certificate requires editing its DNS zone, so an operator must order it for the project",
+            ));
+        }
+        for host in hosts {
+            self.cloud.set_acme_challenge(host, "", false).await?;
+        }
+        Ok(())
+    }
+
     /// The record with what is to come from a CA, if a specification has something of that kind. Until it comes, the certificate of before is
     /// shown, or a placeholder.
-    pub(super) fn ordered(
+    pub(super) async fn ordered(
         &self,
         id: Uuid,
         spec: &CertificateSpec,
@@ -163,20 +177,23 @@ impl Transaction<'_, '_> {
         let refuse = |accepted: &str| Err(Invalid::new(FIELD, "a list of hosts", accepted).into());
         let given = files(spec);
         if given.certificate.or(given.private_key).or(spec.ca.as_deref()).or(spec.crl.as_deref()).is_some() {
-            return refuse("nothing beside a file");
+            return refuse("either ACME or certificate files");
         }
         let is_other = record.sealed_key.is_empty() && !(record.chain.is_empty() && record.crl.is_empty());
         if is_other {
-            return refuse("nothing, as others are verified by this");
+            return refuse("no value for a CA bundle or CRL");
         }
         let hosts = spec::hosts(&wanted.dns_names)?;
         let before = record.acme.clone().unwrap_or_default();
         let acme = before.asked(hosts, unix_ms());
+        if acme.uses_dns() {
+            Box::pin(self.ensure_zones_editable(&acme.hosts)).await?;
+        }
         if !record.chain.is_empty() && !acme.is_placeholder {
             return Ok(Some(CertificateRecord { acme: Some(acme), ..record.clone() }));
         }
         let made =
-            Pair::placeholder(&acme.hosts).map_err(|error| Invalid::new(FIELD, error, "names of hosts"))?;
+            Pair::placeholder(&acme.hosts).map_err(|error| Invalid::new(FIELD, error, "valid host names"))?;
         let (chain, sealed_key) = (made.pem(), self.vault.seal(id, &made.key)?);
         let acme = Some(AcmeRecord { is_placeholder: true, ..acme });
         Ok(Some(CertificateRecord { chain, sealed_key, acme, ..record.clone() }))

@@ -1,5 +1,7 @@
 //! Changes of policies, which are a part of their listener.
 
+use std::collections::BTreeSet;
+
 use fiberlb_proto::v1::PolicySpec;
 use metadata_store::Version;
 use uuid::Uuid;
@@ -7,7 +9,7 @@ use uuid::Uuid;
 use super::{Change, EditError, listeners::keep_pool, transaction::Transaction};
 use crate::{
     metadata::{
-        handling::PolicyRecord,
+        handling::{PolicyRecord, WeightedPoolRecord},
         keys::{self, Kind},
         records::{ListenerProtocol, ListenerRecord},
     },
@@ -34,7 +36,7 @@ impl Change for CreatePolicy<'_> {
         let (version, mut listener): (_, ListenerRecord) =
             transaction.object(Kind::Listener, self.listener).await?;
         if !listener.protocol.has_requests() {
-            let accepted = "one of HTTP or TERMINATED_HTTPS, as others read no requests";
+            let accepted = "an HTTP or TERMINATED_HTTPS listener";
             return Err(Invalid::new("listener", "this listener", accepted).into());
         }
         transaction.held.ensure_stays(Kind::Balancer, listener.balancer)?;
@@ -125,7 +127,7 @@ fn put(
 ) -> Result<usize, EditError> {
     let index = match position {
         Some(0) => {
-            return Err(Invalid::new("position", 0, "1 for the first policy, and more for others").into());
+            return Err(Invalid::new("position", 0, "1 or greater").into());
         }
         Some(position) => usize::try_from(position - 1).unwrap_or(usize::MAX),
         None => usual,
@@ -133,6 +135,18 @@ fn put(
     let index = index.min(policies.len());
     policies.insert(index, policy);
     Ok(index)
+}
+
+/// A listener's references to pools are deleted in one commit.
+fn ensure_pools_fit(policies: &[PolicyRecord]) -> Result<(), Invalid> {
+    match policies.iter().flat_map(PolicyRecord::pools).collect::<BTreeSet<_>>().len() {
+        ..=POLICIES_MAX => Ok(()),
+        count => Err(Invalid::new(
+            "policies",
+            format!("a total of {count} pools"),
+            format!("at most {POLICIES_MAX}"),
+        )),
+    }
 }
 
 fn too_many(count: usize) -> EditError {
@@ -155,6 +169,7 @@ impl Transaction<'_, '_> {
             let policy = policy.and_then(|policy| put(&mut policies, spec.position, usize::MAX, policy));
             policy.map_err(|error| error.within("policies", index))?;
         }
+        ensure_pools_fit(&policies)?;
         Ok(policies)
     }
 
@@ -165,15 +180,32 @@ impl Transaction<'_, '_> {
         spec: &PolicySpec,
         before: Option<PolicyRecord>,
     ) -> Result<PolicyRecord, EditError> {
-        let pool = match spec.redirect_pool.as_deref() {
-            None | Some("") => None,
-            Some(named) => Some(self.pool(balancer, named).await?),
-        };
+        let mut pools: Vec<WeightedPoolRecord> = Vec::new();
+        for (name, weight) in spec::weights(spec)? {
+            let pool = self.pool(balancer, name).await?;
+            if pools.iter().any(|share| share.pool == pool) {
+                return Err(Invalid::new("weighted_pools", spec::quoted(name), "each pool once").into());
+            }
+            pools.push(WeightedPoolRecord { pool, weight });
+        }
+        let old_rules = before.as_ref().map(|before| before.rules.clone()).unwrap_or_default();
         let stamp = before.as_ref().map_or_else(|| self.stamp(), |before| self.restamp(&before.stamp));
         let id = before.as_ref().map_or_else(Uuid::now_v7, |before| before.id);
-        let mut policy = PolicyRecord { id, stamp, ..spec::policy(spec, before, pool)? };
-        let new = policy.rules.iter_mut().filter(|rule| rule.id.is_nil());
-        new.for_each(|rule| rule.id = Uuid::now_v7());
+        let mut policy = PolicyRecord { id, stamp, ..spec::policy(spec, before, pools)? };
+        let now = policy.stamp.updated_unix_ms;
+        for rule in &mut policy.rules {
+            let Some(old) = old_rules.iter().find(|old| old.id == rule.id) else {
+                (rule.id, rule.times_unix_ms) = (Uuid::now_v7(), Some([now; 2]));
+                continue;
+            };
+            rule.times_unix_ms = old.times_unix_ms;
+            if rule != old {
+                rule.times_unix_ms = Some([
+                    old.times_unix_ms.map_or(policy.stamp.created_unix_ms, |[created, _]| created),
+                    now,
+                ]);
+            }
+        }
         Ok(policy)
     }
 
@@ -211,6 +243,7 @@ impl Transaction<'_, '_> {
         (version, before): (Version, &ListenerRecord),
         listener: ListenerRecord,
     ) -> Result<(), EditError> {
+        ensure_pools_fit(&listener.handling.policies)?;
         self.bind_pools(id, &before.pools(), &listener.pools())?;
         let listener = ListenerRecord { stamp: self.restamp(&before.stamp), ..listener };
         Ok(self.records.replace(keys::object(Kind::Listener, self.project, id), version, &listener)?)
@@ -225,7 +258,8 @@ mod tests {
     fn policies_stand_where_they_are_wanted() {
         let named = |name: &str| {
             let (name, redirect_url) = (Some(name.to_owned()), Some("https://a".to_owned()));
-            spec::policy(&PolicySpec { name, redirect_url, ..PolicySpec::default() }, None, None).unwrap()
+            spec::policy(&PolicySpec { name, redirect_url, ..PolicySpec::default() }, None, Vec::new())
+                .unwrap()
         };
         let mut policies = Vec::new();
         for (name, position, expected) in

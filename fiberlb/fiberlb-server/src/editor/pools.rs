@@ -62,6 +62,8 @@ impl Change for UpdatePool<'_> {
             transaction.ensure_pool_stays(self.id, &record)?;
             transaction.sync_guests(self.id, &record.groups).await?;
         }
+        transaction.change_hosts(self.spec, &mut record.hosts)?;
+        Box::pin(transaction.apply_hosts(self.id, &record, &before.hosts)).await?;
         transaction.rename(Kind::Pool, self.id, &before.name, &record.name).await?;
         transaction.records.replace(
             keys::object(Kind::Pool, transaction.project, self.id),

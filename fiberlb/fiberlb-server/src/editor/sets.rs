@@ -64,7 +64,7 @@ impl Change for DetachPool {
         for id in listeners {
             let (version, listener): (_, ListenerRecord) = transaction.object(Kind::Listener, id).await?;
             let mut policies = listener.handling.policies.iter();
-            if let Some(policy) = policies.find(|policy| policy.pool() == Some(self.id)) {
+            if let Some(policy) = policies.find(|policy| policy.pools().contains(&self.id)) {
                 let (by, user) = ("policy".to_owned(), policy.id.to_string());
                 return Err(EditError::InUse { kind: Kind::Pool, by, user });
             }

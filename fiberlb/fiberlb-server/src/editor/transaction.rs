@@ -192,7 +192,7 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<(), EditError> {
         let key = keys::port(address, protocol.transport(), port);
         if self.records.writes(&key) {
-            return Err(Invalid::new("protocol_port", port, "another port for each listener").into());
+            return Err(Invalid::new("protocol_port", port, "a different port for each listener").into());
         }
         if let Some((_, PortRecord { project, listener })) = read(self.records.store(), &key).await? {
             let listener = (project == self.project).then_some(listener);
@@ -232,6 +232,7 @@ impl<'a, 's> Transaction<'a, 's> {
         record.tls = self.member_tls(spec.tls.as_ref(), record.protocol, record.tls).await?;
         self.need((Kind::Pool, id), &Needs::new(), &record.tls.needs()).await?;
         self.change_groups(spec, &mut record.groups).await?;
+        self.change_hosts(spec, &mut record.hosts)?;
         self.held.gain(Kind::Pool, 1)?;
         self.rename(Kind::Pool, id, "", &record.name).await?;
         self.records.create(keys::object(Kind::Pool, self.project, id), &record)?;
@@ -239,6 +240,7 @@ impl<'a, 's> Transaction<'a, 's> {
         for (index, member) in spec.members.iter().enumerate() {
             self.add_member(id, member).await.map_err(|error| error.within("members", index))?;
         }
+        Box::pin(self.apply_hosts(id, &record, &[])).await?;
         if !record.groups.is_empty() {
             Box::pin(self.sync_guests(id, &record.groups)).await?;
         }

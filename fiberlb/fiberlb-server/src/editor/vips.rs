@@ -36,7 +36,9 @@ impl Transaction<'_, '_> {
             ("", _) => None,
             (subnet, "") => Some(subnet.to_owned()),
             (_, pool) => {
-                return Err(Invalid::new("address_pool", quoted(pool), "nothing beside vip_subnet").into());
+                return Err(
+                    Invalid::new("address_pool", quoted(pool), "no value together with vip_subnet").into()
+                );
             }
         };
         let Some(subnet) = subnet else { return Ok(None) };

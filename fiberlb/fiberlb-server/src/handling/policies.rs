@@ -3,17 +3,20 @@
 //! The policies are compiled when the plan is made. For a request, its host and path are looked at once, and its headers and cookies only if
 //! some rule is about them.
 
-use std::{ptr, sync::Arc};
+use std::{cell::LazyCell, ptr, sync::Arc};
 
 use uuid::Uuid;
 
 use super::{
     identity::Identity,
     local_response::LocalResponse,
+    normalize,
     rule::{Names, Rule},
     view::{View, host_name},
 };
-use crate::metadata::handling::{ActionRecord, PolicyRecord};
+use crate::metadata::handling::{
+    ActionRecord, Comparison, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
+};
 
 /// What stands in URLs for the host that a client has asked for.
 const HOST: &str = "{host}";
@@ -31,14 +34,19 @@ pub(crate) struct Policies {
 #[derive(Debug)]
 struct Policy {
     rules: Vec<Rule>,
+    /// The same for decoded paths, if the policy rejects by path.
+    decoded_rules: Option<Vec<Rule>>,
+    rewrite: Option<Arc<RewriteRecord>>,
     action: ActionRecord,
 }
 
 /// Where a request goes that a policy matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Way<'p> {
     /// To another pool.
     Pool(Uuid),
+    /// To one of these pools, with this rewrite instead of the listener's.
+    Split(&'p [WeightedPoolRecord], Option<Arc<RewriteRecord>>),
     /// Nowhere.
     Notice(LocalResponse),
 }
@@ -59,12 +67,17 @@ impl Policies {
         records: &[PolicyRecord],
         answers: impl Fn(Uuid) -> bool,
     ) -> Option<Arc<Self>> {
-        let can_match = |record: &&PolicyRecord| {
-            record.is_enabled
-                && record.rules.iter().any(|rule| rule.is_enabled)
-                && record.pool().is_none_or(&answers)
-        };
+        let can_match =
+            |record: &&PolicyRecord| record.is_enabled && record.rules.iter().any(|rule| rule.is_enabled);
         let mut source: Vec<PolicyRecord> = records.iter().filter(can_match).cloned().collect();
+        source.retain_mut(|record| match &mut record.action {
+            ActionRecord::RedirectToPool { pool } => answers(*pool),
+            ActionRecord::Forward { pools, .. } => {
+                pools.retain(|share| share.weight > 0 && answers(share.pool));
+                !pools.is_empty()
+            }
+            _ => true,
+        });
         source.sort_by_key(|record| rank(&record.action));
         if source.is_empty() {
             return None;
@@ -78,12 +91,10 @@ impl Policies {
     fn compile(source: Vec<PolicyRecord>) -> Self {
         let (mut all, mut names) = (Vec::with_capacity(source.len()), Names::default());
         for record in &source {
-            let rules = record.rules.iter().filter(|rule| rule.is_enabled);
-            let rules: Result<Vec<Rule>, String> = rules.map(|rule| Rule::new(rule, &mut names)).collect();
-            match rules {
-                Ok(rules) => all.push(Policy { rules, action: record.action.clone() }),
+            match Policy::compile(record, &mut names) {
+                Ok(policy) => all.push(policy),
                 // They were compiled before they were written, but maybe by a process that knows more.
-                Err(error) => tracing::error!(policy = %record.id, error, "a policy is passed over"),
+                Err(error) => tracing::error!(policy = %record.id, error, "skipping an invalid policy"),
             }
         }
         Self { all, names, source }
@@ -96,12 +107,19 @@ impl Policies {
         target: &'a str,
         headers: impl Iterator<Item = (&'a str, &'a [u8])>,
         identity: &'a Identity,
-    ) -> Option<Way> {
+    ) -> Option<Way<'_>> {
         let view = View::new(host, target, headers, &self.names, identity);
-        let matches = |policy: &&Policy| policy.rules.iter().all(|rule| rule.matches(&view));
+        let readings = LazyCell::new(|| normalize::readings(view.path));
+        let all_match = |rules: &[Rule], view: &View<'_>| rules.iter().all(|rule| rule.matches(view));
+        let any_reading =
+            |rules: &[Rule]| readings.iter().any(|path| all_match(rules, &View { path, ..view.clone() }));
+        let matches = |policy: &&Policy| {
+            all_match(&policy.rules, &view) || policy.decoded_rules.as_deref().is_some_and(any_reading)
+        };
         let policy = self.all.iter().find(matches)?;
         Some(match &policy.action {
             ActionRecord::RedirectToPool { pool } => Way::Pool(*pool),
+            ActionRecord::Forward { pools, .. } => Way::Split(pools, policy.rewrite.clone()),
             ActionRecord::Reject => Way::Notice(LocalResponse::forbidden()),
             ActionRecord::RedirectToUrl { url, status } => Way::Notice(redirect(*status, url, "", host)),
             ActionRecord::RedirectPrefix { prefix, status } => {
@@ -114,12 +132,34 @@ impl Policies {
     }
 }
 
+impl Policy {
+    fn compile(record: &PolicyRecord, names: &mut Names) -> Result<Self, String> {
+        let enabled = || record.rules.iter().filter(|rule| rule.is_enabled);
+        let is_of_path = |rule: &RuleRecord| matches!(rule.part, PartRecord::Path | PartRecord::FileType);
+        let decoded = |rule: &RuleRecord| match is_of_path(rule) && rule.comparison != Comparison::Regex {
+            true => Rule::new(&RuleRecord { value: normalize::decode(&rule.value), ..rule.clone() }, names),
+            false => Rule::new(rule, names),
+        };
+        let rejects_by_path = record.action == ActionRecord::Reject && enabled().any(is_of_path);
+        Ok(Self {
+            decoded_rules: rejects_by_path.then(|| enabled().map(decoded).collect()).transpose()?,
+            rules: enabled().map(|rule| Rule::new(rule, names)).collect::<Result<_, _>>()?,
+            rewrite: if let ActionRecord::Forward { rewrite, .. } = &record.action {
+                rewrite.shared()
+            } else {
+                None
+            },
+            action: record.action.clone(),
+        })
+    }
+}
+
 /// Octavia's order, which it has from HAProxy: rejections, redirects, pools. Among equals, it is that of their positions.
 fn rank(action: &ActionRecord) -> u8 {
     match action {
         ActionRecord::Reject => 0,
         ActionRecord::RedirectToUrl { .. } | ActionRecord::RedirectPrefix { .. } => 1,
-        ActionRecord::RedirectToPool { .. } => 2,
+        ActionRecord::RedirectToPool { .. } | ActionRecord::Forward { .. } => 2,
     }
 }
 

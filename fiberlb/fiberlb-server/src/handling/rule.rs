@@ -5,7 +5,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use super::{
     identity::VERIFIED,
-    view::{View, host_name},
+    view::{View, canonical_host, host_name},
 };
 use crate::metadata::handling::{Comparison, PartRecord, RuleRecord};
 
@@ -75,7 +75,11 @@ impl Rule {
             PartRecord::SubjectField(name) => Part::SubjectField(name.clone()),
         };
         let is_one_word = is_host || record.part == PartRecord::HasCertificate;
-        let value = if is_one_word { record.value.to_ascii_lowercase() } else { record.value.clone() };
+        let value = match record.comparison {
+            Comparison::EqualTo | Comparison::EndsWith if is_host => canonical_host(&record.value),
+            _ if is_one_word => record.value.to_ascii_lowercase(),
+            _ => record.value.clone(),
+        };
         let test = match record.comparison {
             Comparison::EqualTo => Test::Equal(value.into_bytes()),
             Comparison::StartsWith => Test::Start(value.into_bytes()),

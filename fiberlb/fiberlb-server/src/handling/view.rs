@@ -4,7 +4,7 @@ use super::{identity::Identity, rule::Names};
 use crate::cookies;
 
 /// The parts of a request that some rule is about.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct View<'a> {
     /// In lower case, with the port if the client has named one.
     pub(super) host: String,
@@ -27,7 +27,7 @@ impl<'a> View<'a> {
         identity: &'a Identity,
     ) -> Self {
         let path = target.split_once('?').map_or(target, |(path, _query)| path);
-        let host = host.to_ascii_lowercase();
+        let host = canonical_host(host);
         let mut view = Self { host, path, headers: Vec::new(), cookies: Vec::new(), identity };
         if names.headers.is_empty() && names.cookies.is_empty() {
             return view;
@@ -59,6 +59,15 @@ impl<'a> View<'a> {
     pub(super) fn values(all: &[(usize, &'a [u8])], place: usize) -> impl Iterator<Item = &'a [u8]> {
         all.iter().filter(move |(other, _)| *other == place).map(|(_, value)| *value)
     }
+}
+
+/// A host in lower case, without the trailing dot of a fully qualified name.
+pub(super) fn canonical_host(host: &str) -> String {
+    let mut canonical = host.to_ascii_lowercase();
+    if let Some(name) = host_name(host).strip_suffix('.').filter(|name| !name.is_empty()) {
+        canonical.remove(name.len());
+    }
+    canonical
 }
 
 /// A host without its port.

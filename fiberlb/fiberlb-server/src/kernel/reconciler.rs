@@ -114,7 +114,7 @@ impl KernelReconciler {
         if let Some(kernel) = &mut self.kernel
             && let Err(error) = kernel.retain(&[])
         {
-            tracing::warn!(error = %chain(&error), "the kernel goes on to balance new clients");
+            tracing::warn!(error = %chain(&error), "could not detach the kernel data path from new clients");
         }
     }
 
@@ -134,7 +134,7 @@ impl KernelReconciler {
             let is_everywhere = floating.is_some_and(|floating| floating.announcement == Announcement::Bgp);
             let made = match listener.kernel_path {
                 // Members answer to the load balancer's address, and so to any of the machines.
-                Some(KernelPath::Nat) if is_everywhere => Err("all machines have its address"),
+                Some(KernelPath::Nat) if is_everywhere => Err("it has an anycast address"),
                 _ => made,
             };
             match (made, &listener.pool) {
@@ -200,7 +200,8 @@ impl KernelReconciler {
             if self.told.get(id) != Some(why) {
                 tracing::warn!(listener = %id, why, "packets of a listener are not balanced in the kernel");
             }
-            self.reports.served(*id, Some((true, format!("it listens, but not in the kernel: {why}"))));
+            self.reports
+                .served(*id, Some((true, format!("listening, but not on the kernel data path: {why}"))));
         }
         for id in self.told.keys().filter(|id| !told.contains_key(id)) {
             self.reports.served(*id, None);

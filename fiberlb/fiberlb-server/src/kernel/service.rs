@@ -26,8 +26,11 @@ pub(super) fn service(at: SocketAddr, listener: &Listener, floats: bool) -> Resu
                 || members.iter().any(|member| member.interface.is_some()),
             "it or its members are in a subnet",
         ),
-        (listener.connections_max > 0 || listener.handling.entry.is_some(), "its clients are limited"),
-        (!listener.proxies.is_empty(), "its clients are named by the PROXY protocol"),
+        (
+            listener.connections_max > 0 || listener.handling.entry.is_some(),
+            "it has client limits or an allowlist",
+        ),
+        (!listener.proxies.is_empty(), "it accepts the PROXY protocol"),
         (members.iter().any(|member| member.proxy.is_some()), "its members expect the PROXY protocol"),
         (
             members.iter().any(|member| member.address.is_ipv4() != at.is_ipv4()),
@@ -35,7 +38,7 @@ pub(super) fn service(at: SocketAddr, listener: &Listener, floats: bool) -> Resu
         ),
         (
             is_direct && members.iter().any(|member| member.address.port() != at.port()),
-            "members that answer clients directly have to listen at the same port",
+            "direct server return requires members on the listener's port",
         ),
     ];
     if let Some((_, why)) = obstacles.into_iter().find(|(is_there, _)| *is_there) {
@@ -101,7 +104,8 @@ mod tests {
         let own = Some("10.0.0.100");
         assert!(refused(own, |listener| listener.connections_max = 5).ends_with("limited"));
         assert!(
-            refused(own, |listener| listener.kernel_path = Some(KernelPath::Direct)).ends_with("same port")
+            refused(own, |listener| listener.kernel_path = Some(KernelPath::Direct))
+                .ends_with("the listener's port")
         );
         assert!(refused(own, |listener| listener.pool = None).ends_with("no pool"));
     }

@@ -27,8 +27,7 @@ impl Verdicts {
 
 impl Collector for Verdicts {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (name, help) =
-            ("fiberlb_kernel_packets", "Packets that were not simply balanced in the kernel, by why");
+        let (name, help) = ("fiberlb_kernel_packets", "Packets that left the kernel fast path, by reason");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for ((verdict, goes_on), count) in VERDICTS.iter().zip(&*self.0) {
             let count = count.load(Relaxed);

@@ -39,6 +39,13 @@ pub(crate) struct AcmeRecord {
     pub(crate) order: Option<OrderRecord>,
 }
 
+impl AcmeRecord {
+    /// Whether the hosts are validated by DNS-01, as wildcards must be.
+    pub(crate) fn uses_dns(&self) -> bool {
+        self.hosts.iter().any(|host| host.starts_with('*'))
+    }
+}
+
 /// One process at a time orders a certificate. If it dies, its claim ends by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClaimRecord {
@@ -60,6 +67,9 @@ pub(crate) struct OrderRecord {
     pub(crate) listeners: BTreeSet<Uuid>,
     /// What they answer, by hosts: the SHA-256 of the key authorization (RFC 8737 §3), in base64url. It is no secret.
     pub(crate) answers: BTreeMap<String, String>,
+    /// Domains and values of the DNS-01 records that may have been published.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) dns_challenges: BTreeSet<(String, String)>,
 }
 
 /// By which keys CAs know a project, which has an account of its own at each of them.
@@ -95,6 +105,7 @@ mod tests {
                 sealed_key: "k".to_owned(),
                 listeners: [Uuid::nil()].into(),
                 answers: [("a.example".to_owned(), "x".to_owned())].into(),
+                dns_challenges: BTreeSet::new(),
             }),
         };
         let written = r#"{"hosts":["a.example"],"is_placeholder":true,"due_unix_ms":1,"barred_until_unix_ms":2,"failures":3,"failure":"no","claim":{"by":"00000000-0000-0000-0000-000000000000","until_unix_ms":4},"order":{"directory":"https://ca.example/d","url":"https://ca.example/o/1","sealed_key":"k","listeners":["00000000-0000-0000-0000-000000000000"],"answers":{"a.example":"x"}}}"#;

@@ -24,6 +24,35 @@ pub(crate) struct HandlingRecord {
     /// By their positions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) policies: Vec<PolicyRecord>,
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) rewrite: RewriteRecord,
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) access_log: bool,
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) abort_on_close: bool,
+}
+
+/// Changes to forwarded requests and their responses.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RewriteRecord {
+    pub(crate) request_headers: Vec<HeaderRuleRecord>,
+    pub(crate) response_headers: Vec<HeaderRuleRecord>,
+    /// Without a trailing slash; empty: none.
+    pub(crate) strip_path_prefix: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeaderRuleRecord {
+    pub(crate) name: String,
+    /// `None`: the header is removed.
+    pub(crate) value: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WeightedPoolRecord {
+    pub(crate) pool: Uuid,
+    pub(crate) weight: u32,
 }
 
 /// Headers that members get as clients send them, and not from us.
@@ -53,9 +82,22 @@ pub(crate) struct PolicyRecord {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ActionRecord {
     Reject,
-    RedirectToUrl { url: String, status: u16 },
-    RedirectPrefix { prefix: String, status: u16 },
-    RedirectToPool { pool: Uuid },
+    RedirectToUrl {
+        url: String,
+        status: u16,
+    },
+    RedirectPrefix {
+        prefix: String,
+        status: u16,
+    },
+    RedirectToPool {
+        pool: Uuid,
+    },
+    /// With a split or a rewrite. It is a separate action so that older nodes report it instead of misrouting.
+    Forward {
+        pools: Vec<WeightedPoolRecord>,
+        rewrite: RewriteRecord,
+    },
 }
 
 /// A comparison of a part of the request with a value.
@@ -67,6 +109,9 @@ pub(crate) struct RuleRecord {
     pub(crate) comparison: Comparison,
     pub(crate) value: String,
     pub(crate) is_inverted: bool,
+    /// When it was created and last updated; `None` if an earlier release wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) times_unix_ms: Option<[u64; 2]>,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
 }
@@ -110,11 +155,12 @@ pub(crate) enum PersistenceRecord {
 }
 
 impl PolicyRecord {
-    /// The pool that answers, if it chooses one.
-    pub(crate) fn pool(&self) -> Option<Uuid> {
-        match self.action {
-            ActionRecord::RedirectToPool { pool } => Some(pool),
-            _ => None,
+    /// The pools that it forwards to.
+    pub(crate) fn pools(&self) -> Vec<Uuid> {
+        match &self.action {
+            ActionRecord::RedirectToPool { pool } => vec![*pool],
+            ActionRecord::Forward { pools, .. } => pools.iter().map(|share| share.pool).collect(),
+            _ => Vec::new(),
         }
     }
 }
@@ -139,6 +185,7 @@ mod tests {
             value: value.clone(),
             is_inverted: false,
             notes: Default::default(),
+            times_unix_ms: None,
         };
         let policy = PolicyRecord {
             id,

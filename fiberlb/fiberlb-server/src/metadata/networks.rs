@@ -32,3 +32,12 @@ pub(crate) struct GroupRecord {
     pub(crate) name: String,
     pub(crate) port: u16,
 }
+
+/// A host name whose addresses are members of a pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostRecord {
+    pub(crate) name: String,
+    pub(crate) port: u16,
+    /// It was not added by an operator, so the project's limits apply to every address that it ever resolves to.
+    pub(crate) is_restricted: bool,
+}

@@ -15,7 +15,7 @@ pub(crate) use super::protocols::{KernelPath, ListenerProtocol, PoolProtocol};
 use super::{
     acme::AcmeRecord,
     handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_usual},
-    networks::{GroupRecord, GuestRecord, VipRecord},
+    networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
     notes::Notes,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
@@ -86,7 +86,7 @@ pub(crate) struct ListenerRecord {
 impl ListenerRecord {
     /// All pools that answer: the default one, and those that policies choose.
     pub(crate) fn pools(&self) -> BTreeSet<Uuid> {
-        self.pool.into_iter().chain(self.handling.policies.iter().filter_map(PolicyRecord::pool)).collect()
+        self.pool.into_iter().chain(self.handling.policies.iter().flat_map(PolicyRecord::pools)).collect()
     }
 }
 
@@ -132,6 +132,13 @@ pub(crate) struct PoolRecord {
     pub(crate) tls: MemberTlsRecord,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups: Vec<GroupRecord>,
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) hosts: Vec<HostRecord>,
+    /// Members that are down get no traffic, even if none is up.
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) fail_closed: bool,
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) close_on_down: bool,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -243,6 +250,9 @@ pub(crate) struct MemberRecord {
     /// `None`: it is reached by the node's own routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) guest: Option<GuestRecord>,
+    /// The host name that resolved to it.
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) host: Option<String>,
     /// No operator has added it, so it is left out while another project has its address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restricted: bool,
@@ -345,6 +355,9 @@ pub(crate) struct MachineRecord {
     pub(crate) node_addresses: BTreeSet<IpAddr>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) public_address: Option<IpAddr>,
+    /// URL of its control API; empty for earlier releases.
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) api_url: String,
     /// By their addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) routers: BTreeMap<IpAddr, super::addresses::RouterRecord>,
@@ -419,6 +432,9 @@ mod tests {
             tls: MemberTlsRecord::default(),
             stamp: stamp.clone(),
             notes: Notes::default(),
+            hosts: Vec::new(),
+            fail_closed: false,
+            close_on_down: false,
         };
         let value = metadata_store::encode(&pool).unwrap();
         assert_eq!(metadata_store::decode::<PoolRecord>("/x", &value).unwrap(), pool);

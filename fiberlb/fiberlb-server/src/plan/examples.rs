@@ -62,6 +62,9 @@ pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
         tls: MemberTlsRecord::default(),
         stamp: Stamp::default(),
         notes: Notes::default(),
+        hosts: Vec::new(),
+        fail_closed: false,
+        close_on_down: false,
     }
 }
 
@@ -79,5 +82,6 @@ pub(crate) fn member() -> MemberRecord {
         tls_server_name: None,
         stamp: Stamp::default(),
         notes: Notes::default(),
+        host: None,
     }
 }

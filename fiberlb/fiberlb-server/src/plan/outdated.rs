@@ -18,14 +18,14 @@ use crate::{
     metadata::records::{ListenerRecord, PoolRecord, ShownRecord},
 };
 
-const OF_MEMBERS: &str = "this machine runs an older version and cannot read the member as it is now";
+const OF_MEMBERS: &str = "this node runs an older version and cannot read the updated member";
 
 /// Whether a listener gets traffic all the same, and why it is not as it is wanted.
 pub(crate) type ListenerError = (bool, String);
 
 fn error(what: &str, is_known: bool) -> ListenerError {
-    let stays = if is_known { " as it is now, so that stays as it was" } else { "" };
-    (is_known, format!("this machine runs an older version and cannot read {what}{stays}"))
+    let stays = if is_known { "; it keeps the previous configuration" } else { "" };
+    (is_known, format!("this node runs an older version and cannot read {what}{stays}"))
 }
 
 /// Listeners of which this program cannot read all that they need.

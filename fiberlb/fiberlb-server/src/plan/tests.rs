@@ -121,6 +121,7 @@ fn policy_follows_its_pool_and_is_not_compiled_for_that() {
         value: "^/api/".to_owned(),
         is_inverted: false,
         notes: Default::default(),
+        times_unix_ms: None,
     };
     let policy = PolicyRecord {
         id: Uuid::nil(),

@@ -6,7 +6,16 @@ mod routing;
 mod streams;
 mod tls;
 
-use std::{future::poll_fn, io, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
 use fiberlb_balance::{Member, Work};
 use fiberlb_http::{Forwarded, Request, RequestSummary, Scheme};
@@ -18,7 +27,7 @@ use tokio::{
 use uuid::Uuid;
 
 use self::login::Login;
-use self::routing::ForwardedInfo;
+use self::routing::LocalReply;
 use super::{
     WorkerContext,
     connection_limit::ConnectionPermit,
@@ -31,8 +40,12 @@ use super::{
     upload::Upload,
 };
 use crate::{
+    access_log::Recorder,
     handling::{Guest, Identity},
-    metadata::{handling::Passed, tls::CertificateHeader},
+    metadata::{
+        handling::{Passed, RewriteRecord},
+        tls::CertificateHeader,
+    },
     persistence::Session,
     plan::Target,
     proxy_protocol::Ends,
@@ -66,6 +79,7 @@ pub(crate) struct Client {
     /// For whom the client has proved what it has to prove: [`Tls::audience`](crate::tls::Tls::audience).
     secured_for: Option<Uuid>,
     login: Login,
+    log: Recorder,
     /// At the listener, and in the process. A request of HTTP/2 is in the place of its connection.
     _places: Option<[ConnectionPermit; 3]>,
 }
@@ -81,8 +95,9 @@ enum Next {
 /// A request until it is answered.
 struct Trial {
     route: Rc<Route>,
+    rewrite: Option<Arc<RewriteRecord>>,
     /// No member gets it.
-    told: Option<Box<ForwardedInfo>>,
+    told: Option<Box<LocalReply>>,
     session: Session,
     asked: RequestSummary,
     is_head: bool,
@@ -145,6 +160,7 @@ impl Client {
             inside,
             secured_for: None,
             login: Login::default(),
+            log: Recorder::default(),
             _places: Some(places),
         }
     }
@@ -170,11 +186,13 @@ impl Client {
             if !matches!(next, Next::Request) {
                 return self.leave(next).await;
             }
+            self.log.finish(self.line.total_traffic());
         }
     }
 
     /// Ends the connection.
     async fn leave(&mut self, next: Next) {
+        self.log.finish(self.line.total_traffic());
         match next {
             Next::Linger => self.linger().await,
             Next::Close if self.line.owes_last_word() => self.part().await,
@@ -236,10 +254,11 @@ impl Client {
         let mut upload = Upload::new(request, buffer).map_err(Failure::of_request)?;
         let route = self.inside.door().route();
         route.counters.requests.add(1);
-        let route = match self.way(request, &route) {
-            Ok(route) => route,
+        self.log.begin(&route, self.address, Some(request));
+        let (route, rewrite) = match self.way(request, &route) {
+            Ok(way) => way,
             Err(notice) => {
-                let told = Some(Box::new(ForwardedInfo::new(notice, upload, request)));
+                let told = Some(Box::new(LocalReply::new(notice, upload, request)));
                 return Ok(Trial { told, ..Trial::new(route, request) });
             }
         };
@@ -249,11 +268,14 @@ impl Client {
         let mut pinned = session;
         pinned.member = self.login.member().or(session.member);
         let chosen = route.choose(self.address, pinned, &[]);
-        let mut trial = Trial { session, ..Trial::new(route, request) };
+        let mut trial = Trial { session, rewrite, ..Trial::new(route, request) };
         let Some(member) = chosen else { return Ok(trial) };
+        self.log.member(member.target.address);
         let shared = || self.worker.at_hand(&member, self.address, trial.is_idempotent);
         if let Some(mut line) = self.login.take(&member).or_else(shared)
-            && upload.begin(request, buffer, &self.forwarded, &mut line).is_ok()
+            && upload
+                .begin(request, buffer, &self.forwarded, trial.rewrite_for(self.address), &mut line)
+                .is_ok()
         {
             trial.errand = Some(trial.given_to(member, line, upload, true));
         } else {
@@ -280,6 +302,8 @@ impl Client {
                 download: &mut errand.download,
                 door: self.inside.door(),
                 route: &trial.route,
+                rewrite: trial.rewrite.as_deref(),
+                log: &self.log,
                 session: trial.session,
                 answers: &errand.member,
                 asked: trial.asked,
@@ -312,7 +336,8 @@ impl Client {
         }
         loop {
             let member = trial.next.take().ok_or(Failure::NoMember)?;
-            match self.reach(&trial.route, &member).await {
+            self.log.member(member.target.address);
+            match self.reach(trial, &member).await {
                 Ok((line, upload)) => return Ok(trial.given_to(member, line, upload, false)),
                 Err(failure) => {
                     self.blame(&trial.route, &member, &failure);
@@ -325,10 +350,10 @@ impl Client {
     /// Connects to a member and sends it the request, which is still in the buffer. If the client takes it back before, the member gets none.
     async fn reach(
         &mut self,
-        route: &Route,
+        trial: &Trial,
         member: &Member<Target>,
     ) -> Result<(Transport, Upload), Failure> {
-        let (client, patience) = (&mut self.line, route.listener.member_connect_timeout);
+        let (client, patience) = (&mut self.line, trial.route.listener.member_connect_timeout);
         let ends = Ends { client: self.address, server: self.server };
         let mut connecting = pin!(timeout(patience, self.worker.connect(member, ends)));
         let connected = poll_fn(|cx| {
@@ -345,7 +370,9 @@ impl Client {
         // It was read before, so it is there whole.
         let request = Request::read(buffer, 0).map_err(Failure::Refused)?.ok_or(Failure::ClientSlow)?;
         let mut upload = Upload::new(&request, buffer).map_err(Failure::of_request)?;
-        upload.begin(&request, buffer, &self.forwarded, &mut line).map_err(Failure::of_connecting)?;
+        upload
+            .begin(&request, buffer, &self.forwarded, trial.rewrite_for(self.address), &mut line)
+            .map_err(Failure::of_connecting)?;
         Ok((line, upload))
     }
 
@@ -422,7 +449,7 @@ impl Client {
         if download.is_tunnel {
             // What has arrived and was not passed on yet goes first.
             upload.let_go(&mut self.line.input);
-            pipes::run(&mut self.line, &mut other, route, &mut self.alarm).await;
+            pipes::run(&mut self.line, &mut other, &member, route, &mut self.alarm).await;
             return Next::Close;
         }
         let (has_arrived, has_passed) = (upload.has_arrived(), upload.has_passed());
@@ -450,6 +477,7 @@ impl Trial {
         Self {
             route,
             told: None,
+            rewrite: None,
             session: Session::default(),
             asked: request.asked(),
             is_head: request.method == "HEAD",
@@ -461,6 +489,10 @@ impl Trial {
             tried: Vec::new(),
             lost: None,
         }
+    }
+
+    fn rewrite_for(&self, client: SocketAddr) -> Option<(&RewriteRecord, IpAddr)> {
+        Some((self.rewrite.as_deref()?, client.ip()))
     }
 
     /// The request at a member to which it was written.

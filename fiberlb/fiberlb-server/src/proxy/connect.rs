@@ -75,7 +75,7 @@ pub(super) async fn meet(
     let mut line = Transport::to_member(stream, tls.session()?, buffers);
     line.handshake().await.map_err(explain)?;
     if target.is_http2 && !line.is_http2() {
-        return Err(io::Error::other("it does not speak HTTP/2 over TLS (ALPN)"));
+        return Err(io::Error::other("the member did not negotiate HTTP/2 (ALPN)"));
     }
     Ok(line)
 }

@@ -41,6 +41,7 @@ pub(crate) async fn receive(
         if guest.is_surplus {
             return;
         }
+        inside.attend().await;
         tcp::serve(stream, ends, &route, &worker).await;
     } else {
         // Its requests go by newer rules, once there are any.

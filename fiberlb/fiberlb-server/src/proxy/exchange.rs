@@ -11,7 +11,7 @@ use std::{
 };
 
 use fiberlb_balance::Member;
-use fiberlb_http::{Body, Framing, RequestSummary, ResponseHead};
+use fiberlb_http::{Body, Fault, Framing, RequestSummary, ResponseHead, repair_response_head};
 use tokio::time::Instant;
 
 use super::{
@@ -22,7 +22,9 @@ use super::{
     transport::Transport,
     upload::Upload,
 };
-use crate::{persistence::Session, plan::Target, tls::HSTS};
+use crate::{
+    access_log::Recorder, metadata::handling::RewriteRecord, persistence::Session, plan::Target, tls::HSTS,
+};
 
 /// Bytes after which other connections of the worker have their turn.
 const TURN_BYTES: u64 = 512 << 10;
@@ -39,6 +41,8 @@ pub(super) struct Exchange<'a> {
     pub(super) download: &'a mut Download,
     pub(super) door: &'a Frontend,
     pub(super) route: &'a Route,
+    pub(super) rewrite: Option<&'a RewriteRecord>,
+    pub(super) log: &'a Recorder,
     pub(super) session: Session,
     /// Who answers.
     pub(super) answers: &'a Member<Target>,
@@ -57,6 +61,10 @@ pub(super) struct Waits {
     download: Option<Side>,
     /// When something has moved last.
     moved_at: Option<Instant>,
+    /// When the member got the request.
+    sent_at: Option<Instant>,
+    /// The client has closed its side, or at least stopped sending.
+    is_client_closed: bool,
     pace: MinimumRate,
     /// Another member may get the request if this one is found down before it has said anything.
     may_leave: bool,
@@ -65,7 +73,7 @@ pub(super) struct Waits {
 impl Waits {
     /// Of a request that was just given to a member.
     pub(super) fn new(may_leave: bool) -> Self {
-        Self { may_leave, ..Self::default() }
+        Self { may_leave, sent_at: Some(Instant::now()), ..Self::default() }
     }
 
     /// Nobody else can have the request.
@@ -106,9 +114,52 @@ pub(super) struct Download {
     pub(super) keeps_client: bool,
     /// The member's connection can be used again.
     pub(super) keeps_member: bool,
+    /// A head had to be repaired.
+    is_repaired: bool,
+    /// The client cannot read chunks.
+    dechunks: bool,
+    /// Server-sent events, whose clients leave by closing the connection.
+    is_event_stream: bool,
+    closes_on_down: bool,
 }
 
 impl Download {
+    /// Parses a head, from a copy in `repaired` if it is sloppy but unambiguous.
+    fn read_head<'a>(
+        &mut self,
+        arrived: &'a [u8],
+        asked: RequestSummary,
+        repaired: &'a mut Option<Vec<u8>>,
+    ) -> Result<Option<ResponseHead<'a>>, Failure> {
+        let fault = match ResponseHead::read(arrived, self.seen, asked) {
+            Ok(head) => return Ok(head),
+            Err(refusal) => refusal.fault,
+        };
+        let refused = || Failure::AnswerRefused(fault);
+        if !matches!(fault, Fault::LineBreak | Fault::ContentLength | Fault::TwoFramings) {
+            return Err(refused());
+        }
+        let (head, original_bytes) = repair_response_head(arrived).ok_or_else(refused)?;
+        let mut head =
+            ResponseHead::read(repaired.insert(head), 0, asked).ok().flatten().ok_or_else(refused)?;
+        (head.head_bytes, self.is_repaired) = (original_bytes, true);
+        Ok(Some(head))
+    }
+
+    /// Takes what has arrived of the body. Returns its length, and what the client gets if that differs.
+    fn take(&mut self, body: &mut Body, arrived: &[u8]) -> Result<(usize, Option<Vec<u8>>), Failure> {
+        let before = body.clone();
+        if !self.dechunks
+            && let Ok(bytes) = body.take(arrived)
+        {
+            return Ok((bytes, None));
+        }
+        (*body, self.keeps_member) = (before, false);
+        let mut output = Vec::with_capacity(arrived.len());
+        let bytes = body.transcode(arrived, !self.dechunks, &mut output).map_err(Failure::AnswerRefused)?;
+        Ok((bytes, Some(output)))
+    }
+
     /// Whether the client has got a part of it.
     pub(super) fn has_passed(&self) -> bool {
         self.body.is_some()
@@ -150,7 +201,35 @@ impl Exchange<'_> {
         if let Poll::Ready(Err(failure)) = self.poll_upload(cx) {
             return Poll::Ready(Err(failure));
         }
-        self.poll_download(cx)
+        if self.download.closes_on_down && self.answers.is_down() {
+            return Poll::Ready(Err(Failure::marked_down()));
+        }
+        let download = self.poll_download(cx);
+        if download.is_pending() && self.upload.has_passed() && self.waits.download == Some(Side::Member) {
+            self.watch_client(cx)?;
+        }
+        download
+    }
+
+    /// Notices an HTTP/1 client that leaves while the member is silent. An orderly close may be a half-close, so it counts only on request.
+    fn watch_client(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+        while !self.waits.is_client_closed && !self.client.is_shared() && !self.client.input.is_full() {
+            match self.client.poll_fill(cx) {
+                Poll::Pending => break,
+                // A pipelined request.
+                Poll::Ready(Ok(1..)) => {}
+                Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                    return Err(Failure::of_client(error));
+                }
+                Poll::Ready(_) => self.waits.is_client_closed = true,
+            }
+        }
+        match self.waits.is_client_closed
+            && (self.download.is_event_stream || self.route.listener.handling.abort_on_close)
+        {
+            true => Err(Failure::ClientGone(io::ErrorKind::UnexpectedEof.into())),
+            false => Ok(()),
+        }
     }
 
     /// Passes on what is left of the request.
@@ -221,10 +300,15 @@ impl Exchange<'_> {
 
     /// Takes what has arrived from the member.
     fn take_answer(&mut self) -> Result<(), Failure> {
-        if let Some(body) = &mut self.download.body {
-            let data = &self.member.input.bytes()[self.download.arrived..];
-            self.download.arrived += body.take(data).map_err(Failure::AnswerRefused)?;
-            return Ok(());
+        if let Some(mut body) = self.download.body.clone() {
+            let (bytes, transcoded) = self.download.take(&mut body, self.member.input.bytes())?;
+            self.download.body = Some(body);
+            let Some(output) = transcoded else {
+                self.download.arrived = bytes;
+                return Ok(());
+            };
+            self.member.input.consume(bytes);
+            return self.client.write(&mut [IoSlice::new(&output)]).map_err(Failure::of_client);
         }
         while self.download.body.is_none() && self.pass_head()? {}
         Ok(())
@@ -233,14 +317,16 @@ impl Exchange<'_> {
     /// Writes the head of an answer, and what is there of its data; false if it is not there whole.
     fn pass_head(&mut self) -> Result<bool, Failure> {
         let arrived = self.member.input.bytes();
-        let read = ResponseHead::read(arrived, self.download.seen, self.asked);
-        let Some(mut answer) = read.map_err(|refusal| Failure::AnswerRefused(refusal.fault))? else {
+        let mut repaired = None;
+        let Some(mut answer) = self.download.read_head(arrived, self.asked, &mut repaired)? else {
             self.download.seen = arrived.len();
             return Ok(false);
         };
         let mut body = Body::new(answer.framing);
         let behind = &arrived[answer.head_bytes..];
-        let data_bytes = body.take(behind).map_err(Failure::AnswerRefused)?;
+        self.download.dechunks = answer.needs_dechunking();
+        self.download.keeps_member = answer.keeps_member && !self.download.is_repaired;
+        let (data_bytes, transcoded) = self.download.take(&mut body, behind)?;
         answer.keeps_client &= self.upload.has_arrived() && !self.door.is_closed();
 
         let (is_interim, taken) = (answer.is_interim(), answer.head_bytes + data_bytes);
@@ -250,19 +336,25 @@ impl Exchange<'_> {
         if !self.route.hsts().is_empty() {
             answer.leave_out(HSTS);
         }
-        let added = match is_interim {
+        let mut added = match is_interim {
             true => String::new(),
             false => self.route.headers(self.session, self.answers.id, &answer),
         };
+        if let Some(rewrite) = self.rewrite {
+            rewrite.response_head(&mut answer, &mut added);
+        }
         let mut pieces = answer.for_client_with(&added);
-        pieces.push(&behind[..data_bytes]);
+        pieces.push(transcoded.as_deref().unwrap_or_else(|| &behind[..data_bytes]));
         let written = self.client.write(&mut pieces);
         drop(pieces);
         if !is_interim {
-            self.route.counters.answered(answer.status);
+            self.record_response(answer.status);
             self.download.is_tunnel = answer.framing == Framing::Tunnel;
             self.download.keeps_client = answer.keeps_client;
-            self.download.keeps_member = answer.keeps_member;
+            if !body.is_complete() {
+                self.download.is_event_stream = is_event_stream(&answer);
+                self.download.closes_on_down = self.route.closes_on_down(self.answers);
+            }
             self.download.body = Some(body);
             self.upload.let_go(&mut self.client.input);
             self.client.input.rest();
@@ -273,6 +365,15 @@ impl Exchange<'_> {
             self.member.input.rest();
         }
         written.map(|()| true).map_err(Failure::of_client)
+    }
+
+    fn record_response(&self, status: u16) {
+        self.route.counters.answered(status);
+        self.log.status(status);
+        self.answers.stats.record_latency(self.waits.sent_at.map(|at| at.elapsed()).unwrap_or_default());
+        if status >= 500 {
+            self.answers.stats.record_error();
+        }
     }
 
     /// Whether it is the turn of others. Then this goes on behind them.
@@ -340,4 +441,13 @@ impl Exchange<'_> {
             (false, _) => member,
         }
     }
+}
+
+fn is_event_stream(response: &ResponseHead<'_>) -> bool {
+    let is_type = |value: &[u8]| {
+        value
+            .split(|byte| *byte == b';')
+            .any(|part| part.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"))
+    };
+    response.headers().any(|(name, value)| name.eq_ignore_ascii_case("content-type") && is_type(value))
 }

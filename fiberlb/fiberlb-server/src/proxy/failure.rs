@@ -7,29 +7,29 @@ use fiberlb_http::{Fault, Refusal, Reply};
 /// What went wrong with a request, and whose fault it is.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    #[error("the request is refused")]
+    #[error("invalid request")]
     Refused(#[source] Refusal),
-    #[error("the client sends or takes nothing any more")]
+    #[error("the client timed out")]
     ClientSlow,
-    #[error("the client has gone")]
+    #[error("the client disconnected")]
     ClientGone(#[source] io::Error),
-    #[error("no member gets requests")]
+    #[error("no member is available")]
     NoMember,
-    #[error("no connection to the member")]
+    #[error("could not connect to the member")]
     NoConnection(#[source] io::Error),
-    #[error("the member does not take the connection in time")]
+    #[error("timed out connecting to the member")]
     ConnectionSlow,
-    #[error("the member sends or takes nothing any more")]
+    #[error("the member timed out")]
     MemberSlow,
-    #[error("the member has ended the connection")]
+    #[error("the member closed the connection")]
     MemberGone(#[source] io::Error),
-    #[error("the answer is refused")]
+    #[error("invalid response")]
     AnswerRefused(#[source] Fault),
-    #[error("this machine has no room for more connections")]
+    #[error("this node is out of file descriptors or memory")]
     NoRoom(#[source] io::Error),
-    #[error("no TLS with the client")]
+    #[error("TLS handshake with the client failed")]
     Handshake(#[source] io::Error),
-    #[error("the proxy does not say who its client is")]
+    #[error("invalid PROXY protocol header")]
     Introduction(#[source] io::Error),
 }
 
@@ -85,6 +85,11 @@ impl Failure {
     /// A client from which nothing can be read or to which nothing can be written.
     pub(crate) fn of_client(error: io::Error) -> Self {
         if is_lack(&error) { Self::NoRoom(error) } else { Self::ClientGone(error) }
+    }
+
+    /// A connection that is closed because its member failed its health checks.
+    pub(crate) fn marked_down() -> Self {
+        Self::MemberGone(io::Error::other("marked down"))
     }
 
     /// The same for a member.

@@ -15,13 +15,14 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_balance::{SelectionState, Work};
+use fiberlb_balance::{Member, SelectionState, Work};
 use fiberlb_http::ResponseHead;
 use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
 
 use super::{connection_limit::ConnectionLimit, counters::Counters, retries::Retries};
 use crate::{
+    access_log::LogBuffer,
     persistence::{Persistence, Session},
     plan::{Listener, Target},
 };
@@ -38,6 +39,8 @@ pub(crate) struct Route {
     /// Shared by the project's listeners.
     pub(crate) retries: Rc<Retries>,
     pub(crate) counters: Arc<Counters>,
+    /// `None`: the access log is off.
+    pub(crate) log: Option<Rc<LogBuffer>>,
 }
 
 #[derive(Debug)]
@@ -78,6 +81,11 @@ impl Route {
             persistence.remember(client.ip(), member.id);
         }
         Some(member.begin())
+    }
+
+    /// Whether a connection that begins now ends when this member is marked down. One that was made while failing open does not.
+    pub(super) fn closes_on_down(&self, member: &Member<Target>) -> bool {
+        self.listener.pool.as_ref().is_some_and(|pool| pool.closes_on_down()) && !member.is_down()
     }
 
     /// Members that are down, of all pools that answer.

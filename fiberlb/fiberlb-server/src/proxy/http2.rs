@@ -32,6 +32,8 @@ mod downstream;
 mod frames;
 mod incoming;
 mod outgoing;
+mod path_filter;
+mod path_mask;
 mod queue;
 mod requests;
 mod responses;

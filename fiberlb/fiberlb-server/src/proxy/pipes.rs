@@ -9,16 +9,28 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use fiberlb_balance::Member;
 use tokio::time::Instant;
 
 use super::{frontend::Route, timer::Timer, transport::Transport};
+use crate::plan::Target;
 
 /// Passes everything until both sides have ended, or nothing has passed for too long.
-pub(super) async fn run(client: &mut Transport, member: &mut Transport, route: &Route, alarm: &mut Timer) {
+pub(super) async fn run(
+    client: &mut Transport,
+    member: &mut Transport,
+    chosen: &Member<Target>,
+    route: &Route,
+    alarm: &mut Timer,
+) {
     let patience = route.listener.client_data_timeout.min(route.listener.member_data_timeout);
     let (mut is_up_over, mut is_down_over) = (false, false);
     let mut until = Instant::now() + patience;
+    let closes_on_down = route.closes_on_down(chosen);
     let ended = poll_fn(|cx| {
+        if closes_on_down && chosen.is_down() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         let up = poll_direction(client, member, &mut is_up_over, cx);
         let down = poll_direction(member, client, &mut is_down_over, cx);
         let traffic = client.take_traffic();

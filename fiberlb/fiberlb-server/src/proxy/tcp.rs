@@ -10,6 +10,7 @@ mod relay;
 
 use std::{future::poll_fn, task::Poll};
 
+use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
 use tokio::{net::TcpStream, time::Instant};
 
@@ -18,32 +19,43 @@ use self::{
     connect::{Connected, reach},
     relay::Relay,
 };
-use super::{Failure, WorkerContext, frontend::Route, timer::Timer, transport::Transport};
-use crate::proxy_protocol::Ends;
+use super::{
+    Failure, WorkerContext,
+    frontend::Route,
+    timer::Timer,
+    transport::{Traffic, Transport},
+};
+use crate::{access_log::Recorder, plan::Target, proxy_protocol::Ends};
 
 /// Serves a client until both sides have ended, or nothing has passed for too long.
 pub(super) async fn serve(mut client: TcpStream, ends: Ends, route: &Route, worker: &WorkerContext) {
     route.counters.connections.add(1);
     let mut alarm = Timer::new(Instant::now() + route.listener.member_connect_timeout);
-    let served = match reach(&client, ends, route, worker, &mut alarm).await {
-        Ok((Connected::Secure(mut member), _work)) => {
+    let (log, mut total) = (Recorder::default(), Traffic::default());
+    log.begin(route, ends.client, None);
+    let served = match reach(&client, ends, &log, route, worker, &mut alarm).await {
+        Ok((Connected::Secure(mut member), chosen)) => {
             let mut client = Transport::new(client, &worker.buffers);
-            return super::pipes::run(&mut client, &mut member, route, &mut alarm).await;
+            super::pipes::run(&mut client, &mut member, &chosen, route, &mut alarm).await;
+            return log.finish(client.total_traffic());
         }
-        Ok((Connected::Plain(mut member), _work)) => {
-            let passed = pass(&mut client, &mut member, route, worker, &mut alarm).await;
+        Ok((Connected::Plain(mut member), chosen)) => {
+            let passed =
+                pass(&mut client, (&mut member, &chosen), &mut total, route, worker, &mut alarm).await;
             passed.inspect_err(|_failure| break_off(&member))
         }
         Err(failure) => Err(failure),
     };
     if let Err(failure) = served {
         route.counters.failed(&failure);
+        log.failure(&failure);
         tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a connection is broken off");
         if matches!(failure, Failure::NoRoom(_)) {
             worker.make_room();
         }
         break_off(&client);
     }
+    log.finish(total);
 }
 
 /// Has a connection end in an error on the other side.
@@ -55,7 +67,8 @@ fn break_off(stream: &TcpStream) {
 
 async fn pass(
     client: &mut TcpStream,
-    member: &mut TcpStream,
+    (member, chosen): (&mut TcpStream, &Member<Target>),
+    total: &mut Traffic,
     route: &Route,
     worker: &WorkerContext,
     alarm: &mut Timer,
@@ -65,12 +78,18 @@ async fn pass(
     let mut up = Relay::new(worker, Failure::of_client, Failure::of_member);
     let mut down = Relay::new(worker, Failure::of_member, Failure::of_client);
     let mut until = Instant::now() + patience;
+    let closes_on_down = route.closes_on_down(chosen);
     poll_fn(|cx| {
+        if closes_on_down && chosen.is_down() {
+            return Poll::Ready(Err(Failure::marked_down()));
+        }
         let sent = up.poll(client, member, down.is_over(), cx);
         let answered = down.poll(member, client, up.is_over(), cx);
         let ((received, has_risen), (sent_back, has_sunk)) = (up.take_count(), down.take_count());
         route.counters.received_bytes.add(received);
         route.counters.sent_bytes.add(sent_back);
+        total.received += received;
+        total.sent += sent_back;
         match (sent, answered) {
             (Poll::Ready(Err(failure)), _) | (_, Poll::Ready(Err(failure))) => {
                 return Poll::Ready(Err(failure));

@@ -29,6 +29,8 @@ pub(crate) struct Transport {
     /// The rest of what was to be written at once.
     unsent: Vec<u8>,
     traffic: Traffic,
+    /// All that [`take_traffic`](Self::take_traffic) has returned.
+    taken: Traffic,
 }
 
 /// Bytes that came from a connection, and that went to it.
@@ -55,7 +57,13 @@ impl Transport {
     }
 
     fn over(stream: Stream, buffers: &Rc<BufferPool>) -> Self {
-        Self { stream, input: Buffer::new(buffers), unsent: Vec::new(), traffic: Traffic::default() }
+        Self {
+            stream,
+            input: Buffer::new(buffers),
+            unsent: Vec::new(),
+            traffic: Traffic::default(),
+            taken: Traffic::default(),
+        }
     }
 
     /// The connection, and what has arrived from it, for whoever speaks another protocol.
@@ -184,7 +192,16 @@ impl Transport {
 
     /// What has passed since the last call.
     pub(crate) fn take_traffic(&mut self) -> Traffic {
+        self.taken = self.total_traffic();
         mem::take(&mut self.traffic)
+    }
+
+    /// What has passed since the connection began.
+    pub(crate) fn total_traffic(&self) -> Traffic {
+        Traffic {
+            received: self.taken.received + self.traffic.received,
+            sent: self.taken.sent + self.traffic.sent,
+        }
     }
 
     /// What has passed since [`take_traffic`](Self::take_traffic).

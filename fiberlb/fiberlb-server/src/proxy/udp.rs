@@ -87,7 +87,7 @@ pub(crate) async fn serve(
         match flows.next(opened_at, &mut alarm).await {
             Event::Arrived => match flows.receive() {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                    tracing::warn!(port = flows.door.port, %error, "no datagrams are taken");
+                    tracing::warn!(port = flows.door.port, %error, "could not receive datagrams");
                     sleep(PAUSE).await;
                 }
                 _ => {}

@@ -2,11 +2,12 @@
 //!
 //! What was passed on stays in the client's buffer for as long as there is room and no answer. So it can be sent again, to another member.
 
-use std::io;
+use std::{io, net::IpAddr};
 
-use fiberlb_http::{Body, Fault, Forwarded, Framing, Request};
+use fiberlb_http::{Body, Fault, Forwarded, Framing, Request, Slices};
 
 use super::{buffer::Buffer, transport::Transport};
+use crate::metadata::handling::RewriteRecord;
 
 #[derive(Debug)]
 pub(super) struct Upload {
@@ -44,9 +45,17 @@ impl Upload {
         request: &Request<'_>,
         buffer: &[u8],
         forwarded: &Forwarded,
+        rewrite: Option<(&RewriteRecord, IpAddr)>,
         member: &mut Transport,
     ) -> io::Result<()> {
+        let rewritten;
         let mut pieces = request.for_member(forwarded);
+        if let Some(head) =
+            rewrite.and_then(|(rewrite, client)| rewrite.request_head(request, client, &pieces))
+        {
+            (rewritten, pieces) = (head, Slices::default());
+            pieces.push(&rewritten);
+        }
         pieces.push(&buffer[request.head_bytes..self.arrived]);
         member.write(&mut pieces)?;
         self.passed = self.arrived;

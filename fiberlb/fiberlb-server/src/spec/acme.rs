@@ -16,7 +16,7 @@ const LABEL_BYTES_MAX: usize = 63;
 /// The hosts of a certificate, each once and as clients ask for them.
 pub(crate) fn hosts(wanted: &[String]) -> Result<Vec<String>, Invalid> {
     if wanted.is_empty() {
-        return Err(Invalid::new(FIELD, "nothing", "the hosts that the certificate is for"));
+        return Err(Invalid::new(FIELD, "nothing", "at least one host name"));
     }
     if wanted.len() > HOSTS_MAX {
         let found = format!("a list of {}", wanted.len());
@@ -39,16 +39,20 @@ fn host(name: &str) -> Result<String, Invalid> {
     if !host.is_ascii() {
         return refuse("internationalized names in their ASCII form (xn--…)");
     }
-    if host.contains('*') {
-        return refuse(
-            "each host by its own name, as CAs give certificates with * only to who changes the DNS",
-        );
+    let domain = host.strip_prefix("*.").unwrap_or(&host);
+    if domain.contains('*') {
+        return refuse("a wildcard only as the whole first label, such as *.shop.example");
     }
-    if host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
-        return refuse("the name of a host, and no IP address");
+    if domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
+        return refuse("a host name, not an IP address");
     }
-    let is_host = host.len() <= HOST_BYTES_MAX && host.split('.').all(is_label);
-    if is_host { Ok(host) } else { refuse("the name of a host, such as shop.example") }
+    let is_host = host.len() <= HOST_BYTES_MAX && is_host_name(domain);
+    if is_host { Ok(host) } else { refuse("a host name, such as shop.example") }
+}
+
+/// Whether this is a lower-case host name without a trailing dot.
+pub(crate) fn is_host_name(name: &str) -> bool {
+    name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label)
 }
 
 fn is_label(label: &str) -> bool {
@@ -78,11 +82,13 @@ mod tests {
     #[test]
     fn what_no_ca_would_sign_is_refused_with_a_reason() {
         for (name, why) in [
-            ("*.shop.example", "each host by its own name"),
+            ("a.*.shop.example", "a wildcard only"),
+            ("*", "a wildcard only"),
+            ("w*.shop.example", "a wildcard only"),
             ("b\u{fc}cher.example", "xn--"),
-            ("10.0.0.1", "no IP address"),
-            ("[fd00::1]", "no IP address"),
-            ("fd00::1", "no IP address"),
+            ("10.0.0.1", "not an IP address"),
+            ("[fd00::1]", "not an IP address"),
+            ("fd00::1", "not an IP address"),
             ("https://shop.example/", "such as shop.example"),
             ("shop..example", "such as shop.example"),
             ("-shop.example", "such as shop.example"),

@@ -26,6 +26,9 @@ pub(super) fn handling(
     if !protocol.has_requests() {
         only_of_requests(spec)?;
     }
+    if spec.access_log() && protocol == ListenerProtocol::Udp {
+        return Err(Invalid::new("access_log", true, "false for UDP listeners"));
+    }
     let allowed_cidrs = match &spec.allowed_cidrs {
         Some(wanted) => cidrs("allowed_cidrs", &wanted.cidrs)?,
         None => before.allowed_cidrs,
@@ -40,6 +43,9 @@ pub(super) fn handling(
         client_requests_max: in_range("client_request_limit", requests_max, REQUESTS)?,
         client_connections_max: spec.client_connection_limit.unwrap_or(before.client_connections_max),
         policies: before.policies,
+        rewrite: super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, before.rewrite)?,
+        access_log: spec.access_log.unwrap_or(before.access_log),
+        abort_on_close: spec.abort_on_close.unwrap_or(before.abort_on_close),
     })
 }
 
@@ -52,9 +58,11 @@ fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
         ("client_request_limit", spec.client_request_limit.is_some_and(|limit| limit > 0)),
         ("insert_headers", spec.insert_headers.as_ref().is_some_and(inserts)),
         ("policies", !spec.policies.is_empty()),
+        ("rewrite", spec.rewrite.is_some()),
+        ("abort_on_close", spec.abort_on_close()),
     ] {
         if is_wanted {
-            let accepted = "nothing, as only listeners of HTTP and TERMINATED_HTTPS read requests";
+            let accepted = "no value, except on HTTP and TERMINATED_HTTPS listeners";
             return Err(Invalid::new(field, "a value", accepted));
         }
     }
@@ -100,13 +108,13 @@ pub(super) fn persistence(
     let is_cookie =
         matches!(kind, Ok(SessionPersistenceType::HttpCookie | SessionPersistenceType::AppCookie));
     if is_cookie && !protocol.has_requests() {
-        let accepted = "NONE or SOURCE_IP, as only members that speak HTTP get cookies";
+        let accepted = "NONE or SOURCE_IP; cookies require an HTTP pool";
         return Err(Invalid::new("type", "a cookie", accepted));
     }
     if matches!(kind, Ok(SessionPersistenceType::AppCookie)) {
         let cookie = spec.cookie_name.clone();
         if cookie.len() > TEXT_BYTES_MAX || !is_token(&cookie) {
-            let accepted = "what the application calls its cookie, such as JSESSIONID";
+            let accepted = "the application's cookie name, such as JSESSIONID";
             return Err(Invalid::new("cookie_name", quoted(&cookie), accepted));
         }
         return Ok(Some(PersistenceRecord::AppCookie { cookie }));

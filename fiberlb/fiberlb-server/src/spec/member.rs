@@ -68,6 +68,7 @@ pub(crate) fn new_member() -> MemberRecord {
         monitor_port: None,
         tls_server_name: None,
         guest: None,
+        host: None,
         is_restricted: false,
         stamp: Stamp::default(),
         notes: Notes::default(),

@@ -118,7 +118,7 @@ fn http(spec: &HealthMonitorSpec, before: CheckRecord) -> Result<CheckRecord, In
         &spec.domain_name,
         host.unwrap_or_default(),
         is_host,
-        "the name of a host, such as www.example.org",
+        "a host name, such as www.example.org",
     )?;
     Ok(CheckRecord::Http {
         method: told("http_method", &spec.http_method, method, is_method, &METHODS.join(", "))?,
@@ -127,7 +127,7 @@ fn http(spec: &HealthMonitorSpec, before: CheckRecord) -> Result<CheckRecord, In
             &spec.url_path,
             path,
             is_path,
-            "a path from / on, as it stands in a request, such as /health?full",
+            "a percent-encoded path starting with /, such as /health?full",
         )?,
         codes: told(
             "expected_codes",

@@ -22,10 +22,10 @@ pub(super) fn kernel_path(
         Err(_unknown) => return Err(Invalid::new(FIELD, wanted, "NONE, NAT or DIRECT")),
     };
     if protocol.has_requests() {
-        return Err(Invalid::new(FIELD, found, "NONE, as only packets of TCP and UDP can pass as they are"));
+        return Err(Invalid::new(FIELD, found, "NONE, except on TCP and UDP listeners"));
     }
     if !reach.is_operator && before != Some(path) {
-        return Err(Invalid::new(FIELD, found, "NONE; others are for operators to choose"));
+        return Err(Invalid::new(FIELD, found, "NONE; other values are for operators"));
     }
     Ok(Some(path))
 }

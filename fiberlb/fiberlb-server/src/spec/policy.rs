@@ -7,7 +7,9 @@ use super::{Invalid, TEXT_BYTES_MAX, handling::is_token, notes::notes, quoted, t
 use crate::{
     handling::regex,
     metadata::{
-        handling::{ActionRecord, Comparison, PartRecord, PolicyRecord, RuleRecord},
+        handling::{
+            ActionRecord, Comparison, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
+        },
         notes::Notes,
         records::Stamp,
     },
@@ -15,25 +17,45 @@ use crate::{
 
 /// As many as in Octavia's own limits.
 const RULES_MAX: usize = 50;
+const POOLS_MAX: usize = 16;
+const WEIGHT_MAX: u32 = 1_000;
 const URL_BYTES_MAX: usize = 2_048;
 const STATUSES: [u32; 5] = [301, 302, 303, 307, 308];
 
 /// What is told of an action, or was told before.
 #[derive(Debug, Default)]
 struct ActionFields {
-    pool: Option<Uuid>,
+    pools: Vec<WeightedPoolRecord>,
+    rewrite: RewriteRecord,
     url: Option<String>,
     prefix: Option<String>,
     status: Option<u16>,
 }
 
-/// A policy. What the specification calls `redirect_pool` has to be looked up, and is `pool`. New rules have no ids yet.
+/// The names and weights of the pools that a specification forwards to.
+pub(crate) fn weights(spec: &PolicySpec) -> Result<Vec<(&str, u32)>, Invalid> {
+    let refuse = |accepted: &str| Err(Invalid::new("weighted_pools", "this split", accepted));
+    match (spec.redirect_pool(), &spec.weighted_pools[..]) {
+        ("", []) => Ok(Vec::new()),
+        (pool, []) => Ok(vec![(pool, 1)]),
+        ("", pools) if pools.len() > POOLS_MAX => refuse(&format!("at most {POOLS_MAX} pools")),
+        ("", pools) => match pools.iter().map(|share| share.weight).max() {
+            Some(1..=WEIGHT_MAX) => {
+                Ok(pools.iter().map(|share| (share.pool.as_str(), share.weight)).collect())
+            }
+            _ => refuse(&format!("weights from 0 to {WEIGHT_MAX}, not all 0")),
+        },
+        _ => refuse("either weighted_pools or redirect_pool"),
+    }
+}
+
+/// A policy. `pools` are its [`weights`], looked up. New rules have no ids yet.
 pub(crate) fn policy(
     spec: &PolicySpec,
     before: Option<PolicyRecord>,
-    pool: Option<Uuid>,
+    pools: Vec<WeightedPoolRecord>,
 ) -> Result<PolicyRecord, Invalid> {
-    let action = action(spec, before.as_ref().map(|before| &before.action), pool)?;
+    let action = action(spec, before.as_ref().map(|before| &before.action), pools)?;
     let before = before.unwrap_or_else(|| PolicyRecord {
         id: Uuid::nil(),
         name: String::new(),
@@ -71,12 +93,12 @@ pub(crate) fn policy(
 fn action(
     spec: &PolicySpec,
     before: Option<&ActionRecord>,
-    pool: Option<Uuid>,
+    pools: Vec<WeightedPoolRecord>,
 ) -> Result<ActionRecord, Invalid> {
     use PolicyAction::{RedirectPrefix, RedirectToPool, RedirectToUrl, Reject, Unspecified};
     let told = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
     let (url, prefix) = (told(&spec.redirect_url), told(&spec.redirect_prefix));
-    let (is_pool, is_url, is_prefix) = (pool.is_some(), url.is_some(), prefix.is_some());
+    let (is_pool, is_url, is_prefix) = (!pools.is_empty(), url.is_some(), prefix.is_some());
     let kind = match PolicyAction::try_from(spec.action) {
         Ok(Unspecified) if is_pool => RedirectToPool,
         Ok(Unspecified) if is_url => RedirectToUrl,
@@ -89,12 +111,13 @@ fn action(
     let is_redirect = matches!(kind, RedirectToUrl | RedirectPrefix);
     for (field, is_told, is_of) in [
         ("redirect_pool", is_pool, kind == RedirectToPool),
+        ("rewrite", spec.rewrite.is_some(), kind == RedirectToPool),
         ("redirect_url", is_url, kind == RedirectToUrl),
         ("redirect_prefix", is_prefix, kind == RedirectPrefix),
         ("redirect_http_code", spec.redirect_http_code.is_some(), is_redirect),
     ] {
         if is_told && !is_of && kind != Unspecified {
-            return Err(Invalid::new(field, "a value", "nothing, as the action has no use for it"));
+            return Err(Invalid::new(field, "a value", "no value with this action"));
         }
     }
     let before = before.map(ActionFields::read).unwrap_or_default();
@@ -115,9 +138,17 @@ fn action(
             status,
         },
         RedirectToPool => {
-            let pool = pool.or(before.pool);
-            let missing = || Invalid::new("redirect_pool", "nothing", "a pool of the same load balancer");
-            ActionRecord::RedirectToPool { pool: pool.ok_or_else(missing)? }
+            let pools = if is_pool { pools } else { before.pools };
+            let rewrite = super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, before.rewrite)?;
+            match pools[..] {
+                [] => {
+                    return Err(Invalid::new("redirect_pool", "nothing", "a pool of the same load balancer"));
+                }
+                [only] if rewrite == RewriteRecord::default() => {
+                    ActionRecord::RedirectToPool { pool: only.pool }
+                }
+                _ => ActionRecord::Forward { pools, rewrite },
+            }
         }
         Unspecified => {
             let accepted = "REJECT, REDIRECT_TO_URL, REDIRECT_PREFIX or REDIRECT_TO_POOL";
@@ -131,7 +162,7 @@ fn kind(action: &ActionRecord) -> PolicyAction {
         ActionRecord::Reject => PolicyAction::Reject,
         ActionRecord::RedirectToUrl { .. } => PolicyAction::RedirectToUrl,
         ActionRecord::RedirectPrefix { .. } => PolicyAction::RedirectPrefix,
-        ActionRecord::RedirectToPool { .. } => PolicyAction::RedirectToPool,
+        ActionRecord::RedirectToPool { .. } | ActionRecord::Forward { .. } => PolicyAction::RedirectToPool,
     }
 }
 
@@ -146,7 +177,10 @@ impl ActionFields {
             ActionRecord::RedirectPrefix { prefix, status } => {
                 Self { prefix: Some(prefix), status: Some(status), ..none }
             }
-            ActionRecord::RedirectToPool { pool } => Self { pool: Some(pool), ..none },
+            ActionRecord::RedirectToPool { pool } => {
+                Self { pools: vec![WeightedPoolRecord { pool, weight: 1 }], ..none }
+            }
+            ActionRecord::Forward { pools, rewrite } => Self { pools, rewrite, ..none },
         }
     }
 }
@@ -188,8 +222,7 @@ fn rule(wanted: &PolicyRule, before: &[RuleRecord]) -> Result<RuleRecord, Invali
     if comparison == Comparison::Regex
         && let Err(why) = regex(&value, part == PartRecord::HostName)
     {
-        let accepted =
-            format!("a regular expression without look-around and references, and this is wrong: {why}");
+        let accepted = format!("a regular expression without look-around or backreferences ({why})");
         return Err(Invalid::new("value", quoted(&value), accepted));
     }
     let (id, before) = match wanted.id.as_str() {
@@ -199,21 +232,28 @@ fn rule(wanted: &PolicyRule, before: &[RuleRecord]) -> Result<RuleRecord, Invali
             let known = before.iter().find(|known| wanted == Some(known.id));
             let known = known.map(|known| (known.id, known.notes.clone()));
             known.ok_or_else(|| {
-                Invalid::new("id", quoted(id), "that of a rule of the policy, or nothing for a new one")
+                Invalid::new("id", quoted(id), "the ID of one of the policy's rules, or empty for a new rule")
             })?
         }
     };
     let is_enabled = wanted.admin_state_up.unwrap_or(true);
     let notes = notes(wanted.notes.as_ref(), before)?;
-    Ok(RuleRecord { id, is_enabled, part, comparison, value, is_inverted: wanted.invert, notes })
+    Ok(RuleRecord {
+        id,
+        is_enabled,
+        part,
+        comparison,
+        value,
+        is_inverted: wanted.invert,
+        times_unix_ms: None,
+        notes,
+    })
 }
 
 /// What is no text has one way to be compared.
 fn plain(part: &PartRecord, comparison: Comparison, value: &str) -> Result<(), Invalid> {
     let (is_accepted, accepted) = match part {
-        PartRecord::HasCertificate => {
-            (value.eq_ignore_ascii_case("true"), "true, of which `invert` makes the opposite")
-        }
+        PartRecord::HasCertificate => (value.eq_ignore_ascii_case("true"), "true; negate it with `invert`"),
         _ => (value.parse::<u32>().is_ok_and(|code| code.to_string() == value), "a number, such as 0"),
     };
     if comparison != Comparison::EqualTo {

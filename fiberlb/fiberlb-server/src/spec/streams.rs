@@ -33,7 +33,7 @@ pub(super) fn introduction(
         Err(_unknown) => return Err(Invalid::new("proxy_protocol", spec.proxy_protocol, "NONE, V1 or V2")),
     };
     if version.is_some() && protocol == PoolProtocol::Udp {
-        return Err(Invalid::new("proxy_protocol", "a version", "NONE, as members get UDP"));
+        return Err(Invalid::new("proxy_protocol", "a version", "NONE for UDP pools"));
     }
     Ok(version)
 }
@@ -48,12 +48,12 @@ pub(super) fn proxies(
     let Some(wanted) = wanted else { return Ok(before) };
     if !wanted.cidrs.is_empty() && protocol == ListenerProtocol::Udp {
         let found = format!("a list of {}", wanted.cidrs.len());
-        return Err(Invalid::new(FIELD, found, "nothing, as clients send UDP"));
+        return Err(Invalid::new(FIELD, found, "no value on UDP listeners"));
     }
     // Which metrics are meant is known by where the client has connected, and a proxy may say anything of that.
     if !wanted.cidrs.is_empty() && protocol == ListenerProtocol::Prometheus {
         let found = format!("a list of {}", wanted.cidrs.len());
-        return Err(Invalid::new(FIELD, found, "nothing, as clients ask for metrics"));
+        return Err(Invalid::new(FIELD, found, "no value on PROMETHEUS listeners"));
     }
     cidrs(FIELD, &wanted.cidrs)
 }
@@ -72,7 +72,7 @@ pub(crate) fn ensure_fits(
         ListenerProtocol::Http | ListenerProtocol::TerminatedHttps => "a pool of protocol HTTP or H2",
         ListenerProtocol::Tcp => "a pool of protocol TCP, HTTP or H2",
         ListenerProtocol::Udp => "a pool of protocol UDP",
-        ListenerProtocol::Prometheus => "nothing, as the load balancer answers itself",
+        ListenerProtocol::Prometheus => "no pool on PROMETHEUS listeners",
     };
     Err(Invalid::new(field, quoted(pool), accepted))
 }

@@ -26,7 +26,7 @@ fn refusal_names_the_field_the_value_and_what_is_accepted() {
     let unknown = ListenerSpec { protocol: 77, ..listener(Some(80)) };
     assert!(refusal(super::listener(&unknown, None, reach(true))).starts_with("protocol: 77"));
     let long = LoadBalancerSpec { name: Some("x".repeat(300)), ..LoadBalancerSpec::default() };
-    assert!(refusal(balancer(&long, None, reach(true))).starts_with("name: a text of 300 bytes"));
+    assert!(refusal(balancer(&long, None, reach(true))).starts_with("name: a string of 300 bytes"));
 }
 
 #[test]

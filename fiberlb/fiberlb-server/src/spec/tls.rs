@@ -35,11 +35,11 @@ pub(crate) fn client_tls(
         }
     };
     if authentication != Authentication::None && before.ca.is_none() {
-        let accepted = "the CA that signs the certificates of clients, or no authentication";
+        let accepted = "the CA of the client certificates, or no authentication";
         return Err(Invalid::new("client_ca", "nothing", accepted));
     }
     if before.crl.is_some() && before.ca.is_none() {
-        return Err(Invalid::new("client_crl", "a list", "nothing without a CA in client_ca"));
+        return Err(Invalid::new("client_crl", "a list", "no value unless client_ca is set"));
     }
     let headers = match &spec.client_certificate_headers {
         Some(wanted) => headers(&wanted.names)?,
@@ -108,7 +108,7 @@ fn hsts(spec: &ListenerTlsSpec, before: Option<HstsRecord>) -> Result<Option<Hst
     let Some(max_age_s) = max_age_s else {
         let needless = [("hsts_include_subdomains", subdomains), ("hsts_preload", preload)];
         return match needless.into_iter().find(|(_, wanted)| *wanted == Some(true)) {
-            Some((field, _)) => Err(Invalid::new(field, true, "false without an age in hsts_max_age_s")),
+            Some((field, _)) => Err(Invalid::new(field, true, "false unless hsts_max_age_s is set")),
             None => Ok(None),
         };
     };
@@ -130,7 +130,7 @@ pub(crate) fn member_tls(
     let Some(spec) = spec else { return Ok(before) };
     let is_enabled = spec.tls_enabled.unwrap_or(before.is_enabled);
     if is_enabled && protocol == PoolProtocol::Udp {
-        return Err(Invalid::new("tls_enabled", true, "false, as members get UDP"));
+        return Err(Invalid::new("tls_enabled", true, "false for UDP pools"));
     }
     let verification = match TlsVerification::try_from(spec.tls_verification) {
         Ok(TlsVerification::Unspecified) => before.verification,
@@ -143,10 +143,14 @@ pub(crate) fn member_tls(
     };
     // Everybody has a certificate for some host from a CA that all machines know.
     if verification == Verification::Ca && before.ca.is_none() {
-        return Err(Invalid::new("tls_ca", "nothing", "a CA, where members may be any host that it knows"));
+        return Err(Invalid::new(
+            "tls_ca",
+            "nothing",
+            "a CA, which is required when host names are not verified",
+        ));
     }
     if before.crl.is_some() && before.ca.is_none() {
-        return Err(Invalid::new("tls_crl", "a list", "nothing without a CA in tls_ca"));
+        return Err(Invalid::new("tls_crl", "a list", "no value unless tls_ca is set"));
     }
     Ok(MemberTlsRecord {
         is_enabled,
@@ -167,7 +171,7 @@ pub(super) fn server_name(wanted: Option<&str>, before: Option<String>) -> Resul
             Ok(Some(wanted.to_owned()))
         }
         Some(wanted) => {
-            let accepted = "the name of a host, such as www.example.org, or an IP address";
+            let accepted = "a host name, such as www.example.org, or an IP address";
             Err(Invalid::new("tls_server_name", quoted(wanted), accepted))
         }
     }
@@ -197,7 +201,7 @@ fn versions(wanted: &[String]) -> Result<Vec<TlsVersion>, Invalid> {
             "TLSv1.2" => TlsVersion::Tls12,
             "TLSv1.3" => TlsVersion::Tls13,
             _ => {
-                let accepted = "TLSv1.2 and TLSv1.3, as older versions are not safe any more";
+                let accepted = "TLSv1.2 and TLSv1.3";
                 return Err(Invalid::new("tls_versions", quoted(name), accepted));
             }
         };

@@ -75,7 +75,7 @@ impl Exporter {
                 accepted = door.accept(), if visits.len() < VISITS_MAX => match accepted {
                     Ok((client, _)) => visits.push(timeout(VISIT_AT_MOST, self.receive(client))),
                     Err(error) => {
-                        tracing::warn!(%error, "nobody is let in who asks for metrics");
+                        tracing::warn!(%error, "could not accept a metrics connection");
                         sleep(AGAIN).await;
                     }
                 },

@@ -54,8 +54,9 @@ impl Exports {
             door.set_nonblocking(true)?;
             Ok::<_, io::Error>(Arc::new(door))
         };
-        let door =
-            open().inspect_err(|error| tracing::warn!(%error, "nobody answers at listeners of metrics"));
+        let door = open().inspect_err(
+            |error| tracing::warn!(%error, "could not start the exporter for metrics listeners"),
+        );
         Self { door: door.ok(), ..Self::default() }
     }
 

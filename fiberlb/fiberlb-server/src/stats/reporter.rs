@@ -81,7 +81,7 @@ impl Reporter {
             self.ledger.look(self.board.sums());
             if Instant::now() >= next && (self.ledger.is_due() || self.sent.is_some()) {
                 let bytes = self.write().await.unwrap_or_else(|error| {
-                    tracing::warn!(error = %chain(&error), "what has passed is not written down yet");
+                    tracing::warn!(error = %chain(&error), "could not save statistics");
                     0
                 });
                 next = Instant::now() + pause(bytes);
@@ -95,7 +95,7 @@ impl Reporter {
             self.write().await
         };
         if !matches!(timeout(LAST_WRITE_AT_MOST, last).await, Ok(Ok(_))) {
-            tracing::warn!("what has passed in the last seconds is not written down");
+            tracing::warn!("could not save the final statistics");
         }
     }
 
@@ -104,7 +104,7 @@ impl Reporter {
         self.store.opened().await;
         self.takeover.alone().await;
         while let Err(error) = self.read_all().await {
-            tracing::warn!(error = %chain(&error), "it is not known what has passed here before");
+            tracing::warn!(error = %chain(&error), "could not load earlier statistics");
             sleep(PAUSE).await;
         }
         // Whoever was inside went with the process.

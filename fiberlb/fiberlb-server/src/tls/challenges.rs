@@ -46,7 +46,7 @@ impl Challenges {
         let made = |(host, digest): (&String, &String)| match answer(host, digest) {
             Ok(answer) => Some((host.clone(), Arc::new(answer))),
             Err(error) => {
-                tracing::error!(host, error = %chain(error.as_ref()), "a CA gets no answer");
+                tracing::error!(host, error = %chain(error.as_ref()), "could not create a TLS-ALPN-01 certificate");
                 None
             }
         };

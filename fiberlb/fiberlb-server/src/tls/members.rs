@@ -120,7 +120,8 @@ fn alpn(record: &PoolRecord) -> Vec<Vec<u8>> {
 impl MemberTls {
     /// That of a member at this address.
     pub(crate) fn new(pool: &Arc<PoolTls>, member: &MemberRecord, address: IpAddr) -> Self {
-        let name = member.tls_server_name.as_ref().or(pool.source.server_name.as_ref());
+        let name =
+            member.tls_server_name.as_ref().or(pool.source.server_name.as_ref()).or(member.host.as_ref());
         let name = name.and_then(|name| ServerName::try_from(name.clone()).ok());
         Self { pool: Arc::clone(pool), name: name.unwrap_or_else(|| address.to_canonical().into()) }
     }
@@ -157,8 +158,8 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
     let Some(why) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error };
     let words = match why {
         Error::InvalidCertificate(why) => of_certificate(why),
-        Error::AlertReceived(alert) => format!("it ends the TLS handshake with {alert:?}"),
-        other => format!("TLS with it fails: {other}"),
+        Error::AlertReceived(alert) => format!("TLS handshake rejected with {alert:?}"),
+        other => format!("TLS error: {other}"),
     };
     io::Error::new(io::ErrorKind::InvalidData, words)
 }
@@ -171,13 +172,13 @@ fn of_certificate(why: &CertificateError) -> String {
     match why {
         Expired | ExpiredContext { .. } => "its certificate has expired".to_owned(),
         NotValidYet | NotValidYetContext { .. } => "its certificate is not valid yet".to_owned(),
-        UnknownIssuer => "its certificate is signed by nobody who is believed here".to_owned(),
+        UnknownIssuer => "its certificate is signed by an untrusted CA".to_owned(),
         NotValidForNameContext { expected, .. } => {
             format!("its certificate is not for {}", expected.to_str())
         }
         NotValidForName => "its certificate is for another host".to_owned(),
         Revoked => "its certificate is revoked".to_owned(),
-        UnknownRevocationStatus => "no list says whether its certificate is revoked".to_owned(),
+        UnknownRevocationStatus => "no CRL covers its certificate".to_owned(),
         other => format!("its certificate is not accepted: {other}"),
     }
 }

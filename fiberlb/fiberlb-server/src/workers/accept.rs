@@ -67,7 +67,7 @@ pub(super) async fn admit(
             // It has ended while it was waiting.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
-                tracing::warn!(port = door.port, %error, pause_ms = pause.as_millis(), "no client is let in");
+                tracing::warn!(port = door.port, %error, pause_ms = pause.as_millis(), "could not accept a connection");
                 worker.make_room();
                 sleep(pause).await;
                 pause = (pause * 2).min(PAUSE_MAX);

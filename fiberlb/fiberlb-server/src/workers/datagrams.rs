@@ -15,6 +15,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use photon_runtime::Takeover;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use super::port_probe::PortProbe;
 use super::{
     errors::ListenerErrors,
     sockets::{is_without_ipv6, tell_unbound},
@@ -30,6 +31,7 @@ pub(super) struct UdpSockets {
     workers: usize,
     bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
+    probe: PortProbe,
     errors: ListenerErrors,
     /// Where the sockets of the old process come from, and those for the next one go.
     takeover: Takeover,
@@ -44,6 +46,7 @@ impl UdpSockets {
             workers,
             bound: BTreeSet::new(),
             missing: BTreeSet::new(),
+            probe: PortProbe::default(),
             errors: ListenerErrors::default(),
             takeover: Takeover::default(),
         }
@@ -57,7 +60,10 @@ impl UdpSockets {
     /// Binds what a plan has and was not bound before, and returns it for each worker. What it has no more, the workers close.
     pub(super) fn follow(&mut self, plan: &Plan, reports: &Reports) -> Vec<Vec<BoundUdp>> {
         let gone = self.bound.extract_if(.., |address| !plan.datagrams.contains_key(address));
-        gone.for_each(|address| self.takeover.forget(&name(address)));
+        for address in gone {
+            self.takeover.forget(&name(address));
+            self.probe.release(address);
+        }
         self.missing.retain(|address| plan.datagrams.contains_key(address));
         let mut new: Vec<Vec<BoundUdp>> = (0..self.workers).map(|_| Vec::new()).collect();
         for (address, listener) in &plan.datagrams {
@@ -77,7 +83,7 @@ impl UdpSockets {
                 }
                 Err(error) => {
                     if self.missing.insert(*address) {
-                        tracing::warn!(listener = %listener.id, %address, %error, "a listener is not served");
+                        tracing::warn!(listener = %listener.id, %address, %error, "could not bind a listener");
                     }
                     tell_unbound(listener.id, *address, &error, reports);
                 }
@@ -92,6 +98,7 @@ impl UdpSockets {
         let taken = self.takeover.take(&name(address)).into_iter().map(UdpSocket::from);
         let mut sockets: Vec<UdpSocket> = taken.collect();
         if sockets.is_empty() {
+            self.probe.ensure_free(address, Type::DGRAM, &self.bound, &self.takeover)?;
             sockets = bind(address, self.workers, floats)?;
         }
         self.takeover.keep(&name(address), &sockets);

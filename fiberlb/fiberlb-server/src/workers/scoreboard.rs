@@ -63,11 +63,9 @@ struct Listed {
 type Family = (&'static str, &'static str, fn(&Counters) -> u64);
 
 const FAMILIES: [Family; 5] = [
-    ("fiberlb_connections", "Connections of clients", |counters| counters.connections.get()),
-    ("fiberlb_requests", "Requests that could be read", |counters| counters.requests.get()),
-    ("fiberlb_retries", "Times that a request was sent to one more member", |counters| {
-        counters.retries.get()
-    }),
+    ("fiberlb_connections", "Client connections", |counters| counters.connections.get()),
+    ("fiberlb_requests", "Parsed requests", |counters| counters.requests.get()),
+    ("fiberlb_retries", "Requests retried on another member", |counters| counters.retries.get()),
     ("fiberlb_received_bytes", "Bytes from clients", |counters| counters.received_bytes.get()),
     ("fiberlb_sent_bytes", "Bytes to clients", |counters| counters.sent_bytes.get()),
 ];
@@ -132,7 +130,7 @@ impl Collector for Scoreboard {
                 ConstCounter::new(listed.sum(value)).encode(family.encode_family(&labels)?)?;
             }
         }
-        let (name, help) = ("fiberlb_connections_open", "Connections that clients have now");
+        let (name, help) = ("fiberlb_connections_open", "Open client connections");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (id, listed) in &listeners {
             let labels = [("listener", id.as_str())];
@@ -149,7 +147,7 @@ type Families =
 
 const ANSWERS: Families = (
     "fiberlb_answers",
-    "Answers, those of members and our own, by the class of their status",
+    "Responses by status class, including locally generated ones",
     "class",
     &CLASSES,
     |counters, class| counters.answers[class].get(),
@@ -157,7 +155,7 @@ const ANSWERS: Families = (
 
 const FAILURES: Families = (
     "fiberlb_failures",
-    "Requests that got no answer of a member, or not all of it",
+    "Requests without a complete response from a member",
     "reason",
     &Failure::NAMES,
     |counters, reason| counters.failures[reason].get(),

@@ -17,6 +17,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use uuid::Uuid;
 
 use super::errors::ListenerErrors;
+use super::port_probe::PortProbe;
 use crate::{plan::Plan, reports::Reports};
 
 /// Connections that wait in the kernel for each worker. It takes no more than `net.core.somaxconn` says.
@@ -28,6 +29,7 @@ pub(super) struct Sockets {
     workers: usize,
     bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
+    probe: PortProbe,
     errors: ListenerErrors,
     /// Where the sockets of the old process come from, and those for the next one go.
     takeover: Takeover,
@@ -42,6 +44,7 @@ impl Sockets {
             workers,
             bound: BTreeSet::new(),
             missing: BTreeSet::new(),
+            probe: PortProbe::default(),
             errors: ListenerErrors::default(),
             takeover: Takeover::default(),
         }
@@ -63,7 +66,10 @@ impl Sockets {
     /// Binds what a plan has and was not bound before, and returns it for each worker. What it has no more, the workers close.
     pub(super) fn follow(&mut self, plan: &Plan, reports: &Reports) -> Vec<Vec<Bound>> {
         let gone = self.bound.extract_if(.., |address| !plan.listeners.contains_key(address));
-        gone.for_each(|address| self.takeover.forget(&name(address)));
+        for address in gone {
+            self.takeover.forget(&name(address));
+            self.probe.release(address);
+        }
         self.missing.retain(|address| plan.listeners.contains_key(address));
         let mut new: Vec<Vec<Bound>> = (0..self.workers).map(|_| Vec::new()).collect();
         for (address, listener) in &plan.listeners {
@@ -83,7 +89,7 @@ impl Sockets {
                 }
                 Err(error) => {
                     if self.missing.insert(*address) {
-                        tracing::warn!(listener = %listener.id, %address, %error, "a listener is not served");
+                        tracing::warn!(listener = %listener.id, %address, %error, "could not bind a listener");
                     }
                     tell_unbound(listener.id, *address, &error, reports);
                 }
@@ -98,6 +104,7 @@ impl Sockets {
         let taken = self.takeover.take(&name(address)).into_iter().map(TcpListener::from);
         let mut sockets: Vec<TcpListener> = taken.collect();
         if sockets.is_empty() {
+            self.probe.ensure_free(address, Type::STREAM, &self.bound, &self.takeover)?;
             sockets = if floats { bind_ahead(address, self.workers)? } else { bind(address, self.workers)? };
         }
         self.takeover.keep(&name(address), &sockets);
@@ -200,8 +207,8 @@ pub(super) fn tell_unbound(listener: Uuid, address: SocketAddr, error: &io::Erro
 fn bar(address: SocketAddr, error: &io::Error) -> Option<String> {
     let (ip, port) = (address.ip(), address.port());
     match error.kind() {
-        io::ErrorKind::AddrInUse => Some(format!("port {port} is taken by another program of the machine")),
-        io::ErrorKind::AddrNotAvailable => Some(format!("{ip} is no address of the machine")),
+        io::ErrorKind::AddrInUse => Some(format!("port {port} is taken by another program")),
+        io::ErrorKind::AddrNotAvailable => Some(format!("{ip} is not an address of this node")),
         io::ErrorKind::PermissionDenied => Some(format!(
             "the process may not listen on port {port}; below 1024 it needs CAP_NET_BIND_SERVICE"
         )),
@@ -229,7 +236,7 @@ mod tests {
         let theirs = TcpListener::bind(any()).unwrap();
         let error = bind(theirs.local_addr().unwrap(), 1).unwrap_err();
         let why = bar(address, &error).unwrap();
-        assert!(why.ends_with("is taken by another program of the machine"), "{why}");
+        assert!(why.ends_with("is taken by another program"), "{why}");
     }
 
     #[test]

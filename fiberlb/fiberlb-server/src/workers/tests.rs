@@ -6,6 +6,7 @@ mod datagrams;
 mod failures;
 mod http2;
 mod identities;
+mod interop;
 mod outdated;
 mod proxies;
 mod resumption;

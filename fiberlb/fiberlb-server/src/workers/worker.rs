@@ -17,12 +17,13 @@ use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
     task::spawn_local,
-    time::{Instant, interval, sleep_until},
+    time::{Instant, interval, sleep, sleep_until},
 };
 use uuid::Uuid;
 
 use super::{accept::admit, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::Bound};
 use crate::{
+    access_log::{LogBuffer, LogQueue},
     plan::{Listener, Plan},
     proxy::{Frontend, Retries, Route, WorkerContext},
 };
@@ -68,6 +69,9 @@ struct Routes {
     turns: HashMap<Uuid, Rc<RefCell<SelectionState>>>,
     /// By projects.
     retries: HashMap<String, Rc<Retries>>,
+    log: LogQueue,
+    /// By project.
+    log_buffers: HashMap<String, Rc<LogBuffer>>,
 }
 
 impl Worker {
@@ -76,11 +80,20 @@ impl Worker {
         number: usize,
         seed: u64,
         board: Scoreboard,
+        log: LogQueue,
         worker: Rc<WorkerContext>,
         downs: watch::Receiver<()>,
     ) -> Self {
         let seed = seed.wrapping_add(number as u64);
-        let routes = Routes { worker: number, board, seed, turns: HashMap::new(), retries: HashMap::new() };
+        let routes = Routes {
+            worker: number,
+            board,
+            seed,
+            turns: HashMap::new(),
+            retries: HashMap::new(),
+            log,
+            log_buffers: HashMap::new(),
+        };
         let (doors, hatches) = (BTreeMap::new(), BTreeMap::new());
         Self { worker, routes, doors, hatches, closed: Vec::new(), downs }
     }
@@ -100,17 +113,24 @@ impl Worker {
                     Some(Order::End { until }) => return self.end(until, orders).await,
                     None => return,
                 },
-                _ = seconds.tick() => {
-                    self.worker.tick();
-                    self.closed.retain(|door| !door.is_empty());
-                    // Without anybody who checks them, members stay as they are.
-                    if self.downs.has_changed().unwrap_or_default() {
-                        self.downs.mark_unchanged();
-                        self.doors.values().chain(&self.closed).for_each(|door| door.look_at_members());
-                    }
-                }
+                _ = seconds.tick() => self.tick(),
             }
         }
+    }
+
+    /// Housekeeping, once a second.
+    fn tick(&mut self) {
+        self.worker.tick();
+        self.closed.retain(|door| !door.is_empty());
+        // Without anybody who checks them, members stay as they are.
+        if self.downs.has_changed().unwrap_or_default() {
+            self.downs.mark_unchanged();
+            self.doors.values().chain(&self.closed).for_each(|door| door.look_at_members());
+        }
+        self.routes.log_buffers.retain(|_, buffer| {
+            buffer.flush();
+            Rc::strong_count(buffer) > 1
+        });
     }
 
     /// Opens new doors before it closes old ones.
@@ -141,18 +161,26 @@ impl Worker {
     }
 
     /// Ends when all clients have got their answers, or their time is over, or nobody waits for it.
-    async fn end(self, until: Instant, mut orders: mpsc::Receiver<Order>) {
+    async fn end(mut self, until: Instant, mut orders: mpsc::Receiver<Order>) {
         let idle_time = IDLE_TIME.min(until.saturating_duration_since(Instant::now()) / 2);
         let doors = || self.doors.values().chain(self.hatches.values());
         doors().for_each(|door| self.worker.close(door, idle_time));
+        let draining: Vec<_> = doors().chain(&self.closed).cloned().collect();
+        let ticks = async {
+            loop {
+                sleep(Duration::from_secs(1)).await;
+                self.tick();
+            }
+        };
         let emptied = async {
-            for door in doors().chain(&self.closed) {
+            for door in draining {
                 door.emptied().await;
             }
         };
         tokio::select! {
             () = emptied => {}
-            () = sleep_until(until) => tracing::warn!("clients that had not got their answers are cut off"),
+            () = ticks => {}
+            () = sleep_until(until) => tracing::warn!("drain timeout expired; closing the remaining connections"),
             _ = orders.recv() => {}
         }
     }
@@ -189,6 +217,10 @@ impl Routes {
         let pools = listener.handling.pools.iter();
         let others = pools.map(|pool| (pool.id, self.route(&Arc::new(listener.answered_by(pool))))).collect();
         let retries = Rc::clone(self.retries.entry(listener.tenant.project.clone()).or_default());
-        Rc::new(Route { listener: Arc::clone(listener), turn, others, room, retries, counters })
+        let log = listener.handling.access_log.then(|| {
+            let buffer = self.log_buffers.entry(listener.tenant.project.clone());
+            Rc::clone(buffer.or_insert_with_key(|project| Rc::new(self.log.buffer(project))))
+        });
+        Rc::new(Route { log, listener: Arc::clone(listener), turn, others, room, retries, counters })
     }
 }

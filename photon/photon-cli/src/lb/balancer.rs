@@ -49,7 +49,7 @@ pub(super) struct Create {
     listen: Vec<Port>,
     #[command(flatten)]
     identity: Identity,
-    /// Backend server, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
     /// Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
@@ -75,6 +75,9 @@ pub(super) struct Create {
     /// (source-ip). Default: none.
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
+    /// Log each HTTP request or TCP connection; see `photon lb logs`.
+    #[arg(long)]
+    access_log: bool,
     #[command(flatten)]
     introduction: Introduction,
     #[command(flatten)]
@@ -152,9 +155,16 @@ impl Create {
         let mut listeners: Vec<_> =
             listen.iter().map(|port| streams::listener(*port, &name, &listen)).collect();
         let certificate = identity.apply(&name, &listen, &mut listeners)?;
+        // UDP has no access log. With UDP ports alone, the server says so.
+        let is_all_udp = listen.iter().all(|port| port.is_udp());
+        for (port, listener) in listen.iter().zip(&mut listeners) {
+            listener.access_log = self.access_log.then_some(is_all_udp || !port.is_udp());
+        }
         let pool = PoolSpec {
             name: Some(name.clone()),
             lb_algorithm: Algorithm::number(algorithm),
+            fail_open: check.fail_open,
+            close_on_down: check.close_on_down,
             health_monitor: Some(check.spec()),
             session_persistence: persistence,
             proxy_protocol: introduction.number(),
@@ -201,7 +211,7 @@ pub(super) async fn submit(
     let has_certificate = created.as_ref().is_err_and(|status| {
         status.code() == Code::AlreadyExists && status.message().contains("has a certificate")
     });
-    let next = if has_certificate { "; to show the one that is there: --certificate NAME" } else { "" };
+    let next = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
     let created = answer(created, || format!("load balancer {name} was not created{next}"))?;
     if wait.no_wait {
         return show::run(&created.id, session).await;
@@ -211,7 +221,7 @@ pub(super) async fn submit(
     let shown = session.first_status(&created.id).await?;
     shown.print(session.output)?;
     match shown.refusal() {
-        Some(why) => Err(Unserved(format!("load balancer {name} is created, but {why}")).into()),
+        Some(why) => Err(Unserved(format!("load balancer {name} was created, but {why}")).into()),
         None => issued,
     }
 }
@@ -279,7 +289,7 @@ pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
     let deleted = answer(deleted, || match is_used {
         true => {
             let next = session.command(&["delete", &balancer, "--cascade"]);
-            format!("load balancer {balancer} was not deleted; with all that it has: {next}")
+            format!("load balancer {balancer} was not deleted; to delete its listeners and pools too: {next}")
         }
         false => format!("load balancer {balancer} was not deleted"),
     })?;

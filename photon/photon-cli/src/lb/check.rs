@@ -42,6 +42,12 @@ pub(super) struct CheckArgs {
     /// Host header for HTTP checks. Default: the member's address.
     #[arg(long, value_name = "HOST")]
     check_host: Option<String>,
+    /// Send traffic to all members while fewer than 10% are up. Use false for a database primary. Default: true.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) fail_open: Option<bool>,
+    /// Close a member's connections when it is marked down. Default: false.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) close_on_down: Option<bool>,
 }
 
 impl CheckArgs {

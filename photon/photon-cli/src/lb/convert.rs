@@ -17,7 +17,14 @@ pub(super) const WORDS: Translation = Translation {
 };
 
 /// The API's fields, and what is typed for them.
-const FIELDS: [(&str, &str); 57] = [
+const FIELDS: [(&str, &str); 64] = [
+    ("add_hosts", "member"),
+    ("weighted_pools", "--split"),
+    ("strip_path_prefix", "--strip-prefix"),
+    ("access_log", "--access-log"),
+    ("abort_on_close", "--abort-on-close"),
+    ("request_headers", "request header"),
+    ("response_headers", "response header"),
     ("vip_subnet", "--subnet"),
     ("dns_name", "--dns-name"),
     ("add_groups", "member"),

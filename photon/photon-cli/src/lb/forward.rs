@@ -69,7 +69,7 @@ pub(crate) async fn run(wanted: Forward, session: &Session) -> Result<()> {
         ..LoadBalancerSpec::default()
     };
     balancer::submit(spec, false, wait, session).await?;
-    remark(&format!("to end it: {}", session.command(&["delete", &name, "--cascade"])));
+    remark(&format!("to stop forwarding: {}", session.command(&["delete", &name, "--cascade"])));
     Ok(())
 }
 

@@ -57,6 +57,7 @@ pub(super) struct Identity {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
     /// Like --certificate, with an automatically renewed ACME certificate for these host names. Repeatable or comma-separated.
+    /// Wildcards such as '*.example.org' need their zone in `photon dns`.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with = "certificate")]
     acme: Vec<String>,
 }
@@ -95,7 +96,7 @@ impl Identity {
             if protocol == Protocol::Https {
                 if !is_given {
                     return Err(Misuse(format!(
-                        "port {} speaks HTTPS only with a certificate: --certificate NAME|FILE, or --acme HOST",
+                        "HTTPS on port {} requires a certificate: --certificate NAME|FILE, or --acme HOST",
                         port.number
                     ))
                     .into());
@@ -106,10 +107,9 @@ impl Identity {
             listener.protocol = Protocol::number(Some(protocol));
         }
         if is_given && !are_any {
-            return Err(Misuse(
-                "no port speaks HTTPS, for which the certificate would be; add one: --listen 443".to_owned(),
-            )
-            .into());
+            return Err(
+                Misuse("a certificate requires an HTTPS port; add one: --listen 443".to_owned()).into()
+            );
         }
         Ok(created)
     }

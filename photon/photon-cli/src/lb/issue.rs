@@ -15,7 +15,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A CA takes some seconds. What takes longer comes without anybody who waits.
 const AT_MOST: Duration = Duration::from_secs(120);
 /// While an order is under way.
-const ASKED: &str = "the CA is asked";
+const ASKED: &str = "order in progress";
 
 /// How a certificate comes from a CA, as the API has it.
 #[derive(Debug, Serialize)]
@@ -86,12 +86,12 @@ impl Session {
     /// # Errors
     /// The call's status.
     pub(super) async fn until_issued(&self, named: &str, before: &str) -> Result<(Certificate, Result<()>)> {
-        let words = || "waiting until the CA has signed the certificate".to_owned();
+        let words = || "waiting for the CA to issue the certificate".to_owned();
         let looked = timeout(AT_MOST, told(self.look_at_order(named, before), words));
         let (found, outcome) = match looked.await {
             Ok(looked) => looked?,
             Err(_elapsed) => {
-                let why = format!("the CA has not come to a decision in {} s", AT_MOST.as_secs());
+                let why = format!("the CA did not issue it within {} s", AT_MOST.as_secs());
                 (self.certificate(named).await?, Err(why))
             }
         };
@@ -100,7 +100,7 @@ impl Session {
             return Ok((found, Ok(())));
         };
         let (name, next) = (called(&found.name, &found.id), self.next_step(&found));
-        let unserved = Unserved(format!("certificate {name} is ordered, but {why}{next}"));
+        let unserved = Unserved(format!("certificate {name} was ordered, but {why}{next}"));
         Ok((found, Err(unserved.into())))
     }
 
@@ -110,7 +110,7 @@ impl Session {
         let later = certificate.acme.as_ref().filter(|acme| acme.next_order_unix_ms > now_unix_ms);
         let Some(acme) = later else { return String::new() };
         let (name, hosts) = (called(&certificate.name, &certificate.id), acme.dns_names.join(","));
-        format!("; at once: {}", self.command(&["certificate", "update", &name, "--acme", &hosts]))
+        format!("; to retry now: {}", self.command(&["certificate", "update", &name, "--acme", &hosts]))
     }
 
     async fn look_at_order(&self, named: &str, before: &str) -> Result<(Certificate, Result<(), String>)> {

@@ -17,6 +17,7 @@ use super::{
     https::{Protocol, Shown},
     parse::{self, Port},
     pool,
+    rewrite::RewriteArgs,
     rows::ListenerRow,
     streams::{KernelPath, Proxies},
     tls::Clients,
@@ -101,6 +102,14 @@ struct Settings {
     /// (direct). Operators only. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     kernel_path: Option<KernelPath>,
+    /// Log each HTTP request or TCP connection; see `photon lb logs`. Default: false.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    access_log: Option<bool>,
+    /// Abort an HTTP/1 request when its client closes or half-closes the connection, e.g. for long polling. Default: false.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    abort_on_close: Option<bool>,
+    #[command(flatten, next_help_heading = "Rewrites")]
+    rewrite: RewriteArgs,
     #[command(flatten, next_help_heading = "Clients")]
     treatment: Treatment,
     #[command(flatten)]
@@ -115,6 +124,10 @@ impl Settings {
     fn spec(self) -> Result<ListenerSpec> {
         let mut spec = ListenerSpec {
             default_pool: self.pool,
+            access_log: self.access_log,
+            abort_on_close: self.abort_on_close,
+            clear_rewrite: self.rewrite.clear_rewrite,
+            rewrite: self.rewrite.spec(),
             connection_limit: self.connection_limit,
             timeout_client_data_ms: self.timeout_client_data_ms,
             timeout_member_connect_ms: self.timeout_member_connect_ms,
@@ -203,7 +216,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
     let (project, load_balancer) = (session.project(), balancer.clone());
     let request = CreateListenerRequest { project, load_balancer, spec: Some(spec), no_wait: wait.no_wait };
     let created = session.client.listeners().create_listener(session.request(request)).await;
-    let created = answer(created, || format!("load balancer {balancer} does not listen at port {port}"))?;
+    let created = answer(created, || format!("could not add port {port} to load balancer {balancer}"))?;
     session.until_served(created.version, &wait).await?;
     let (balancer, id) = (created.load_balancer_id.clone(), created.id.clone());
     show(created, session).await?;

@@ -85,7 +85,7 @@ pub(super) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
     match verb {
         MachineVerb::List => {
             let listed = machines.list_machines(session.request(ListMachinesRequest {})).await;
-            let listed = answer(listed, || "the nodes cannot be listed".to_owned())?.machines;
+            let listed = answer(listed, || "could not list the nodes".to_owned())?.machines;
             Ok(session.output.rows(&listed.into_iter().map(MachineRow::from).collect::<Vec<_>>())?)
         }
         MachineVerb::Remove { machine } => {

@@ -14,7 +14,7 @@ use tonic::Status;
 use super::{
     Session, after, all, answer,
     change::{State, Terms, Wait},
-    parse,
+    member_stats, parse,
     rows::MemberRow,
     target::Target,
 };
@@ -33,7 +33,21 @@ pub(super) enum MemberVerb {
     /// Update a member's weight or health check.
     Update(Update),
     /// Stop sending new requests to members. In-flight requests complete.
-    Drain(Which),
+    Drain {
+        #[command(flatten)]
+        which: Which,
+        /// Wait until no node has a request or connection in progress to these members.
+        #[arg(long, conflicts_with = "no_wait")]
+        until_idle: bool,
+        /// How long --until-idle waits before it fails.
+        #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "until_idle")]
+        idle_timeout_s: u64,
+    },
+    /// Show active and total requests, errors and latency per member, summed over all nodes.
+    Stats {
+        /// Pool name or ID.
+        pool: String,
+    },
     /// Remove members from a pool. In-flight requests complete.
     Remove(Which),
 }
@@ -43,7 +57,7 @@ pub(super) enum MemberVerb {
 pub(super) struct Add {
     /// Pool name or ID. A load balancer's first pool has the load balancer's name.
     pool: String,
-    /// Backend servers, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Backend servers, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
     #[arg(value_name = "ADDRESS:PORT", value_parser = Target::parse, required = true)]
     members: Vec<Target>,
     /// Relative weight, 0 to 256. Default: 1.
@@ -127,7 +141,10 @@ pub(super) async fn run(verb: MemberVerb, session: &Session) -> Result<()> {
             session.output.row(&MemberRow::from(updated))?;
             ensure_read(&pool, &terms.wait, session).await
         }
-        MemberVerb::Drain(which) => drain(which, session).await,
+        MemberVerb::Stats { pool } => member_stats::run(&pool, session).await,
+        MemberVerb::Drain { which, until_idle, idle_timeout_s } => {
+            drain(which, until_idle.then_some(idle_timeout_s), session).await
+        }
         MemberVerb::Remove(which) => remove(which, session).await,
     }
 }
@@ -137,16 +154,21 @@ async fn add(wanted: Add, session: &Session) -> Result<()> {
     parse::once(&members)?;
     let (mut rows, mut version) = (Vec::new(), 0);
     let add_groups: Vec<_> = members.iter().filter_map(Target::group).collect();
-    if !add_groups.is_empty() {
+    let add_hosts: Vec<_> = members.iter().filter_map(Target::host).collect();
+    let has_groups = !add_groups.is_empty();
+    if has_groups || !add_hosts.is_empty() {
         if weight.is_some() || backup || check_at.is_some() || tls_server_name.is_some() {
             return Err(Misuse(
-                "a group is added without options; `photon lb member update` changes its members".to_owned(),
+                "a group or host name is added without options; `photon lb member update` changes its members".to_owned(),
             )
             .into());
         }
-        version = change_groups(&pool, PoolSpec { add_groups, ..PoolSpec::default() }, session).await?;
-        let of_groups =
-            all_of(&pool, session).await?.into_iter().filter(|member| !member.group_id.is_empty());
+        version =
+            change_groups(&pool, PoolSpec { add_groups, add_hosts, ..PoolSpec::default() }, session).await?;
+        let of_groups = all_of(&pool, session).await?.into_iter().filter(|member| {
+            (has_groups && !member.group_id.is_empty())
+                || members.iter().any(|target| target.host().is_some() && target.matches(member))
+        });
         rows.extend(of_groups.map(MemberRow::from));
     }
     for (address, spec) in members.iter().filter_map(|target| Some((target, target.member()?))) {
@@ -169,7 +191,7 @@ async fn add(wanted: Add, session: &Session) -> Result<()> {
 async fn balancer(pool: &str, what: &str, session: &Session) -> Result<String> {
     let request = GetPoolRequest { project: session.project(), pool: pool.to_owned() };
     let found = session.client.pools().get_pool(session.request(request)).await;
-    Ok(answer(found, || format!("{what} is not known"))?.load_balancer_id)
+    Ok(answer(found, || format!("could not check {what}"))?.load_balancer_id)
 }
 
 /// Makes sure that no machine is too old for what was changed of members, if that is waited for.
@@ -177,7 +199,7 @@ async fn ensure_read(pool: &str, wait: &Wait, session: &Session) -> Result<()> {
     if wait.no_wait {
         return Ok(());
     }
-    let what = "the change is made; whether all machines can read it";
+    let what = "whether all nodes support the saved change";
     session.ensure_read(&balancer(pool, what, session).await?, wait).await
 }
 
@@ -201,22 +223,50 @@ async fn all_of(pool: &str, session: &Session) -> Result<Vec<Member>> {
     .await
 }
 
+async fn matching(pool: &str, target: &Target, session: &Session) -> Result<Vec<Member>> {
+    Ok(all_of(pool, session).await?.into_iter().filter(|member| target.matches(member)).collect())
+}
+
+/// Replaces each host name by all of its addresses.
+async fn expand_hosts(pool: &str, members: Vec<String>, session: &Session) -> Result<Vec<String>> {
+    let mut expanded = Vec::new();
+    for member in members {
+        let found = match Target::parse(&member) {
+            Ok(host @ Target::Host(..)) => matching(pool, &host, session).await?,
+            _ => Vec::new(),
+        };
+        expanded.extend(found.is_empty().then_some(member));
+        expanded.extend(found.into_iter().map(|found| MemberRow::from(found).seat()));
+    }
+    Ok(expanded)
+}
+
 /// What the API calls a member that was named as it was added.
 async fn resolve(pool: &str, member: &str, session: &Session) -> Result<String> {
     Ok(match Target::parse(member) {
         Ok(Target::InSubnet(address, _)) => address.to_string(),
-        Ok(target @ (Target::Instance(..) | Target::Port(..))) => {
-            let found = all_of(pool, session).await?.into_iter().find(|found| target.is_guest(found));
+        Ok(target @ (Target::Instance(..) | Target::Port(..) | Target::Host(..))) => {
             let next = session.command(&["member", "list", pool]);
-            found
-                .ok_or_else(|| Status::not_found(format!("pool {pool} has no member {member}; see: {next}")))?
-                .id
+            match &matching(pool, &target, session).await?[..] {
+                [] => {
+                    return Err(Status::not_found(format!(
+                        "pool {pool} has no member {member}; see: {next}"
+                    ))
+                    .into());
+                }
+                [_, _, ..] if target.host().is_some() => {
+                    return Err(
+                        Misuse(format!("{member} has several addresses; name one from: {next}")).into()
+                    );
+                }
+                [found, ..] => found.id.clone(),
+            }
         }
         _ => member.to_owned(),
     })
 }
 
-/// Adds or removes groups; returns the pool's new version.
+/// Adds or removes groups and host names; returns the pool's new version.
 async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<u64> {
     let request = UpdatePoolRequest {
         project: session.project(),
@@ -225,7 +275,7 @@ async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<
         expected_version: 0,
     };
     let updated = session.client.pools().update_pool(session.request(request)).await;
-    Ok(answer(updated, || format!("the groups of pool {pool} were not changed"))?.version)
+    Ok(answer(updated, || format!("the members of pool {pool} were not changed"))?.version)
 }
 
 async fn update(
@@ -246,7 +296,12 @@ async fn update(
     answer(updated, || format!("{member} in pool {pool} was not changed"))
 }
 
-async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Result<()> {
+async fn drain(
+    Which { pool, members, wait }: Which,
+    idle_timeout_s: Option<u64>,
+    session: &Session,
+) -> Result<()> {
+    let (members, mut ids) = (expand_hosts(&pool, members, session).await?, Vec::new());
     let (mut weights, mut version) = (Vec::new(), 0);
     for member in &members {
         let request = GetMemberRequest {
@@ -256,6 +311,7 @@ async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Resul
         };
         let before = session.client.members().get_member(session.request(request)).await;
         let before = answer(before, || format!("{member} in pool {pool} was not drained"))?;
+        ids.push(before.id);
         weights.push(before.weight.max(1).to_string());
         let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
         version = update(&pool, member, spec, 0, session).await?.version;
@@ -265,17 +321,25 @@ async fn drain(Which { pool, members, wait }: Which, session: &Session) -> Resul
         let next = session.command(&["member", "update", &pool, member, "--weight", weight]);
         report(&format!("{member} gets no new requests; to use it again: {next}"))?;
     }
-    ensure_read(&pool, &wait, session).await
+    ensure_read(&pool, &wait, session).await?;
+    let Some(timeout_s) = idle_timeout_s else { return Ok(()) };
+    member_stats::until_idle(&pool, &ids, timeout_s, session).await?;
+    members.iter().try_for_each(|member| Ok(report(&format!("{member} is idle"))?))
 }
 
 async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Result<()> {
     parse::once(&members)?;
     let mut version = 0;
     for (removed, member) in members.iter().enumerate() {
-        if let Some(group) = Target::parse(member).ok().and_then(|target| target.group()) {
-            version =
-                change_groups(&pool, PoolSpec { remove_groups: vec![group], ..PoolSpec::default() }, session)
-                    .await?;
+        if let Ok(target @ (Target::Group(..) | Target::Host(..))) = Target::parse(member) {
+            let (remove_groups, remove_hosts) =
+                (Vec::from_iter(target.group()), Vec::from_iter(target.host()));
+            version = change_groups(
+                &pool,
+                PoolSpec { remove_groups, remove_hosts, ..PoolSpec::default() },
+                session,
+            )
+            .await?;
             continue;
         }
         let request = DeleteMemberRequest {

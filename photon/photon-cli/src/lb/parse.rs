@@ -48,14 +48,13 @@ pub(super) fn port(text: &str) -> Result<Port, String> {
             Ok(protocol) => (number, Some(protocol)),
             Err(_) => {
                 let accepted = "expected PORT/http, PORT/https, PORT/tcp or PORT/udp";
-                return Err(format!("{accepted}; {word:?} is not spoken"));
+                return Err(format!("{accepted}; {word:?} is not supported"));
             }
         },
     };
     if number.contains(':') {
-        return Err(
-            "expected a port alone, such as 80; `photon lb create --address IP` says where".to_owned()
-        );
+        return Err("expected only a port, such as 80; set the address with `photon lb create --address IP`"
+            .to_owned());
     }
     let number = number.parse().ok().filter(|number| *number > 0);
     let number =
@@ -71,16 +70,21 @@ pub(super) fn member(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().ok().filter(|address: &SocketAddr| address.port() > 0).ok_or_else(|| mistake(text))
 }
 
+pub(super) fn is_host_name(text: &str) -> bool {
+    text.contains(char::is_alphabetic)
+        && text.chars().all(|character| character.is_alphanumeric() || "-_.".contains(character))
+}
+
 /// What is wrong with the address of a member.
 fn mistake(text: &str) -> &'static str {
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
-    let is_of_name = |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
+
     if text.parse::<Ipv4Addr>().is_ok() {
         "the port is missing; expected an IP address and a port, such as 10.0.0.5:8080"
     } else if text.parse::<Ipv6Addr>().is_ok() {
         "an IPv6 address needs brackets and a port, such as [fd00::5]:8080"
-    } else if host.contains(char::is_alphabetic) && host.chars().all(is_of_name) {
-        "names are not looked up; expected an IP address and a port, such as 127.0.0.1:8080"
+    } else if is_host_name(host) {
+        "a host name is not supported here; expected an IP address and a port, such as 127.0.0.1:8080"
     } else {
         "expected an IP address and a port from 1 to 65535, such as 10.0.0.5:8080 or [fd00::5]:8080"
     }
@@ -122,8 +126,8 @@ mod tests {
             ("10.0.0.5", "the port is missing"),
             ("fd00::5", "brackets"),
             ("fd00::5:8080", "brackets"),
-            ("localhost:8080", "names are not looked up"),
-            ("web1", "names are not looked up"),
+            ("localhost:8080", "a host name is not supported here"),
+            ("web1", "a host name is not supported here"),
             ("10.0.0.5:0", "from 1 to 65535"),
             ("10.0.0.5:70000", "from 1 to 65535"),
             ("http://10.0.0.5:8080", "expected an IP address"),

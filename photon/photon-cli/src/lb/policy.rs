@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use fiberlb_proto::v1::{
     CreatePolicyRequest, DeletePolicyRequest, GetListenerRequest, GetPolicyRequest, ListPoliciesRequest,
     Listener, ListenerProtocol, Policy, PolicyAction, PolicyRule, PolicyRules, PolicySpec,
-    UpdatePolicyRequest,
+    UpdatePolicyRequest, WeightedPool,
 };
 use photon_runtime::operator::{Alone, confirm};
 use tonic::Code;
@@ -18,6 +18,7 @@ use super::{
     change::{Change, Naming, State, Terms, Wait},
     condition::condition,
     listener,
+    rewrite::RewriteArgs,
 };
 use crate::{failure::Misuse, outcome::report};
 
@@ -99,6 +100,9 @@ struct Settings {
     /// Route to this pool (name or ID).
     #[arg(long, value_name = "POOL", group = "action")]
     to_pool: Option<String>,
+    /// Split requests between pools by weight (0 to 1000), e.g. web=90,canary=10.
+    #[arg(long, value_name = "POOL=WEIGHT", value_parser = weighted_pool, value_delimiter = ',', group = "action")]
+    split: Vec<WeightedPool>,
     /// Redirect to this URL. `{host}` expands to the requested host.
     #[arg(long, value_name = "URL", group = "action")]
     to_url: Option<String>,
@@ -114,6 +118,15 @@ struct Settings {
     /// Position in the policy list, starting at 1. Default: last.
     #[arg(long, value_name = "NUMBER")]
     position: Option<u32>,
+    #[command(flatten)]
+    rewrite: RewriteArgs,
+}
+
+fn weighted_pool(text: &str) -> Result<WeightedPool, &'static str> {
+    match text.rsplit_once('=').map(|(pool, weight)| (pool.trim(), weight.trim().parse())) {
+        Some((pool, Ok(weight))) if !pool.is_empty() => Ok(WeightedPool { pool: pool.to_owned(), weight }),
+        _ => Err("expected pools with weights, such as web=90,canary=10"),
+    }
 }
 
 impl Settings {
@@ -123,6 +136,9 @@ impl Settings {
         PolicySpec {
             action: action.into(),
             redirect_pool: self.to_pool,
+            weighted_pools: self.split,
+            clear_rewrite: self.rewrite.clear_rewrite,
+            rewrite: self.rewrite.spec(),
             redirect_url: self.to_url,
             redirect_prefix: self.to_prefix,
             redirect_http_code: self.code,
@@ -168,7 +184,7 @@ async fn meant(named: &str, is_plain: bool, session: &Session) -> Result<Listene
     let found = session.client.listeners().get_listener(session.request(request)).await;
     let missing = match found {
         Err(status) if status.code() == Code::NotFound => status,
-        found => return answer(found, || format!("listener {named} is not known")),
+        found => return answer(found, || format!("could not find listener {named}")),
     };
     let listeners = listener::all_of(session, named).await.unwrap_or_default().into_iter();
     let mut meant: Vec<Listener> =
@@ -178,9 +194,9 @@ async fn meant(named: &str, is_plain: bool, session: &Session) -> Result<Listene
         (Some(last), false) => {
             let names: Vec<String> =
                 meant.iter().chain([&last]).map(|listener| called(&listener.name, &listener.id)).collect();
-            Err(Misuse(format!("{named} listens at several ports; name one of: {}", names.join(", "))).into())
+            Err(Misuse(format!("{named} has several listeners; name one of: {}", names.join(", "))).into())
         }
-        (None, _) => answer(Err(missing), || format!("listener {named} is not known")),
+        (None, _) => answer(Err(missing), || format!("could not find listener {named}")),
     }
 }
 
@@ -193,7 +209,7 @@ async fn https(listener: &Listener, session: &Session) -> Result<String> {
         None => {
             let next =
                 session.command(&["listener", "create", "NAME", "443", "--certificate", "CERTIFICATE"]);
-            Err(Misuse(format!("the load balancer speaks HTTPS at no port; add one: {next}")).into())
+            Err(Misuse(format!("the load balancer has no HTTPS listener; add one: {next}")).into())
         }
         Some(port) if !ports.contains(&HTTPS_PORT) => Ok(format!("https://{{host}}:{port}")),
         Some(_) => Ok("https://{host}".to_owned()),
@@ -206,9 +222,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
     let mut spec = PolicySpec { name, ..settings.spec() };
     if to_https {
         if listener.protocol() == ListenerProtocol::TerminatedHttps {
-            return Err(
-                Misuse(format!("{named} speaks HTTPS already; name the listener that speaks HTTP")).into()
-            );
+            return Err(Misuse(format!("{named} is already HTTPS; name the HTTP listener")).into());
         }
         spec.redirect_prefix = Some(https(&listener, session).await?);
         spec.redirect_http_code = spec.redirect_http_code.or(Some(301));
@@ -220,7 +234,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
     let (project, id) = (session.project(), listener.id);
     let request = CreatePolicyRequest { project, listener: id, spec: Some(spec) };
     let created = session.client.policies().create_policy(session.request(request)).await;
-    let created = answer(created, || format!("{named} has no new policy"))?;
+    let created = answer(created, || format!("could not create a policy on {named}"))?;
     session.until_served(created.version, &wait).await?;
     show(created, session).await?;
     session.ensure_read(&listener.load_balancer_id, &wait).await
@@ -264,9 +278,7 @@ async fn rows(policies: Vec<Policy>, session: &Session) -> Result<Vec<PolicyRow>
     let pools = if has_pools { super::pool::all_of(session, "").await? } else { Vec::new() };
     let row = |policy: Policy| {
         let mut row = PolicyRow::from(policy);
-        if let Some(pool) = pools.iter().find(|pool| pool.id == row.redirect_pool_id) {
-            row.outcome = format!("pool {}", called(&pool.name, &pool.id));
-        }
+        row.name_pools(&pools);
         row
     };
     Ok(policies.into_iter().map(row).collect())

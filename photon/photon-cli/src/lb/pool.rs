@@ -57,7 +57,7 @@ pub(super) struct Create {
     /// Backend protocol. HTTP listeners need http or h2; UDP listeners need udp. Default: http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<Speech>,
-    /// Backend server, e.g. 10.0.0.5:8080, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
     /// Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
@@ -159,6 +159,8 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         name: Some(name.clone()),
         protocol: Speech::number(protocol),
         lb_algorithm: Algorithm::number(algorithm),
+        fail_open: check.fail_open,
+        close_on_down: check.close_on_down,
         health_monitor: Some(check.spec()),
         session_persistence: persistence,
         proxy_protocol: introduction.number(),
@@ -195,6 +197,8 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
         description,
         admin_state_up: state.map(State::admin_state_up),
         lb_algorithm: Algorithm::number(algorithm),
+        fail_open: check.fail_open,
+        close_on_down: check.close_on_down,
         // One that says nothing would begin to check members that nobody wants to be checked.
         health_monitor: Some(check.spec()).filter(|check| *check != HealthMonitorSpec::default()),
         session_persistence: persistence,

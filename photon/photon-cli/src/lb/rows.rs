@@ -1,7 +1,7 @@
 //! What the API has, as rows of tables and as JSON with the API's own names.
 
 use fiberlb_proto::v1::{
-    Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, MemberGroup, Pool,
+    Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, MemberGroup, MemberHost, Pool,
     SessionPersistence,
 };
 use photon_runtime::output::Row;
@@ -11,6 +11,7 @@ use super::{
     called,
     change::state,
     clients,
+    rewrite::RewriteRow,
     tls::{ClientsRow, MembersRow},
 };
 
@@ -102,6 +103,9 @@ pub(super) struct ListenerRow {
     allowed_cidrs: Vec<String>,
     client_request_limit: u32,
     client_connection_limit: u32,
+    access_log: bool,
+    abort_on_close: bool,
+    rewrite: Option<RewriteRow>,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -134,6 +138,9 @@ impl From<Listener> for ListenerRow {
             allowed_cidrs: listener.allowed_cidrs,
             client_request_limit: listener.client_request_limit,
             client_connection_limit: listener.client_connection_limit,
+            access_log: listener.access_log,
+            abort_on_close: listener.abort_on_close,
+            rewrite: listener.rewrite.map(RewriteRow::from),
             version: listener.version,
             created_unix_ms: listener.created_unix_ms,
             updated_unix_ms: listener.updated_unix_ms,
@@ -260,6 +267,9 @@ pub(super) struct PoolRow {
     proxy_protocol: &'static str,
     tls: Option<MembersRow>,
     groups: Vec<GroupRow>,
+    hosts: Vec<HostRow>,
+    fail_open: bool,
+    close_on_down: bool,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -269,6 +279,12 @@ pub(super) struct PoolRow {
 #[derive(Debug, Serialize)]
 struct GroupRow {
     group: String,
+    protocol_port: u32,
+}
+
+#[derive(Debug, Serialize)]
+struct HostRow {
+    host: String,
     protocol_port: u32,
 }
 
@@ -292,6 +308,13 @@ impl From<Pool> for PoolRow {
                 .into_iter()
                 .map(|MemberGroup { group, protocol_port }| GroupRow { group, protocol_port })
                 .collect(),
+            hosts: pool
+                .hosts
+                .into_iter()
+                .map(|MemberHost { host, protocol_port }| HostRow { host, protocol_port })
+                .collect(),
+            fail_open: pool.fail_open,
+            close_on_down: pool.close_on_down,
             version: pool.version,
             created_unix_ms: pool.created_unix_ms,
             updated_unix_ms: pool.updated_unix_ms,
@@ -339,6 +362,7 @@ pub(super) struct MemberRow {
     subnet_id: String,
     port_id: String,
     group_id: String,
+    host: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -363,6 +387,7 @@ impl From<Member> for MemberRow {
             subnet_id: member.subnet_id,
             port_id: member.port_id,
             group_id: member.group_id,
+            host: member.host,
             version: member.version,
             created_unix_ms: member.created_unix_ms,
             updated_unix_ms: member.updated_unix_ms,

@@ -26,9 +26,9 @@ const BEFORE_FIRST_CHECK: &str = "not checked";
 /// How long first checks are waited for, with the time until machines tell of them.
 const CHECKED_WITHIN: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-const NO_MACHINE: &str = "no machine balances load";
+const NO_MACHINE: &str = "no load balancer node is running";
 /// What a machine says that cannot read what a newer program has written.
-const TOO_OLD: &str = "this machine runs an older version";
+const TOO_OLD: &str = "runs an older version";
 
 /// A load balancer with all that it has and what the machines say of it, as the API has it.
 #[derive(Debug, Serialize)]
@@ -191,9 +191,7 @@ impl Shown {
     /// Why clients do not reach one of these listeners everywhere. Where it is turned off, nobody expects them to.
     fn refusal_of(&self, is_meant: impl Fn(&ListenerRow) -> bool) -> Option<String> {
         if self.machines.is_empty() {
-            return Some(format!(
-                "{NO_MACHINE}; start fiberlb on one, with the section [node] in its configuration"
-            ));
+            return Some(format!("{NO_MACHINE}; start fiberlb with a [node] section in its configuration"));
         }
         let is_on = |row: &ListenerRow| self.load_balancer.admin_state_up && row.admin_state_up;
         // An address of its own is on one machine.
@@ -215,7 +213,7 @@ impl Shown {
     fn misread(&self) -> Option<String> {
         let said = self.table().into_iter().find(|said| said.why.contains(TOO_OLD))?;
         let machines = if said.machines == "all" { "any machine" } else { said.machines.as_str() };
-        Some(format!("{} is not served as it is wanted on {machines}: {}", said.what, said.why))
+        Some(format!("{} is out of date on {machines}: {}", said.what, said.why))
     }
 
     /// Which of these members get no requests somewhere, and why. `members` are ids.
@@ -257,7 +255,7 @@ impl Session {
     /// [`Unserved`] when they do not reach it everywhere.
     pub(super) async fn ensure_reached(&self, balancer: &str, listener: &str) -> Result<()> {
         let refusal = self.status(balancer).await?.refusal_of(|row| row.id == listener);
-        refusal.map_or(Ok(()), |why| Err(Unserved(format!("the change is made, but {why}")).into()))
+        refusal.map_or(Ok(()), |why| Err(Unserved(format!("the change was saved, but {why}")).into()))
     }
 
     /// Makes sure that no machine is too old for what was changed of a load balancer, if that is waited for.
@@ -269,12 +267,12 @@ impl Session {
             return Ok(());
         }
         let why = self.status(balancer).await?.misread();
-        why.map_or(Ok(()), |why| Err(Unserved(format!("the change is made, but {why}")).into()))
+        why.map_or(Ok(()), |why| Err(Unserved(format!("the change was saved, but {why}")).into()))
     }
 
     /// What machines say once the first check of each member has ended, or has taken too long.
     pub(super) async fn first_status(&self, balancer: &str) -> Result<Shown> {
-        told(self.look_at_checks(balancer), || "waiting for the first checks of members".to_owned()).await
+        told(self.look_at_checks(balancer), || "waiting for the first health checks".to_owned()).await
     }
 
     async fn look_at_checks(&self, balancer: &str) -> Result<Shown> {
@@ -340,10 +338,10 @@ mod tests {
     #[test]
     fn each_thing_that_machines_say_is_a_row() {
         let down = finding(false, "down: connection refused", &["b"]);
-        let of_listener = vec![finding(true, "it listens", &["a", "b"])];
+        let of_listener = vec![finding(true, "listening", &["a", "b"])];
         let shown = shown(of_listener, vec![down, finding(true, "up", &["a"])], &["a", "b"]);
         expect_test::expect![[r#"
-            port 80 | web | yes | it listens | all
+            port 80 | web | yes | listening | all
             10.0.0.5:8080 | web | no | down: connection refused | b
             10.0.0.5:8080 | web | yes | up | a"#]]
         .assert_eq(&lines(&shown));
@@ -357,7 +355,7 @@ mod tests {
 
     #[test]
     fn pool_without_members_says_what_to_type() {
-        let mut empty = shown(vec![finding(true, "it listens", &["a"])], Vec::new(), &["a"]);
+        let mut empty = shown(vec![finding(true, "listening", &["a"])], Vec::new(), &["a"]);
         empty.pools[0].members.clear();
         let next = "photon lb member add web ADDRESS:PORT";
         assert!(lines(&empty).ends_with(&format!("| web | no | the pool is empty; add a member: {next} | ")));
@@ -369,28 +367,28 @@ mod tests {
         let deaf = shown(vec![taken], Vec::new(), &["a", "b"]);
         assert_eq!(deaf.refusal().unwrap(), "port 80 is not served on b: the port is taken");
         assert_eq!(deaf.refusal_of(|row| row.id == "other"), None);
-        let taken = || vec![finding(false, "not here", &["b"]), finding(true, "it listens", &["a"])];
+        let taken = || vec![finding(false, "not here", &["b"]), finding(true, "listening", &["a"])];
         assert!(shown(taken(), Vec::new(), &["a", "b"]).refusal().is_some());
         let mut at_one = shown(taken(), Vec::new(), &["a", "b"]);
         at_one.load_balancer.vip_address = "10.0.0.100".to_owned();
         assert_eq!(at_one.refusal(), None);
         let nowhere = shown(Vec::new(), Vec::new(), &[]);
-        assert!(lines(&nowhere).contains("no | no machine balances load"), "{}", lines(&nowhere));
+        assert!(lines(&nowhere).contains("no | no load balancer node is running"), "{}", lines(&nowhere));
         assert!(nowhere.refusal().unwrap().contains("[node]"));
     }
 
     #[test]
     fn machine_that_is_too_old_for_a_change_is_told_of() {
-        let why = "this machine runs an older version and cannot read a pool";
-        let of_listener = || vec![finding(true, "it listens", &["a"]), finding(true, why, &["b"])];
+        let why = "runs an older version and cannot read a pool";
+        let of_listener = || vec![finding(true, "listening", &["a"]), finding(true, why, &["b"])];
         let found = shown(of_listener(), Vec::new(), &["a", "b"]);
         assert_eq!(found.refusal(), None, "clients reach it");
-        assert_eq!(found.misread().unwrap(), format!("port 80 is not served as it is wanted on b: {why}"));
+        assert_eq!(found.misread().unwrap(), format!("port 80 is out of date on b: {why}"));
         assert_eq!(shown(of_listener()[..1].to_vec(), Vec::new(), &["a"]).misread(), None);
-        let why = "down: this machine runs an older version and cannot read the member as it is now";
+        let why = "down: runs an older version and cannot read the updated member";
         let found =
             shown(Vec::new(), vec![finding(true, "up", &["a"]), finding(false, why, &["b"])], &["a", "b"]);
-        assert!(found.misread().unwrap().starts_with("10.0.0.5:8080 is not served as it is wanted on b: "));
+        assert!(found.misread().unwrap().starts_with("10.0.0.5:8080 is out of date on b: "));
     }
 
     #[test]
@@ -400,6 +398,6 @@ mod tests {
             !shown(Vec::new(), said, &["a"]).awaits_first_checks()
         };
         assert!(checked("up") && checked("not checked, as the pool has no health monitor"));
-        assert!(!checked("not checked") && !checked("not checked (others get the requests)"));
+        assert!(!checked("not checked") && !checked("not checked (on standby)"));
     }
 }

@@ -74,7 +74,7 @@ pub(super) async fn run(balancer: &str, session: &Session) -> Result<()> {
     let request =
         GetLoadBalancerStatsRequest { project: session.project(), load_balancer: balancer.to_owned() };
     let stats = session.client.load_balancers().get_load_balancer_stats(session.request(request)).await;
-    let stats = answer(stats, || format!("it is not known what has passed at load balancer {balancer}"))?;
+    let stats = answer(stats, || format!("could not get the statistics of load balancer {balancer}"))?;
     Ok(session.output.rows(&stats.listeners.into_iter().map(StatsRow::from).collect::<Vec<_>>())?)
 }
 

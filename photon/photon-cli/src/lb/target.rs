@@ -1,8 +1,8 @@
-//! Members as people name them: by address, or as guests.
+//! Members as people name them: by address, by host name, or as guests.
 
 use std::{fmt, net::SocketAddr};
 
-use fiberlb_proto::v1::{Member, MemberGroup, MemberSpec, PoolSpec};
+use fiberlb_proto::v1::{Member, MemberGroup, MemberHost, MemberSpec, PoolSpec};
 
 use super::parse;
 
@@ -14,10 +14,11 @@ pub(super) enum Target {
     Instance(String, u16),
     Port(String, u16),
     Group(String, u16),
+    Host(String, u16),
 }
 
 impl Target {
-    /// Reads `ADDRESS:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or `group:NAME:PORT`.
+    /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or `group:NAME:PORT`.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let (kind, rest) = text.split_once(':').unwrap_or_default();
         let named = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
@@ -28,6 +29,13 @@ impl Target {
             (_, Some((address, subnet))) => {
                 return Ok(Self::InSubnet(parse::member(address)?, subnet.to_owned()));
             }
+            (_, None) if parse::is_host_name(text.rsplit_once(':').map_or(text, |(host, _)| host)) => {
+                let port =
+                    rest.parse().ok().filter(|port| *port > 0).ok_or(
+                        "expected a host name and a port from 1 to 65535, such as app.example.org:8080",
+                    )?;
+                return Ok(Self::Host(kind.trim_end_matches('.').to_ascii_lowercase(), port));
+            }
             (_, None) => return parse::member(text).map(Self::Address),
         };
         match rest.rsplit_once(':').map(|(name, port)| (name, port.parse())) {
@@ -36,7 +44,7 @@ impl Target {
         }
     }
 
-    /// What the API has for it, unless it is a group.
+    /// What the API has for it, unless it is a group or a host name.
     pub(super) fn member(&self) -> Option<MemberSpec> {
         let on = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
         let at = |address: SocketAddr| MemberSpec {
@@ -48,7 +56,7 @@ impl Target {
             Self::InSubnet(address, subnet) => MemberSpec { subnet, ..at(address) },
             Self::Instance(instance, number) => MemberSpec { instance, ..on(number) },
             Self::Port(port, number) => MemberSpec { port, ..on(number) },
-            Self::Group(..) => return None,
+            Self::Group(..) | Self::Host(..) => return None,
         })
     }
 
@@ -58,8 +66,17 @@ impl Target {
         Some(MemberGroup { group, protocol_port: port.into() })
     }
 
-    /// Whether this is the guest that a member was added as.
-    pub(super) fn is_guest(&self, member: &Member) -> bool {
+    /// What the API has for it, if it is a host name.
+    pub(super) fn host(&self) -> Option<MemberHost> {
+        let Self::Host(host, port) = self.clone() else { return None };
+        Some(MemberHost { host, protocol_port: port.into() })
+    }
+
+    /// Whether this is the guest or host name that a member was added as.
+    pub(super) fn matches(&self, member: &Member) -> bool {
+        if let Self::Host(name, port) = self {
+            return member.host == *name && member.protocol_port == u32::from(*port);
+        }
         let (Self::Instance(name, port) | Self::Port(name, port)) = self else { return false };
         [&member.name, &member.port_id].contains(&name) && member.protocol_port == u32::from(*port)
     }
@@ -72,6 +89,7 @@ impl fmt::Display for Target {
             Self::InSubnet(address, subnet) => write!(f, "{address}@{subnet}"),
             Self::Instance(name, port) => write!(f, "instance:{name}:{port}"),
             Self::Port(name, port) => write!(f, "port:{name}:{port}"),
+            Self::Host(name, port) => write!(f, "{name}:{port}"),
             Self::Group(name, port) => write!(f, "group:{name}:{port}"),
         }
     }
@@ -81,6 +99,7 @@ impl fmt::Display for Target {
 pub(super) fn pool(targets: &[Target]) -> PoolSpec {
     PoolSpec {
         members: targets.iter().filter_map(Target::member).collect(),
+        add_hosts: targets.iter().filter_map(Target::host).collect(),
         add_groups: targets.iter().filter_map(Target::group).collect(),
         ..PoolSpec::default()
     }

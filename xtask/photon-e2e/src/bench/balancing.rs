@@ -44,6 +44,7 @@ enum Load {
 const CLOSE: &[&str] = &["--header", "Connection: close"];
 const HTTP: [(&str, Load); 2] =
     [("http keep-alive 1 KiB", Load::Requests(&[])), ("http new connections 1 KiB", Load::Requests(CLOSE))];
+const LOGGED: [(&str, Load); 1] = [("http keep-alive 1 KiB, access log", Load::Requests(&[]))];
 const HTTPS: [(&str, Load); 2] = [
     ("https keep-alive 1 KiB", Load::Secured(Connections::Kept)),
     ("https full handshakes 1 KiB", Load::Secured(Connections::New)),
@@ -59,15 +60,18 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let folder = tempfile::tempdir()?;
     let identity = secured::identity(folder.path())?;
     let mut rows = Vec::new();
-    for (name, speech, operations) in
-        [("http", Speech::Http, HTTP), ("https", Speech::Https(&identity), HTTPS), ("tcp", Speech::Tcp, TCP)]
-    {
+    for (name, speech, has_log, operations) in [
+        ("http", Speech::Http, false, &HTTP[..]),
+        ("logged", Speech::Http, true, &LOGGED),
+        ("https", Speech::Https(&identity), false, &HTTPS),
+        ("tcp", Speech::Tcp, false, &TCP),
+    ] {
         let is_wanted = |(name, _): &(&str, Load)| name.contains(&options.filter);
-        let wanted: Vec<_> = operations.into_iter().filter(is_wanted).collect();
+        let wanted: Vec<_> = operations.iter().copied().filter(is_wanted).collect();
         if wanted.is_empty() {
             continue;
         }
-        let (_behind, servers) = peers::start_all(&folder.path().join(name), speech).await?;
+        let (_behind, servers) = peers::start_all(&folder.path().join(name), speech, has_log).await?;
         for (name, load) in wanted {
             let clients: &[u32] =
                 if matches!(load, Load::Downloads) { &[downloads::AT_ONCE] } else { &options.clients };

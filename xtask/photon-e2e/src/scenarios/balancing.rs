@@ -18,6 +18,7 @@ mod octavia;
 mod outages;
 mod packets;
 mod projects;
+mod public_site;
 mod refusals;
 mod rules;
 mod slow;
@@ -56,6 +57,10 @@ pub(super) use self::{
     outages::load_is_balanced_while_the_database_and_the_api_restart,
     packets::kernel_balances_packets_without_the_process,
     projects::load_balancers_belong_to_their_project,
+    public_site::{
+        host_names_logs_and_reloads_work_on_two_nodes,
+        public_site_has_a_wildcard_certificate_rewrites_and_an_access_log,
+    },
     refusals::wrong_load_balancers_are_refused_and_change_nothing,
     rules::requests_go_by_rules_and_clients_back_to_their_server,
     slow::slow_clients_take_little_memory_and_nothing_from_others,

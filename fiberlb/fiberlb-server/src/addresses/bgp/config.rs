@@ -62,7 +62,7 @@ impl BgpConfig {
             return Err(ConfigError::invalid("bgp.as", self.asn.to_string(), accepted));
         }
         if self.router_id.is_some_and(|id| id.is_unspecified()) {
-            let accepted = "an IPv4 address that no other machine has, such as 10.0.0.11";
+            let accepted = "an IPv4 address unique to this node, such as 10.0.0.11";
             return Err(ConfigError::invalid("bgp.router_id", "\"0.0.0.0\"", accepted));
         }
         if !HOLD_TIME_S.contains(&self.hold_time_s) {

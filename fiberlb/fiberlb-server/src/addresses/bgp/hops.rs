@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
+use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 
 /// An address of the machine.
@@ -25,6 +26,24 @@ pub(super) fn next_hops(local: IpAddr) -> io::Result<(Option<Ipv4Addr>, Option<I
         Some(Own { interface: found.interface_name, address, has_neighbors })
     });
     Ok(choose(&own.collect::<Vec<_>>(), local))
+}
+
+/// The node's link-local address on the interface that shares a subnet with the router.
+pub(super) fn link_local(router: IpAddr) -> Option<Ipv6Addr> {
+    let subnets: Vec<_> = getifaddrs()
+        .ok()?
+        .filter_map(|found| {
+            Some((
+                found.interface_name,
+                IpNet::with_netmask(ip(&found.address?)?, ip(&found.netmask?)?).ok()?,
+            ))
+        })
+        .collect();
+    let (shared, _) = subnets.iter().find(|(_, subnet)| subnet.contains(&router))?;
+    subnets.iter().find_map(|(interface, subnet)| match subnet.addr() {
+        IpAddr::V6(address) if interface == shared && address.is_unicast_link_local() => Some(address),
+        _ => None,
+    })
 }
 
 fn choose(own: &[Own], local: IpAddr) -> (Option<Ipv4Addr>, Option<Ipv6Addr>) {

@@ -36,7 +36,7 @@ impl Loopback {
     pub(super) fn keep(&mut self, wanted: &BTreeSet<IpAddr>, is_due: bool) {
         for (address, is_lent) in self.has.extract_if(.., |address, _| !wanted.contains(address)) {
             if is_lent && let Err(error) = netlink::remove(INTERFACE, address) {
-                tracing::warn!(%address, %error, "an address stays on loopback for some more seconds");
+                tracing::warn!(%address, %error, "could not remove an address from loopback; it will expire");
             }
         }
         self.refused.retain(|address| wanted.contains(address));
@@ -49,7 +49,7 @@ impl Loopback {
             Ok(there) => there,
             // Without knowing whose they are, they are left as they are until the next time.
             Err(error) => {
-                tracing::warn!(%error, "the addresses on loopback are not known");
+                tracing::warn!(%error, "could not list the loopback addresses");
                 return;
             }
         };
@@ -71,7 +71,7 @@ impl Loopback {
             Err(error) => {
                 self.has.remove(&address);
                 if self.refused.insert(address) {
-                    tracing::warn!(%address, %error, "loopback does not take an address; it needs CAP_NET_ADMIN");
+                    tracing::warn!(%address, %error, "could not add an address to loopback; CAP_NET_ADMIN is required");
                 }
             }
         }

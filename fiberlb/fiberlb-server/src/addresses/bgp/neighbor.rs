@@ -24,7 +24,7 @@ use tokio::{
 
 use super::{
     connections::{Connections, shut},
-    hops::next_hops,
+    hops::{link_local, next_hops},
     md5,
     status::SessionStatus,
 };
@@ -39,7 +39,7 @@ const STEADY_AFTER: Duration = Duration::from_secs(60);
 const HOPS_MAX: u32 = 255;
 const READ_BYTES: usize = 32 << 10;
 /// What the operators of a router read.
-const FAREWELL: &str = "FiberLB ends on this machine";
+const FAREWELL: &str = "FiberLB is shutting down";
 
 /// The addresses of which routers are to know.
 pub(super) type Addresses = BTreeSet<IpAddr>;
@@ -204,7 +204,7 @@ impl Pair {
         if let Some(password) = &self.password {
             let shared = md5::share_password(socket.as_fd(), self.router.ip(), password);
             shared
-                .map_err(|error| io::Error::other(format!("the kernel takes no password for it: {error}")))?;
+                .map_err(|error| io::Error::other(format!("could not set the TCP MD5 password: {error}")))?;
         }
         let connecting = TcpSocket::from_std_stream(socket.into()).connect(self.router);
         let stream = timeout(CONNECTED_WITHIN, connecting).await??;
@@ -215,8 +215,7 @@ impl Pair {
     /// Who the machine is to the router, if this is its end of their connection.
     fn speaker(&self, local: IpAddr) -> io::Result<Speaker> {
         let (next_hop_v4, next_hop_v6) = next_hops(local)?;
-        let without =
-            || io::Error::other("the machine has no IPv4 address there, so that it needs bgp.router_id");
+        let without = || io::Error::other("this node has no IPv4 address on that network; set bgp.router_id");
         let id = self.own_id.or(next_hop_v4).ok_or_else(without)?;
         Ok(Speaker { asn: self.own_asn, id, hold_time_s: self.hold_time_s, next_hop_v4, next_hop_v6 })
     }
@@ -224,6 +223,8 @@ impl Pair {
 
 impl Talk {
     fn new(stream: TcpStream, session: Session) -> Self {
+        let session =
+            session.with_link_local(stream.peer_addr().ok().and_then(|router| link_local(router.ip())));
         let buffer = vec![0; READ_BYTES].into();
         Self { stream: Arc::new(stream), session, began: Instant::now(), buffer }
     }
@@ -281,9 +282,9 @@ fn explain(error: &io::Error) -> Failure {
     use io::ErrorKind as Kind;
     Failure::Broken(match error.kind() {
         Kind::UnexpectedEof | Kind::ConnectionReset | Kind::BrokenPipe => return Failure::Closed,
-        Kind::ConnectionRefused => "it does not speak BGP (connection refused)".to_owned(),
-        Kind::TimedOut => "it does not answer, which is also so if its password is another one".to_owned(),
-        Kind::HostUnreachable | Kind::NetworkUnreachable => format!("there is no way to it ({error})"),
+        Kind::ConnectionRefused => "connection refused; is BGP enabled on the router?".to_owned(),
+        Kind::TimedOut => "connection timed out; check the address and the password".to_owned(),
+        Kind::HostUnreachable | Kind::NetworkUnreachable => format!("the peer is unreachable ({error})"),
         _ => error.to_string(),
     })
 }

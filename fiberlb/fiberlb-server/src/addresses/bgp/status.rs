@@ -17,7 +17,7 @@ pub(super) struct Sessions(Family<[(&'static str, String); 1], Gauge>);
 
 impl Sessions {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Whether a router knows the addresses of the machine";
+        let help = "Whether the BGP session is established";
         registry.register("router_up", help, self.0.clone());
     }
 }
@@ -51,8 +51,11 @@ impl SessionStatus {
             Failure::Broken(why) => (why, false),
             // Some routers say once what is wrong, and then close each connection for a minute.
             Failure::Closed if self.is_explained => return,
-            Failure::Closed if was_up => ("it has closed the connection".to_owned(), false),
-            Failure::Closed => ("it closes the connection, and may not know this machine".to_owned(), false),
+            Failure::Closed if was_up => ("the peer closed the connection".to_owned(), false),
+            Failure::Closed => (
+                "the peer keeps closing the connection; is this node configured as its neighbor?".to_owned(),
+                false,
+            ),
         };
         self.is_explained = is_explained;
         self.tell(false, format!("down: {why}"));
@@ -65,8 +68,8 @@ impl SessionStatus {
         }
         let (router, state) = (self.router, &now.message);
         match is_up {
-            true => tracing::info!(%router, state, "a router knows which addresses the machine has"),
-            false => tracing::warn!(%router, state, "a router sends this machine no clients"),
+            true => tracing::info!(%router, state, "BGP session established"),
+            false => tracing::warn!(%router, state, "BGP session is down"),
         }
         self.sessions.0.get_or_create(&[("router", router.to_string())]).set(is_up.into());
         self.reports.router(router, now.clone());
@@ -91,12 +94,12 @@ mod tests {
         };
         standing.fail(Failure::Broken("there is no way to it".to_owned()));
         standing.fail(Failure::Closed);
-        assert!(said().1.ends_with("may not know this machine"));
+        assert!(said().1.ends_with("configured as its neighbor?"));
         standing.fail(Failure::Ended(SessionEnd::OtherAs { found: 1, expected: 2 }));
         standing.fail(Failure::Closed);
-        assert_eq!(said(), (false, "down: it is in AS 1, and 2 was expected".to_owned()));
+        assert_eq!(said(), (false, "down: the peer is in AS 1, expected 2".to_owned()));
         standing.succeed(Some(MissingCapability::Untaken(Kind::V6)));
-        assert!(said().0 && said().1.starts_with("up, but it takes no addresses of IPv6"));
+        assert!(said().0 && said().1.starts_with("up, but the peer does not accept IPv6"));
         standing.succeed(None);
         assert_eq!(said(), (true, "up".to_owned()));
     }

@@ -107,5 +107,5 @@ pub(super) async fn delete(
         }
         octavia.api.editor.edit(&project, &caller.author(), &DetachPool { id }).await?;
     }
-    Err(Fault::Told(StatusCode::CONFLICT, "The pool is given to listeners again and again.".to_owned()))
+    Err(Fault::Told(StatusCode::CONFLICT, "The pool is being attached to listeners concurrently.".to_owned()))
 }

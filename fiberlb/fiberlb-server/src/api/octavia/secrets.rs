@@ -181,7 +181,7 @@ fn wanted(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
     let file = match fields.said("payload_content_encoding")?.as_deref() {
         None => Zeroizing::new(payload.as_bytes().to_vec()),
         Some("base64") => {
-            let malformed = || Fault::invalid("The payload is no base64.");
+            let malformed = || Fault::invalid("The payload is not valid base64.");
             decode(payload.as_bytes()).ok_or_else(malformed)?
         }
         Some(other) => return Err(Fault::value("payload_content_encoding", other, "It has to be base64.")),

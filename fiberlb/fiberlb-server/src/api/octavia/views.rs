@@ -282,7 +282,7 @@ pub(super) fn monitor(standing: ResourceStatus<'_>, branch: &Branch) -> Option<V
         "url_path": said(&shown.url_path),
         "expected_codes": said(&shown.expected_codes),
         "domain_name": said(&shown.domain_name),
-        "http_version": null,
+        "http_version": (!shown.http_method.is_empty()).then_some(1.1),
         "pools": [{ "id": pool.id }],
     })))
 }

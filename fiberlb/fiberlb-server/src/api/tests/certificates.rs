@@ -72,7 +72,7 @@ async fn wrong_certificate_leaves_the_one_that_is_there() {
     let (certificate, _) = examples::web(&["b.example"]);
     let without_key = CertificateSpec { certificate: Some(certificate.into_bytes()), ..Default::default() };
     let refused = node.certificates().update_certificate(update(without_key)).await;
-    assert!(why(refused).starts_with("private_key: a key that does not fit the certificate"));
+    assert!(why(refused).starts_with("private_key: a key that does not match the certificate"));
     let list = by(eve, v1::ListCertificatesRequest::default());
     let listed = node.certificates().list_certificates(list).await.unwrap().into_inner().certificates;
     assert_eq!(listed, [made]);
@@ -91,7 +91,7 @@ async fn certificate_of_a_ca_needs_one_in_the_configuration() {
     let request = by(eve, v1::CreateCertificateRequest { project: String::new(), spec: Some(spec) });
     let refused = node.certificates().create_certificate(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().ends_with("has no section [acme]"), "{}", refused.message());
+    assert!(refused.message().starts_with("ACME is not enabled"), "{}", refused.message());
     node.stop().await;
 }
 

@@ -56,9 +56,9 @@ async fn names_ports_and_members_are_given_out_once() {
 
     node.create(eve, web("a", 90, 0)).await.unwrap();
     let (code, why) = refused(node.create(eve, web("b", 90, 0)).await);
-    assert!(code == Code::AlreadyExists && why.contains("90 is taken on all machines by listener"), "{why}");
+    assert!(code == Code::AlreadyExists && why.contains("90 is taken on all nodes by listener"), "{why}");
     let (code, why) = refused(node.create(max, web("b", 90, 0)).await);
-    assert!(code == Code::AlreadyExists && why.ends_with("90 is taken on all machines"), "{why}");
+    assert!(code == Code::AlreadyExists && why.ends_with("90 is taken on all nodes"), "{why}");
     let elsewhere = LoadBalancerSpec { vip_address: named("10.0.0.9"), ..web("b", 90, 0) };
     assert_eq!(refused(node.create(max, elsewhere.clone()).await).0, Code::InvalidArgument);
     node.create(&node.admin, elsewhere).await.expect("it is another address");
@@ -76,7 +76,7 @@ async fn names_ports_and_members_are_given_out_once() {
     };
     node.members().create_member(add()).await.unwrap();
     let (code, why) = refused(node.members().create_member(add()).await);
-    assert_eq!((code, why.as_str()), (Code::AlreadyExists, "the pool has a member at 10.0.0.1:1 already"));
+    assert_eq!((code, why.as_str()), (Code::AlreadyExists, "the pool already has a member at 10.0.0.1:1"));
     node.stop().await;
 }
 

@@ -129,3 +129,30 @@ async fn listeners_and_pools_show_how_clients_are_treated() {
     assert_eq!(listed[0].insert_headers.as_ref().unwrap().x_forwarded_for, Some(true));
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_keeps_its_times_when_another_is_added() {
+    let node = Node::start().await;
+    let [_, (eve, _), _] = &*MEMBERS;
+    node.create(eve, whole()).await.unwrap();
+    let created = node
+        .policies()
+        .create_policy(by(eve, create(to_pool("old", "/old", "web"))))
+        .await
+        .unwrap()
+        .into_inner();
+    let first = created.rules[0].clone();
+    let rules = Some(PolicyRules {
+        rules: vec![first.clone(), v1::PolicyRule { id: String::new(), ..first.clone() }],
+    });
+    let spec = Some(PolicySpec { rules, ..PolicySpec::default() });
+    let update = v1::UpdatePolicyRequest {
+        listener: created.listener_id,
+        policy: created.id,
+        spec,
+        ..Default::default()
+    };
+    let updated = node.policies().update_policy(by(eve, update)).await.unwrap().into_inner();
+    assert_eq!((&updated.rules[0], updated.rules[1].created_unix_ms), (&first, updated.updated_unix_ms));
+    node.stop().await;
+}

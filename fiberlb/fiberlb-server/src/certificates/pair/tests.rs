@@ -64,7 +64,7 @@ fn chain_is_put_in_order_whatever_stands_beside_it() {
 #[test]
 fn refusal_says_what_is_wrong() {
     let ((certificate, key), (_, other_key)) = (web(&["a.example"]), web(&["b.example"]));
-    assert!(refusal(&certificate, &other_key).starts_with("private_key: a key that does not fit"));
+    assert!(refusal(&certificate, &other_key).starts_with("private_key: a key that does not match"));
     assert!(refusal(&certificate, "").starts_with("private_key: nothing"));
     assert!(refusal(&key, &key).starts_with("certificate: a file without a certificate"));
     let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----";
@@ -89,5 +89,5 @@ fn renewed_certificate_may_have_the_same_key() {
     assert_eq!(Facts::read(&pair.pem()).dns_names, ["b.example"]);
     let (other, _) = web(&["c.example"]);
     let files = Files { certificate: Some(other.as_bytes()), private_key: None };
-    assert!(Pair::new(files, Some(known), NOW).unwrap_err().to_string().contains("does not fit"));
+    assert!(Pair::new(files, Some(known), NOW).unwrap_err().to_string().contains("does not match"));
 }

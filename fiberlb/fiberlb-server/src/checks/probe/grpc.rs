@@ -26,8 +26,8 @@ pub(super) async fn ask(address: SocketAddr) -> io::Result<Result<(), String>> {
     let answered = HealthClient::new(channel).check(HealthCheckRequest::default()).await;
     Ok(match answered.map(|answer| answer.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
-        Ok(status) => Err(format!("it says that it is {}", status.as_str_name())),
-        Err(status) => Err(format!("it answered {:?}: {}", status.code(), status.message())),
+        Ok(status) => Err(format!("health status {}", status.as_str_name())),
+        Err(status) => Err(format!("gRPC status {:?}: {}", status.code(), status.message())),
     })
 }
 
@@ -69,11 +69,9 @@ async fn asked(
         (StatusCode::OK, Some(b"0"), Some([8, 1])) => Ok(()),
         (StatusCode::OK, Some(b"0"), Some([8, status])) => {
             let status = ServingStatus::try_from(i32::from(*status)).unwrap_or_default();
-            Err(format!("it says that it is {}", status.as_str_name()))
+            Err(format!("health status {}", status.as_str_name()))
         }
-        (StatusCode::OK, Some(code), _) => {
-            Err(format!("it answered with status {} of gRPC", String::from_utf8_lossy(code)))
-        }
-        (status, ..) => Err(format!("it answered {}", status.as_u16())),
+        (StatusCode::OK, Some(code), _) => Err(format!("gRPC status {}", String::from_utf8_lossy(code))),
+        (status, ..) => Err(format!("HTTP status {}", status.as_u16())),
     })
 }

@@ -26,6 +26,7 @@ fn rule(part: PartRecord, comparison: Comparison, value: &str) -> RuleRecord {
         value: value.to_owned(),
         is_inverted: false,
         notes: Default::default(),
+        times_unix_ms: None,
     }
 }
 
@@ -59,7 +60,7 @@ fn cookie(name: &str) -> PartRecord {
 }
 
 /// What the requests of these tests have.
-fn way(policies: &Policies) -> Option<Way> {
+fn way(policies: &Policies) -> Option<Way<'_>> {
     let headers: [(&str, &[u8]); 4] = [
         ("x-zone", b"eu, us-east"),
         ("COOKIE", b"lang=de; theme=dark"),
@@ -202,7 +203,8 @@ fn first_policy_all_of_whose_rules_match_decides() {
                 policy(ActionRecord::RedirectToPool { pool }, rules.collect())
             })
             .collect();
-        let found = policies(&records).way("a", &path, [].into_iter(), &NOBODY);
+        let policies = policies(&records);
+        let found = policies.way("a", &path, [].into_iter(), &NOBODY);
         let expected = expected.map(|number| Way::Pool(Uuid::from_u128(number as u128)));
         assert_eq!(found, expected, "seed {seed}: {path} in {rules:?}");
     }

@@ -12,12 +12,15 @@ impl Client {
     pub(super) fn give_up(&mut self, trial: Option<&Trial>, failure: &Failure) -> Next {
         let route = trial.map_or_else(|| self.inside.door().route(), |trial| Rc::clone(&trial.route));
         route.counters.failed(failure);
+        self.log.begin(&route, self.address, None);
+        self.log.failure(failure);
         tracing::debug!(listener = %route.listener.id, %failure, "a request failed");
         if matches!(failure, Failure::NoRoom(_)) {
             self.worker.make_room();
         }
         let Some(reply) = failure.reply() else { return Next::Close };
         route.counters.answered(reply.status());
+        self.log.status(reply.status());
         let is_head = trial.is_some_and(|trial| trial.is_head);
         let answer = if is_head { reply.head() } else { reply.bytes() };
         match self.line.reply(reply.status(), reply.text(), answer) {
@@ -30,6 +33,7 @@ impl Client {
     pub(super) fn cut_off(&self, route: &Route, failure: &Failure) -> Next {
         route.counters.failed(failure);
         tracing::debug!(listener = %route.listener.id, %failure, "an answer was cut off");
+        self.log.failure(failure);
         self.line.break_off();
         Next::Close
     }

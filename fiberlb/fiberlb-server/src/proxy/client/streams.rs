@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::{Client, HEAD_TIME_MAX, LINGER_TIME, Login, Next};
 use crate::{
+    access_log::Recorder,
     handling::{Guest, Identity},
     metadata::{handling::Passed, tls::CertificateHeader},
     proxy::{
@@ -102,6 +103,7 @@ impl Client {
             inside,
             secured_for,
             login: _,
+            log: _,
             _places,
         } = self;
         let (budget, patience) = (Rc::new(Budget::of_client()), patience(&inside));
@@ -183,6 +185,7 @@ impl Origin {
             inside: self.inside.beside(),
             secured_for: self.secured_for,
             login: Login::default(),
+            log: Recorder::default(),
             _places: None,
         }
     }

@@ -76,7 +76,7 @@ impl Served {
     fn pass_head(&mut self, written: &[u8]) -> io::Result<usize> {
         let Stage::Head(respond) = &mut self.answer else { return Ok(0) };
         let answer = ResponseHead::read(written, 0, self.asked).map_err(invalid)?;
-        let answer = answer.ok_or_else(|| invalid("an answer has no whole head"))?;
+        let answer = answer.ok_or_else(|| invalid("incomplete response headers"))?;
         let head = responses::to_http2(&answer, self.is_websocket).map_err(invalid)?;
         if answer.is_interim() {
             respond.send_informational(head).map_err(broken)?;

@@ -119,7 +119,8 @@ impl Incoming {
 
     fn are_sound(&self, trailers: &HeaderMap) -> bool {
         let are_all = |sent: &Rc<Trailers>| sent.are_all(self.stream.stream_id().as_u32(), trailers.len());
-        trailers.values().all(is_trimmed) && self.trailers.as_ref().is_none_or(are_all)
+        // Members' trailers are trimmed instead: gRPC servers send messages that end in a space.
+        self.trailers.as_ref().is_none_or(|sent| are_all(sent) && trailers.values().all(is_trimmed))
     }
 }
 
@@ -127,7 +128,7 @@ impl Incoming {
 fn end(trailers: &HeaderMap) -> Vec<u8> {
     let mut text = b"0\r\n".to_vec();
     for (name, value) in trailers.iter().filter(|(name, _)| Body::may_trail(name.as_str())) {
-        for part in [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"] {
+        for part in [name.as_str().as_bytes(), b": ", value.as_bytes().trim_ascii(), b"\r\n"] {
             text.extend_from_slice(part);
         }
     }

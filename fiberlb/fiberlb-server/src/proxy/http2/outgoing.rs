@@ -62,7 +62,7 @@ impl Outgoing {
                 }
             }
             let part = self.body.take_part(rest).map_err(invalid)?;
-            let (part, bytes) = part.ok_or_else(|| invalid("there is more than the message has"))?;
+            let (part, bytes) = part.ok_or_else(|| invalid("data after the end of the message"))?;
             match part {
                 Part::Framing => {}
                 Part::Data => frame.extend_from_slice(&rest[..bytes]),

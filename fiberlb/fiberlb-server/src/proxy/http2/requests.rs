@@ -12,6 +12,8 @@ use http::{
     uri::{self, Authority, PathAndQuery, Scheme, Uri},
 };
 
+use super::path_mask;
+
 /// Headers that are for one connection of HTTP/1.1. HTTP/2 has none of them (RFC 9113 §8.2.2).
 const OF_CONNECTIONS: [&str; 6] =
     ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
@@ -49,7 +51,10 @@ pub(super) fn to_http1(request: &Parts, has_data: bool) -> Result<(Vec<u8>, Fram
     }
     let method = if is_websocket { "GET" } else { request.method.as_str() };
     let mut text = Vec::with_capacity(512);
-    put(&mut text, [method.as_bytes(), b" ", path(&request.uri)?.as_bytes(), b" HTTP/1.1\r\n"]);
+    put(
+        &mut text,
+        [method.as_bytes(), b" ", path_mask::unmask(path(&request.uri)?).as_bytes(), b" HTTP/1.1\r\n"],
+    );
     put(&mut text, [b"host: ", host(request)?, b"\r\n"]);
     for (name, value) in &request.headers {
         if !is_trimmed(value) {
@@ -139,7 +144,10 @@ pub(super) fn to_http2(
     let authority = Authority::try_from(request.host).ok();
     let has_authority = authority.is_some();
     let mut parts = uri::Parts::default();
-    parts.path_and_query = Some(PathAndQuery::try_from(request.target)?);
+    parts.path_and_query = Some(
+        PathAndQuery::try_from(request.target)
+            .or_else(|_rejected| PathAndQuery::try_from(path_mask::percent_encode(request.target)))?,
+    );
     // Neither goes without the other.
     parts.scheme = has_authority.then_some(if is_secure { Scheme::HTTPS } else { Scheme::HTTP });
     parts.authority = authority;

@@ -73,7 +73,7 @@ pub(super) fn failure(http_status: u16, text: &str) -> Response<()> {
 
 /// What ends an answer of gRPC of which the rest is lost.
 pub(super) fn lost() -> HeaderMap {
-    status(UNAVAILABLE, Some(HeaderValue::from_static("The server has not ended its answer.")))
+    status(UNAVAILABLE, Some(HeaderValue::from_static("The server's response is incomplete.")))
 }
 
 fn status(code: u16, message: Option<HeaderValue>) -> HeaderMap {

@@ -12,7 +12,7 @@ use super::{
     frames::{CONTINUATION, END_HEADERS, Frame, HEADERS, PADDED, PRIORITY, Piece},
 };
 
-const PRIORITY_BYTES: usize = 5;
+pub(super) const PRIORITY_BYTES: usize = 5;
 
 /// The trailers of one connection.
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ fn fields(mut block: &[u8]) -> Option<usize> {
 }
 
 /// Reads a number that begins in the last bits of a byte (RFC 7541 §5.1).
-fn number(block: &mut &[u8], bits: u8) -> Option<usize> {
+pub(super) fn number(block: &mut &[u8], bits: u8) -> Option<usize> {
     let all_bits = (1 << bits) - 1;
     let mut number = usize::from(block.split_off_first()? & all_bits);
     if number < usize::from(all_bits) {

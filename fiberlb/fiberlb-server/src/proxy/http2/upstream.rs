@@ -52,7 +52,7 @@ impl Sent {
     /// Sends the head at the beginning of what was written, and returns its length.
     fn begin(&mut self, written: &[u8]) -> io::Result<usize> {
         let request = Request::read(written, 0).map_err(unfit)?;
-        let request = request.ok_or_else(|| invalid("a request has no whole head"))?;
+        let request = request.ok_or_else(|| invalid("incomplete request headers"))?;
         let head = requests::to_http2(&request, self.is_secure).map_err(unfit)?;
         let has_ended = request.framing == Framing::Length(0);
         let (response, stream) = self.requests.send_request(head, has_ended).map_err(broken)?;

@@ -17,6 +17,7 @@ use super::{
     Budget, Trailers,
     frames::{Frames, Piece, SETTINGS},
     invalid,
+    path_filter::PathFilter,
 };
 use crate::proxy::{buffer::Buffer, stream::Stream, timer::Timer, transport::Transport};
 
@@ -34,6 +35,8 @@ pub(in crate::proxy) struct Wire {
     budget: Rc<Budget>,
     received: Frames,
     sent: Frames,
+    /// Only for clients.
+    filter: Option<PathFilter>,
     /// The type of the first frame that has come.
     first: Option<u8>,
     /// They are there if the other side is a client.
@@ -58,7 +61,17 @@ impl Wire {
         let (stream, begun) = line.into_parts();
         let preface = |is_there: bool| Frames::behind(if is_there { PREFACE.len() } else { 0 });
         let (received, sent) = (preface(is_served), preface(!is_served));
-        Self { stream, begun, budget: Rc::clone(budget), received, sent, first: None, trailers, ending: None }
+        Self {
+            stream,
+            begun,
+            budget: Rc::clone(budget),
+            received,
+            sent,
+            filter: is_served.then(|| PathFilter::after_preface(PREFACE.len())),
+            first: None,
+            trailers,
+            ending: None,
+        }
     }
 
     /// Whether these bytes begin a connection of HTTP/2 (RFC 9113 §3.4); `None` if there are too few to say.
@@ -89,6 +102,23 @@ impl Wire {
         }
     }
 
+    fn poll_unfiltered(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.budget.is_spent() {
+            // Whoever polls looks at that, and ends the connection.
+            return Poll::Pending;
+        }
+        let before = room.filled().len();
+        if self.begun.is_empty() {
+            ready!(Pin::new(&mut self.stream).poll_read(cx, room))?;
+        } else {
+            let bytes = self.begun.bytes().len().min(room.remaining());
+            room.put_slice(&self.begun.bytes()[..bytes]);
+            self.begun.consume(bytes);
+            self.begun.rest();
+        }
+        Poll::Ready(self.count_received(&room.filled()[before..]))
+    }
+
     fn count_sent(&mut self, pieces: &[IoSlice<'_>], mut bytes: usize) {
         for piece in pieces {
             let part = &piece[..piece.len().min(bytes)];
@@ -103,22 +133,21 @@ impl Wire {
 }
 
 impl AsyncRead for Wire {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        if this.budget.is_spent() {
-            // Whoever polls looks at that, and ends the connection.
-            return Poll::Pending;
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (this, before) = (self.get_mut(), buffer.filled().len());
+        while !this.filter.as_mut().is_some_and(|filter| filter.read(buffer)) {
+            ready!(this.poll_unfiltered(cx, buffer))?;
+            let read = &buffer.filled()[before..];
+            if read.is_empty() || this.filter.as_mut().is_none_or(|filter| filter.passes(read)) {
+                break;
+            }
+            buffer.set_filled(before);
         }
-        let before = room.filled().len();
-        if this.begun.is_empty() {
-            ready!(Pin::new(&mut this.stream).poll_read(cx, room))?;
-        } else {
-            let bytes = this.begun.bytes().len().min(room.remaining());
-            room.put_slice(&this.begun.bytes()[..bytes]);
-            this.begun.consume(bytes);
-            this.begun.rest();
-        }
-        Poll::Ready(this.count_received(&room.filled()[before..]))
+        Poll::Ready(Ok(()))
     }
 }
 

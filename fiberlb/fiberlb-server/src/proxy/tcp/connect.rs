@@ -7,6 +7,7 @@ use socket2::SockRef;
 use tokio::{net::TcpStream, time::Instant};
 
 use crate::{
+    access_log::Recorder,
     plan::Target,
     proxy::{Failure, WorkerContext, connect::meet, frontend::Route, timer::Timer, transport::Transport},
     proxy_protocol::{self, Ends},
@@ -27,6 +28,7 @@ pub(super) enum Connected {
 pub(super) async fn reach(
     client: &TcpStream,
     ends: Ends,
+    log: &Recorder,
     route: &Route,
     worker: &WorkerContext,
     alarm: &mut Timer,
@@ -36,8 +38,11 @@ pub(super) async fn reach(
     let mut tried = Vec::new();
     let mut member = route.choose(ends.client, session, &tried).ok_or(Failure::NoMember)?;
     loop {
+        let began = Instant::now();
+        log.member(member.target.address);
         let failure = match connect(client, ends, &member.target, route, worker, alarm).await {
             Ok(reached) => {
+                member.stats.record_latency(began.elapsed());
                 if let Some(pool) = &route.listener.pool {
                     pool.members.answered(&member);
                 }

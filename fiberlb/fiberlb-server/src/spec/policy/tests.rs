@@ -22,21 +22,21 @@ fn told(text: &str) -> Option<String> {
 fn action_follows_from_what_is_told() {
     let pool = Uuid::from_u128(7);
     let to_pool = PolicySpec { redirect_pool: told("api"), ..PolicySpec::default() };
-    let made = policy(&to_pool, None, Some(pool)).unwrap();
+    let made = policy(&to_pool, None, vec![WeightedPoolRecord { pool, weight: 1 }]).unwrap();
     assert_eq!((made.is_enabled, &made.action), (true, &ActionRecord::RedirectToPool { pool }));
     let renamed = PolicySpec { name: told("api"), ..PolicySpec::default() };
-    let made = policy(&renamed, Some(made), None).unwrap();
+    let made = policy(&renamed, Some(made), Vec::new()).unwrap();
     assert_eq!(made.action, ActionRecord::RedirectToPool { pool });
     let url = PolicySpec {
         redirect_url: told("https://a/"),
         redirect_http_code: Some(301),
         ..PolicySpec::default()
     };
-    let made = policy(&url, Some(made), None).unwrap();
+    let made = policy(&url, Some(made), Vec::new()).unwrap();
     let expected = |url: &str| ActionRecord::RedirectToUrl { url: url.to_owned(), status: 301 };
     assert_eq!(made.action, expected("https://a/"));
     let other = PolicySpec { redirect_url: told("https://{host}/b"), ..PolicySpec::default() };
-    assert_eq!(policy(&other, Some(made), None).unwrap().action, expected("https://{host}/b"));
+    assert_eq!(policy(&other, Some(made), Vec::new()).unwrap().action, expected("https://{host}/b"));
 }
 
 #[test]
@@ -45,14 +45,14 @@ fn rules_keep_their_ids() {
         let action = PolicyAction::Reject.into();
         PolicySpec { action, rules: Some(PolicyRules { rules }), ..PolicySpec::default() }
     };
-    let mut made = policy(&wanted(vec![path("/a"), path("/b")]), None, None).unwrap();
+    let mut made = policy(&wanted(vec![path("/a"), path("/b")]), None, Vec::new()).unwrap();
     made.rules[1].id = Uuid::from_u128(7);
     let again = PolicyRule { id: Uuid::from_u128(7).to_string(), ..path("/c") };
-    let changed = policy(&wanted(vec![again.clone(), path("/d")]), Some(made.clone()), None).unwrap();
+    let changed = policy(&wanted(vec![again.clone(), path("/d")]), Some(made.clone()), Vec::new()).unwrap();
     let rules: Vec<_> = changed.rules.iter().map(|rule| (rule.id.as_u128(), rule.value.as_str())).collect();
     assert_eq!(rules, [(7, "/c"), (0, "/d")]);
-    assert_eq!(policy(&PolicySpec::default(), Some(changed.clone()), None).unwrap(), changed);
-    assert!(policy(&wanted(vec![again]), None, None).is_err());
+    assert_eq!(policy(&PolicySpec::default(), Some(changed.clone()), Vec::new()).unwrap(), changed);
+    assert!(policy(&wanted(vec![again]), None, Vec::new()).is_err());
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn policy_that_could_not_work_is_refused() {
         ),
         (with(PolicyRule { r#type: RuleType::SslDnField.into(), ..path("ada") }), "rules[0].key"),
     ] {
-        let refused = policy(&spec, None, None).unwrap_err().to_string();
+        let refused = policy(&spec, None, Vec::new()).unwrap_err().to_string();
         assert!(refused.starts_with(&format!("{field}: ")), "{refused}");
     }
 }

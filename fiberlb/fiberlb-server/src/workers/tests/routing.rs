@@ -21,6 +21,7 @@ pub(super) fn policy(path: &str, action: ActionRecord) -> PolicyRecord {
         value: path.to_owned(),
         is_inverted: false,
         notes: Default::default(),
+        times_unix_ms: None,
     };
     PolicyRecord {
         id: Uuid::nil(),

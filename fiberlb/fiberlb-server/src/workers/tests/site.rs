@@ -115,6 +115,8 @@ impl Site {
         let port = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         port.set_reuse_port(true).unwrap();
         port.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
+        // So that the probe for taken ports ignores this reservation.
+        port.set_reuse_address(true).unwrap();
         let address = port.local_addr().unwrap().as_socket().unwrap();
 
         let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
@@ -128,7 +130,8 @@ impl Site {
         let (reports, draining, mut metrics) =
             (Reports::default(), CancellationToken::new(), Registry::default());
         let (plans, receiver) = watch::channel(Arc::new(Plan::default()));
-        let crew = Crew::new(workers, clients_max, reports.clone(), &mut metrics).unwrap();
+        let crew =
+            Crew::new(workers, clients_max, &Default::default(), reports.clone(), &mut metrics).unwrap();
         let run = crew.run(receiver, Duration::from_secs(10), draining.clone());
         let crew = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();

@@ -25,7 +25,7 @@ impl Worker {
                     drop(spawn_local(served));
                 }
                 Err(error) => {
-                    tracing::error!(%address, %error, "one worker takes no datagrams; the others do")
+                    tracing::error!(%address, %error, "one worker cannot receive datagrams; the others do")
                 }
             }
         }

@@ -1,10 +1,10 @@
 //! Policies as rows of tables and as JSON with the API's own names.
 
-use fiberlb_proto::v1::{Policy, PolicyAction, PolicyRule};
+use fiberlb_proto::v1::{Policy, PolicyAction, PolicyRule, Pool, WeightedPool};
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use crate::lb::{called, condition::words};
+use crate::lb::{called, condition::words, rewrite::RewriteRow};
 
 #[derive(Debug, Serialize)]
 struct RuleRow {
@@ -41,20 +41,51 @@ pub(super) struct PolicyRow {
     admin_state_up: bool,
     position: u32,
     action: &'static str,
-    pub(super) redirect_pool_id: String,
+    redirect_pool_id: String,
     redirect_url: String,
     redirect_prefix: String,
     redirect_http_code: u32,
     rules: Vec<RuleRow>,
+    weighted_pools: Vec<WeightRow>,
+    rewrite: Option<RewriteRow>,
     /// For people.
     #[serde(skip)]
     conditions: String,
     #[serde(skip)]
-    pub(super) outcome: String,
+    outcome: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
     updated_by: String,
+}
+
+#[derive(Debug, Serialize)]
+struct WeightRow {
+    pool: String,
+    weight: u32,
+}
+
+impl PolicyRow {
+    /// Describes a forwarding action with the names of its pools.
+    pub(super) fn name_pools(&mut self, pools: &[Pool]) {
+        let name =
+            |id: &str| called(pools.iter().find(|pool| pool.id == id).map_or("", |pool| &pool.name), id);
+        let shares: Vec<_> = self
+            .weighted_pools
+            .iter()
+            .map(|share| format!("{}={}", name(&share.pool), share.weight))
+            .collect();
+        let target = match shares.len() {
+            _ if self.redirect_pool_id.is_empty() => return,
+            0 | 1 => format!("pool {}", name(&self.redirect_pool_id)),
+            _ => format!("split {}", shares.join(",")),
+        };
+        self.outcome = self
+            .rewrite
+            .iter()
+            .flat_map(RewriteRow::summary)
+            .fold(target, |text, change| format!("{text}, {change}"));
+    }
 }
 
 impl From<Policy> for PolicyRow {
@@ -86,6 +117,12 @@ impl From<Policy> for PolicyRow {
             redirect_prefix: policy.redirect_prefix,
             redirect_http_code: policy.redirect_http_code,
             rules: policy.rules.into_iter().map(RuleRow::from).collect(),
+            weighted_pools: policy
+                .weighted_pools
+                .into_iter()
+                .map(|WeightedPool { pool, weight }| WeightRow { pool, weight })
+                .collect(),
+            rewrite: policy.rewrite.map(RewriteRow::from),
             version: policy.version,
             created_unix_ms: policy.created_unix_ms,
             updated_unix_ms: policy.updated_unix_ms,

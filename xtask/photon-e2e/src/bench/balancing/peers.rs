@@ -66,7 +66,11 @@ impl Server {
 ///
 /// # Errors
 /// When HAProxy or nginx is not installed, or one does not answer in time.
-pub(super) async fn start_all(folder: &Path, speech: Speech<'_>) -> Result<(Process, Vec<Server>)> {
+pub(super) async fn start_all(
+    folder: &Path,
+    speech: Speech<'_>,
+    has_log: bool,
+) -> Result<(Process, Vec<Server>)> {
     fs::create_dir(folder)?;
     // It takes no room on the disk.
     File::create(folder.join(downloads::FILE))?.set_len(u64::from(downloads::FILE_MIB) << 20)?;
@@ -75,7 +79,7 @@ pub(super) async fn start_all(folder: &Path, speech: Speech<'_>) -> Result<(Proc
     let behind = start_proxy("nginx", &BEHIND, &folder.join("server"), &settings_behind)?;
     until_answered("the server", Speech::Http, behind_port).await.with_context(|| last_words(&behind))?;
 
-    let mut servers = vec![ours(&folder.join("fiberlb"), speech, behind_port).await?];
+    let mut servers = vec![ours(&folder.join("fiberlb"), speech, has_log, behind_port).await?];
     let mut start = |name: &'static str, program: &str, settings: Settings| -> Result<()> {
         let port = ports::free(1)?[0];
         let settings = settings(speech, port, behind_port);
@@ -83,15 +87,19 @@ pub(super) async fn start_all(folder: &Path, speech: Speech<'_>) -> Result<(Proc
         servers.push(Server { name, port, kind: Kind::Peer(process) });
         Ok(())
     };
-    start("haproxy", "haproxy", settings::haproxy)?;
-    if !matches!(speech, Speech::Tcp) || Path::new(settings::STREAMS).exists() {
-        start("nginx", "nginx", settings::nginx)?;
+    if has_log {
+        start("haproxy", "haproxy", settings::haproxy_with_log)?;
     } else {
-        tracing::warn!("nginx is left out: it speaks TCP with Debian's package libnginx-mod-stream");
-    }
-    match envoy::found() {
-        Some(program) => start("envoy", &program.display().to_string(), envoy::settings)?,
-        None => tracing::warn!("Envoy is left out: it was not fetched"),
+        start("haproxy", "haproxy", settings::haproxy)?;
+        if !matches!(speech, Speech::Tcp) || Path::new(settings::STREAMS).exists() {
+            start("nginx", "nginx", settings::nginx)?;
+        } else {
+            tracing::warn!("nginx is left out: it speaks TCP with Debian's package libnginx-mod-stream");
+        }
+        match envoy::found() {
+            Some(program) => start("envoy", &program.display().to_string(), envoy::settings)?,
+            None => tracing::warn!("Envoy is left out: it was not fetched"),
+        }
     }
     for Server { name, port, kind } in &servers {
         let answered = until_answered(name, speech, *port).await;
@@ -103,7 +111,7 @@ pub(super) async fn start_all(folder: &Path, speech: Speech<'_>) -> Result<(Proc
     Ok((behind, servers))
 }
 
-async fn ours(folder: &Path, speech: Speech<'_>, behind_port: u16) -> Result<Server> {
+async fn ours(folder: &Path, speech: Speech<'_>, has_log: bool, behind_port: u16) -> Result<Server> {
     let layout = Layout {
         backend: Backend::Embedded,
         dns: false,
@@ -123,6 +131,7 @@ async fn ours(folder: &Path, speech: Speech<'_>, behind_port: u16) -> Result<Ser
     let mut words =
         vec!["lb", "create", "bench", "--listen", &listen, "--member", &member, "--check", "none"];
     words.extend(identity.iter().flat_map(|file| ["--certificate", file]));
+    words.extend(has_log.then_some("--access-log"));
     cloud.photon(&words)?;
     Ok(Server { name: "fiberlb", port, kind: Kind::Ours(Box::new(cloud)) })
 }

@@ -94,3 +94,11 @@ backend servers
     server one 127.0.0.1:{behind_port}{to_server}\n"
     )
 }
+
+/// HAProxy's standard HTTP log, written to a file through its standard output.
+pub(super) fn haproxy_with_log(speech: Speech<'_>, port: u16, behind_port: u16) -> String {
+    haproxy(speech, port, behind_port).replace(
+        "frontend clients\n",
+        "frontend clients\n    log stdout format raw local0\n    option httplog\n",
+    )
+}

@@ -100,11 +100,11 @@ async fn order(folder: PathBuf) -> Result<()> {
     let create = ["lb", "certificate", "create"];
     refused(
         &[&create[..], &["early", "--acme", "shop.example"]].concat(),
-        "no listener of the project speaks HTTPS",
+        "the project has no HTTPS listener",
     )?;
     refused(
         &[&create[..], &["all", "--acme", "*.shop.example"]].concat(),
-        "--acme: \"*.shop.example\" is not accepted",
+        "wildcard certificates need the setting dns_api",
     )?;
     #[rustfmt::skip]
     cloud.photon(&[
@@ -114,7 +114,7 @@ async fn order(folder: PathBuf) -> Result<()> {
     for host in ["shop.example", "www.shop.example"] {
         ensure!(curl(443, host, &ca.root, &[])? == "one", "{host} has another answer");
     }
-    refused(&[&create[..], &["gone", "--acme", "gone.example"]].concat(), "the CA refuses gone.example: ")?;
+    refused(&[&create[..], &["gone", "--acme", "gone.example"]].concat(), "the CA rejected gone.example: ")?;
     let listed = cloud.photon(&["lb", "certificate", "list"])?;
     ensure!(listed.contains("next attempt: "), "nothing is said of the next attempt: {listed}");
 

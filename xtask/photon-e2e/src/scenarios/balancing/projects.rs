@@ -38,8 +38,8 @@ pub(in crate::scenarios) async fn load_balancers_belong_to_their_project(run: Ru
         Ok(())
     };
     wait_for("a new token to count", KNOWN_AT_MOST, async || photon(&["list"]).ok()).await?;
-    refused(&["create", NAME, "--listen", "7203"], "the machines' own")?;
-    refused(&["create", NAME, "--listen", "80", "--member", "127.0.0.1:80"], "others are for operators")?;
+    refused(&["create", NAME, "--listen", "7203"], "the reserved ports")?;
+    refused(&["create", NAME, "--listen", "80", "--member", "127.0.0.1:80"], "those are for operators")?;
     refused(&["machine", "list"], "may not")?;
     let port = ports::free(1)?[0].to_string();
     photon(&["create", NAME, "--listen", &port, "--member", "10.99.0.1:80", "--check", "none", "--no-wait"])?;

@@ -60,12 +60,12 @@ pub(in crate::scenarios) async fn wrong_load_balancers_are_refused_and_change_no
     };
     let cases = [
         (shop(&free, &["--certificate", &text, "--key", &key]), "a file without a certificate"),
-        (shop(&free, &["--certificate", &certificate, "--key", &other_key]), "a key that does not fit"),
-        (shop(&ours, &[]), "is taken on all machines by listener"),
+        (shop(&free, &["--certificate", &certificate, "--key", &other_key]), "a key that does not match"),
+        (shop(&ours, &[]), "is taken on all nodes by listener"),
         (shop(&taken, &[]), "is taken by another program"),
         (shop(&taken, &["--certificate", &certificate, "--key", &key]), "is taken by another program"),
         (vec!["listener", "create", NAME, &taken, "--pool", NAME], "is taken by another program"),
-        (shop(&free, &["--address", FOREIGN]), "is no address of the machine"),
+        (shop(&free, &["--address", FOREIGN]), "is not an address of this node"),
         (vec!["pool", "delete", NAME, "--yes"], "is in use by listener"),
     ];
     let before = everything(&cloud)?;

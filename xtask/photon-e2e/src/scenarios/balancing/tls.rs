@@ -208,7 +208,7 @@ pub(in crate::scenarios) async fn hosts_have_certificates_that_change_under_thei
         ["lb", "create", NAME, "--listen", &listen, "--member", &members[0].address, "--certificate"];
     refused(
         &[&create[..], &[certificate.as_str(), "--key", &other_key]].concat(),
-        "does not fit the certificate",
+        "does not match the certificate",
     )?;
     cloud.photon(&[&create[..], &[certificate.as_str(), "--key", &key]].concat())?;
     for more in [&["--tlsv1.3"][..], &["--tls-max", "1.2"]] {

@@ -199,5 +199,5 @@ async fn people_are_told_why_there_is_no_session() {
     };
     until(&mut neighbor, &known, told).await;
     let record = news.borrow().record().routers.remove(&neighbor.address()).unwrap();
-    assert_eq!(record.message, "down: it is in AS 64513, and 64999 was expected");
+    assert_eq!(record.message, "down: the peer is in AS 64513, expected 64999");
 }

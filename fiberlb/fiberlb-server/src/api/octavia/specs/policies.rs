@@ -31,6 +31,7 @@ pub(in crate::api::octavia) fn policy(mut fields: Fields, is_new: bool) -> Resul
         position: fields.number("position", i32::MAX.into())?,
         rules: is_new.then_some(PolicyRules { rules }),
         notes: fields.notes(&[])?,
+        ..PolicySpec::default()
     };
     fields.end().map(|()| spec)
 }
@@ -59,6 +60,7 @@ pub(in crate::api::octavia) fn rule(
         admin_state_up: fields.flag("admin_state_up")?.or(before.admin_state_up),
         notes: fields.notes(&[])?,
         id: before.id,
+        ..PolicyRule::default()
     };
     fields.end()?;
     Ok(if has_key { rule } else { PolicyRule { key: String::new(), ..rule } })

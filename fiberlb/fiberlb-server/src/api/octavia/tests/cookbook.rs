@@ -95,7 +95,10 @@ async fn listener_of_metrics_has_no_pool() {
     assert_eq!((&listener["protocol"], &listener["insert_headers"]), (&json!("PROMETHEUS"), &json!({})));
     let wanted = json!({ "listener_id": id(&listener), "protocol": "HTTP", "lb_algorithm": "ROUND_ROBIN" });
     let (status, refused) = site.ask(&site.editor, "POST", "pools", json!({ "pool": wanted })).await;
-    assert!(status == StatusCode::BAD_REQUEST && refused.to_string().contains("answers itself"), "{refused}");
+    assert!(
+        status == StatusCode::BAD_REQUEST && refused.to_string().contains("no pool on PROMETHEUS"),
+        "{refused}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

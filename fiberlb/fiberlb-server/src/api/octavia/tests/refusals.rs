@@ -134,7 +134,7 @@ async fn refusal_says_in_octavias_form_what_is_wrong() {
             400,
             "Provider 'amphora' is not enabled",
         ),
-        ("loadbalancers", balancer(json!({ "vip_address": "10.0.0.9" })), 400, "for operators to give"),
+        ("loadbalancers", balancer(json!({ "vip_address": "10.0.0.9" })), 400, "only operators may choose"),
         ("flavors", json!({}), 501, "flavors"),
         ("colours", json!({}), 404, "not found"),
     ] {

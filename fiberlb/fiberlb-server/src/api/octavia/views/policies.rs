@@ -63,7 +63,7 @@ pub(in crate::api::octavia) fn rule(
         name: "",
         project: &policy.project_id,
         is_enabled,
-        times_unix_ms: times(policy),
+        times_unix_ms: [shown.created_unix_ms, shown.updated_unix_ms].map(i64::unsigned_abs),
         notes: shown.notes.as_ref(),
         statuses: statuses(standing, listener, policy.admin_state_up && is_enabled),
     };

@@ -42,7 +42,9 @@ fn answer(respond: &mut SendResponse<Bytes>, data: &'static str) {
     let response = Response::builder().header("content-type", "application/grpc").body(()).unwrap();
     let mut stream = respond.send_response(response, false).unwrap();
     stream.send_data(data.into(), false).unwrap();
-    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), "0".parse().unwrap())]);
+    let mut trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), "0".parse().unwrap())]);
+    // RFC 9113 forbids the trailing space, but grpcio sends it.
+    trailers.insert("grpc-message", "user: ".parse().unwrap());
     stream.send_trailers(trailers).unwrap();
 }
 

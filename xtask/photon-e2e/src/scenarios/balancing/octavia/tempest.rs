@@ -29,7 +29,7 @@ use crate::{
 /// Without the last one, the tests do not know that there can be a Barbican.
 const PACKAGES: [&str; 3] =
     ["tempest==47.0.0", "octavia-tempest-plugin==3.5.0", "barbican-tempest-plugin==4.6.0"];
-const TESTS: &str = r"octavia_tempest_plugin\.tests\.api\.v2\.test_(load_balancer|listener|pool)\.";
+const TESTS: &str = r"octavia_tempest_plugin\.tests\.api\.v2\.test_(load_balancer|listener|pool|member|healthmonitor|l7policy|l7rule)\.";
 const TEST_OF_IPV6: &str = "test_load_balancer_ipv6_create";
 /// Three classes of tests run at a time. Each needs seven accounts, one of them an administrator's.
 const ACCOUNTS: usize = 30;

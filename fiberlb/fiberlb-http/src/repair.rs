@@ -1,0 +1,35 @@
+//! Canonicalizes response heads that a proxy may repair instead of rejecting (RFC 9110 §8.6, RFC 9112 §2.2 and §6.3).
+
+use httparse::{EMPTY_HEADER, Response, Status};
+
+use crate::{HEADERS_MAX, head, name::Name};
+
+/// Rewrites the head at the start of `buffer` with CRLF line ends, and without a `Content-Length` that is repeated or stands beside
+/// `Transfer-Encoding`. Returns the new head and the length of the original; `None` if that cannot be parsed.
+///
+/// The result must still pass the strict parser, and the connection must not be reused.
+pub fn repair_response_head(buffer: &[u8]) -> Option<(Vec<u8>, usize)> {
+    let mut slots = [EMPTY_HEADER; HEADERS_MAX];
+    let mut parsed = Response::new(&mut slots);
+    let Status::Complete(end) = parsed.parse(head::window(buffer)).ok()? else { return None };
+    let status_line = buffer.split(|byte| matches!(byte, b'\r' | b'\n')).next()?;
+    let has_coding = parsed.headers.iter().any(|header| Name::of(header.name) == Name::TransferEncoding);
+    let (mut repaired, mut length) = ([status_line, b"\r\n"].concat(), None);
+    for header in parsed.headers.iter() {
+        let mut write =
+            |value: &[u8]| repaired.extend([header.name.as_bytes(), b": ", value, b"\r\n"].concat());
+        if Name::of(header.name) != Name::ContentLength {
+            write(header.value);
+        } else if !has_coding {
+            for value in header.value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
+                match length.replace(value) {
+                    None => write(value),
+                    Some(earlier) if earlier == value => {}
+                    Some(_) => return None,
+                }
+            }
+        }
+    }
+    repaired.extend_from_slice(b"\r\n");
+    Some((repaired, end))
+}

@@ -1,0 +1,171 @@
+//! Writes, rotates, expires and reads the access log files of a node.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use fiberlb_proto::v1::AccessLogEntry;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use prometheus_client::metrics::counter::Counter;
+use serde_json::Value;
+use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
+
+use super::Batch;
+
+/// A file that has not been written for this long is deleted.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
+const EXPIRE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Far more than the longest line.
+const READ_BYTES: u64 = 256 << 10;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+
+#[derive(Debug, Clone)]
+pub(crate) struct LogFiles {
+    folder: PathBuf,
+    bytes_max: u64,
+}
+
+impl LogFiles {
+    pub(crate) fn new(data_dir: &Path, bytes_max: u64) -> Self {
+        Self { folder: data_dir.join("access-logs"), bytes_max }
+    }
+
+    /// A project's current file and the one before it.
+    fn paths(&self, project: &str) -> [PathBuf; 2] {
+        ["log", "log.1"].map(|extension| {
+            self.folder.join(format!("{}.{extension}", utf8_percent_encode(project, ESCAPED)))
+        })
+    }
+
+    pub(super) async fn run(self, mut batches: mpsc::Receiver<Batch>, dropped: Counter) {
+        let (mut expiry, mut is_failing) = (interval(EXPIRE_INTERVAL), false);
+        loop {
+            let (files, dropped) = (self.clone(), dropped.clone());
+            let work = tokio::select! {
+                batch = batches.recv() => match batch {
+                    Some(batch) => spawn_blocking(move || files.append(&batch).inspect_err(|_| _ = dropped.inc_by(batch.count()))),
+                    None => return,
+                },
+                _ = expiry.tick() => spawn_blocking(move || files.expire()),
+            };
+            let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));
+            if !is_failing && let Err(error) = &outcome {
+                tracing::warn!(%error, folder = %self.folder.display(), "could not write the access log");
+            }
+            is_failing = outcome.is_err();
+        }
+    }
+
+    /// Opens the file for each batch: after a reload, two processes append to it and rotate it.
+    fn append(&self, batch: &Batch) -> io::Result<()> {
+        let [current, previous] = self.paths(&batch.project);
+        match fs::metadata(&current) {
+            Ok(found) if found.len() >= self.bytes_max => fs::rename(&current, previous)?,
+            Ok(_) => {}
+            Err(_missing) => fs::create_dir_all(&self.folder)?,
+        }
+        let mut file = File::options().create(true).read(true).append(true).mode(0o640).open(current)?;
+        // A crash or a full disk may have left half a line.
+        let mut last = [b'\n'];
+        file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
+        if last != [b'\n'] {
+            file.write_all(b"\n")?;
+        }
+        file.write_all(&batch.lines)
+    }
+
+    fn expire(&self) -> io::Result<()> {
+        for file in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+            if file.metadata()?.modified()?.elapsed().is_ok_and(|age| age > RETENTION) {
+                fs::remove_file(file.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The last entries of these listeners, newest first. Blocks.
+    pub(crate) fn tail(
+        &self,
+        project: &str,
+        listeners: &BTreeSet<String>,
+        limit: usize,
+    ) -> io::Result<Vec<AccessLogEntry>> {
+        let mut entries = Vec::new();
+        for opened in self.paths(project).map(File::open) {
+            let file = match opened {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
+            let mut end = file.metadata()?.len();
+            while end > 0 && entries.len() < limit {
+                let start = end.saturating_sub(READ_BYTES);
+                let mut block = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
+                file.read_exact_at(&mut block, start)?;
+                // The first line may begin before the block, and is read with the next one.
+                let partial = memchr::memchr(b'\n', &block).filter(|_| start > 0).unwrap_or_default();
+                let text = String::from_utf8_lossy(&block[partial..]);
+                entries.extend(
+                    text.lines().rev().filter_map(|line| parse(line, listeners)).take(limit - entries.len()),
+                );
+                end = start + partial as u64;
+            }
+        }
+        Ok(entries)
+    }
+}
+
+fn parse(line: &str, listeners: &BTreeSet<String>) -> Option<AccessLogEntry> {
+    // The listener is the second field, before any text from the client.
+    let listener_id = listeners.get(line.split('"').nth(7)?)?.clone();
+    let fields: Value = serde_json::from_str(line).ok()?;
+    let text = |name: &str| fields[name].as_str().unwrap_or_default().to_owned();
+    Some(AccessLogEntry {
+        time: text("time"),
+        node: String::new(),
+        listener_id,
+        client: text("client"),
+        method: text("method"),
+        host: text("host"),
+        path: text("path"),
+        referer: text("referer"),
+        user_agent: text("user_agent"),
+        member: text("member"),
+        error: text("error"),
+        status: fields["status"].as_u64()?.try_into().ok()?,
+        bytes_in: fields["bytes_in"].as_u64()?,
+        bytes_out: fields["bytes_out"].as_u64()?,
+        duration_us: fields["duration_us"].as_u64()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tail_has_no_gaps_across_blocks_rotation_and_torn_lines() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = LogFiles::new(folder.path(), 2 * READ_BYTES);
+        for number in 0..20_000 {
+            let rest = r#""status":200,"bytes_in":0,"bytes_out":0"#;
+            let lines = format!(
+                "{{\"time\":\"\",\"listener_id\":\"{}\",{rest},\"duration_us\":{number}}}\n{{\"ti",
+                number % 2
+            );
+            files.append(&Batch { project: "shop".to_owned(), lines: lines.into() }).unwrap();
+        }
+        let tail = |project, limit| files.tail(project, &["1".to_owned()].into(), limit).unwrap();
+        let kept = tail("shop", usize::MAX);
+        assert!((3_000..6_000).contains(&kept.len()), "{}", kept.len());
+        assert!(
+            kept.iter().zip((0..20_000).rev().step_by(2)).all(|(entry, number)| entry.duration_us == number)
+        );
+        assert_eq!(tail("shop", 3), kept[..3]);
+        assert_eq!(tail("../access-logs/shop", 3), []);
+    }
+}

@@ -1,0 +1,174 @@
+//! Members by host name. Each address becomes an ordinary member, and passes the same checks as one that the author had typed.
+
+use std::{collections::BTreeSet, mem, net::SocketAddr};
+
+use fiberlb_proto::v1::{MemberHost, MemberSpec, PoolSpec};
+use uuid::Uuid;
+
+use super::{Change, EditError, transaction::Transaction};
+use crate::{
+    metadata::{
+        keys::{self, Kind},
+        networks::HostRecord,
+        records::{MemberRecord, PoolRecord},
+    },
+    resolver,
+    spec::{self, Invalid, quoted},
+};
+
+const HOSTS_MAX: usize = 16;
+
+/// Updates the members of a host name. Addresses that the project may not use are left out.
+#[derive(Debug)]
+pub(crate) struct SyncHost<'a> {
+    pub(crate) pool: Uuid,
+    pub(crate) host: &'a HostRecord,
+    pub(crate) addresses: BTreeSet<SocketAddr>,
+}
+
+impl Change for SyncHost<'_> {
+    /// Why an address was left out.
+    type Made = Option<Invalid>;
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+        let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
+        if !record.hosts.contains(self.host) {
+            return Ok(None);
+        }
+        let refusal = transaction.sync_host(&record, self).await?;
+        // Rewritten, so that a concurrent removal of the host name conflicts and sees the new members.
+        if !transaction.new_members.is_empty() {
+            transaction.records.replace(
+                keys::object(Kind::Pool, transaction.project, self.pool),
+                version,
+                &record,
+            )?;
+        }
+        Ok(refusal)
+    }
+}
+
+impl HostRecord {
+    pub(crate) fn owns(&self, address: SocketAddr, member: &MemberRecord) -> bool {
+        member.host.as_ref() == Some(&self.name) && address.port() == self.port
+    }
+}
+
+fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), Invalid> {
+    let name = spec.host.strip_suffix('.').unwrap_or(&spec.host).to_ascii_lowercase();
+    if !spec::is_host_name(&name.replace('_', "a")) {
+        return Err(Invalid::new(field, quoted(&spec.host), "an ASCII host name, such as app.example.org"));
+    }
+    Ok((name, spec::port("protocol_port", spec.protocol_port)?))
+}
+
+impl Transaction<'_, '_> {
+    /// Edits a pool's list of host names.
+    pub(super) fn change_hosts(&self, spec: &PoolSpec, hosts: &mut Vec<HostRecord>) -> Result<(), EditError> {
+        for removed in &spec.remove_hosts {
+            let (name, port) = parse("remove_hosts", removed)?;
+            let index = hosts.iter().position(|host| host.name == name && host.port == port);
+            hosts.remove(
+                index.ok_or_else(|| EditError::Missing {
+                    kind: Kind::Member,
+                    named: format!("{name}:{port}"),
+                })?,
+            );
+        }
+        for added in &spec.add_hosts {
+            let (name, port) = parse("add_hosts", added)?;
+            if hosts.len() == HOSTS_MAX || hosts.iter().any(|host| host.name == name && host.port == port) {
+                return Err(Invalid::new(
+                    "add_hosts",
+                    quoted(&name),
+                    format!("at most {HOSTS_MAX} host names, each once"),
+                )
+                .into());
+            }
+            hosts.push(HostRecord { name, port, is_restricted: !self.reach.is_operator });
+        }
+        Ok(())
+    }
+
+    /// Deletes the members of removed host names and adds those of new ones, which must resolve to permitted addresses only.
+    pub(super) async fn apply_hosts(
+        &mut self,
+        pool: Uuid,
+        record: &PoolRecord,
+        before: &[HostRecord],
+    ) -> Result<(), EditError> {
+        for host in before.iter().filter(|host| !record.hosts.contains(host)) {
+            self.sync_host(record, &SyncHost { pool, host, addresses: BTreeSet::new() }).await?;
+        }
+        for host in record.hosts.iter().filter(|host| !before.contains(host)) {
+            let addresses = resolver::resolve(host).await.map_err(|error| {
+                Invalid::new(
+                    "add_hosts",
+                    quoted(&host.name),
+                    format!("a host name that the nodes can resolve ({error})"),
+                )
+            })?;
+            if let Some(refusal) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
+                return Err(refusal.into());
+            }
+        }
+        Ok(())
+    }
+
+    async fn sync_host(
+        &mut self,
+        record: &PoolRecord,
+        sync: &SyncHost<'_>,
+    ) -> Result<Option<Invalid>, EditError> {
+        self.ensure_pool_stays(sync.pool, record)?;
+        let (members, versions) = self.stored_members(sync.pool).await?;
+        let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));
+        for (address, _) in owned().filter(|(address, _)| !sync.addresses.contains(address)) {
+            self.held.lose(Kind::Member, 1);
+            self.records.delete(keys::member(self.project, sync.pool, *address), versions[address]);
+        }
+        // New addresses inherit settings, so a drained or backup host stays one when it moves.
+        let template =
+            owned().map(|(_, member)| member).max_by_key(|member| (member.is_enabled, member.weight));
+        let mut refusal = None;
+        for &address in sync.addresses.iter().filter(|address| !members.contains_key(address)) {
+            if self.records.writes(&keys::member(self.project, sync.pool, address)) {
+                continue;
+            }
+            match self.host_member(record, sync, address).await {
+                Ok(new) => {
+                    let member = MemberRecord {
+                        guest: new.guest,
+                        monitor_address: None,
+                        ..template.cloned().unwrap_or(new)
+                    };
+                    self.insert_member(sync.pool, address, member)?;
+                }
+                Err(EditError::Invalid(invalid)) => refusal = Some(invalid),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(refusal)
+    }
+
+    /// Checks an address with the permissions of whoever added the host name.
+    async fn host_member(
+        &mut self,
+        record: &PoolRecord,
+        sync: &SyncHost<'_>,
+        address: SocketAddr,
+    ) -> Result<MemberRecord, EditError> {
+        let spec = MemberSpec {
+            name: Some(sync.host.name.clone()),
+            address: Some(address.ip().to_string()),
+            protocol_port: Some(address.port().into()),
+            ..MemberSpec::default()
+        };
+        let is_operator = mem::replace(&mut self.reach.is_operator, !sync.host.is_restricted);
+        let resolved = Box::pin(self.resolve_member(sync.pool, &spec)).await;
+        self.reach.is_operator = is_operator;
+        let (_, member) = resolved?;
+        self.ensure_no_loop(record.balancer, sync.pool, address, &member).await?;
+        Ok(MemberRecord { host: spec.name, ..member })
+    }
+}

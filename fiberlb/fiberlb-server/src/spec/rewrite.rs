@@ -1,0 +1,101 @@
+//! Validation of header rules and path prefixes.
+
+use fiberlb_proto::v1::{HeaderRule, Rewrite};
+
+use super::{Invalid, TEXT_BYTES_MAX, handling::is_token, quoted};
+use crate::{
+    handling::rewrite::{is_same_header, override_rules},
+    metadata::handling::{HeaderRuleRecord, RewriteRecord},
+};
+
+const RULES_MAX: usize = 32;
+const VALUE_BYTES_MAX: usize = 4 << 10;
+const TOTAL_BYTES_MAX: usize = 8 << 10;
+/// Changing these would desynchronize the connection.
+const RESERVED: [&str; 8] = [
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Merges a specification into the existing rewrite.
+pub(super) fn rewrite(
+    spec: Option<&Rewrite>,
+    clears: bool,
+    before: RewriteRecord,
+) -> Result<RewriteRecord, Invalid> {
+    let before = if clears { RewriteRecord::default() } else { before };
+    let Some(spec) = spec else { return Ok(before) };
+    Ok(RewriteRecord {
+        request_headers: rules("request_headers", &spec.request_headers, &before.request_headers)?,
+        response_headers: rules("response_headers", &spec.response_headers, &before.response_headers)?,
+        strip_path_prefix: spec.strip_path_prefix.as_deref().map_or(Ok(before.strip_path_prefix), prefix)?,
+    })
+}
+
+fn rules(
+    field: &str,
+    specs: &[HeaderRule],
+    before: &[HeaderRuleRecord],
+) -> Result<Vec<HeaderRuleRecord>, Invalid> {
+    let mut new: Vec<HeaderRuleRecord> = Vec::new();
+    for spec in specs.iter().take(RULES_MAX + 1) {
+        if new.iter().any(|rule| is_same_header(rule.name.as_bytes(), &spec.name)) {
+            return Err(Invalid::new(field, quoted(&spec.name), "one rule per header"));
+        }
+        new.push(rule(field, spec)?);
+    }
+    let rules = override_rules(before, &new);
+    let bytes: usize =
+        rules.iter().map(|rule| rule.name.len() + rule.value.as_ref().map_or(0, String::len)).sum();
+    if rules.len() > RULES_MAX || bytes > TOTAL_BYTES_MAX {
+        return Err(Invalid::new(
+            field,
+            "this list",
+            format!("at most {RULES_MAX} rules and {TOTAL_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(rules)
+}
+
+fn rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result<HeaderRuleRecord, Invalid> {
+    if name.len() > TEXT_BYTES_MAX || !is_token(name) {
+        return Err(Invalid::new(field, quoted(name), "a header name, such as X-Frame-Options"));
+    }
+    if RESERVED.iter().any(|reserved| is_same_header(name.as_bytes(), reserved)) {
+        return Err(Invalid::new(field, quoted(name), format!("any header except {}", RESERVED.join(", "))));
+    }
+    let value = value.as_deref().map(str::trim);
+    let text = value.unwrap_or_default();
+    if text.len() > VALUE_BYTES_MAX || text.contains(char::is_control) {
+        return Err(Invalid::new(
+            field,
+            quoted(text),
+            format!("at most {VALUE_BYTES_MAX} bytes, without control characters"),
+        ));
+    }
+    if name.eq_ignore_ascii_case("host")
+        && text.replace("{host}", "a").parse::<http::uri::Authority>().is_err()
+    {
+        return Err(Invalid::new(field, quoted(text), "a host name for Host, which cannot be removed"));
+    }
+    Ok(HeaderRuleRecord { name: name.clone(), value: value.map(str::to_owned) })
+}
+
+fn prefix(text: &str) -> Result<String, Invalid> {
+    let is_path =
+        text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#".contains(&byte));
+    match text.is_empty() || (is_path && text.len() <= TEXT_BYTES_MAX) {
+        true => Ok(text.trim_end_matches('/').to_owned()),
+        false => Err(Invalid::new(
+            "strip_path_prefix",
+            quoted(text),
+            "a percent-encoded path of at most 255 bytes, such as /api",
+        )),
+    }
+}

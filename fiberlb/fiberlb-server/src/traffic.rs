@@ -1,0 +1,143 @@
+//! This node's access log entries and member counters, for the control API and Prometheus.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use fiberlb_balance::{Member, stats::LATENCY_BOUNDS_US};
+use fiberlb_proto::v1::{GetNodeTrafficRequest, GetNodeTrafficResponse, MemberCounters};
+use futures::FutureExt as _;
+use photon_runtime::Takeover;
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeMetric as _, MetricEncoder, NoLabelSet},
+    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
+};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::spawn_blocking,
+};
+use tonic::Status;
+use uuid::Uuid;
+
+use crate::{
+    access_log::LogFiles,
+    plan::{Plan, Target},
+};
+
+/// Access log entries in one response.
+pub(crate) const ENTRIES_MAX: u32 = 1_000;
+/// A query may scan a project's whole log, so only one runs at a time.
+static READERS: Semaphore = Semaphore::const_new(1);
+
+#[derive(Debug, Clone)]
+pub(crate) struct NodeTraffic {
+    pub(crate) node: String,
+    pub(crate) plans: watch::Receiver<Arc<Plan>>,
+    pub(crate) logs: LogFiles,
+    pub(crate) takeover: Takeover,
+}
+
+impl NodeTraffic {
+    pub(crate) async fn read(
+        &self,
+        request: GetNodeTrafficRequest,
+    ) -> Result<GetNodeTrafficResponse, Status> {
+        let GetNodeTrafficRequest { project_id, listener_ids, limit, pool_id } = request;
+        let mut response = GetNodeTrafficResponse { node: self.node.clone(), ..Default::default() };
+        if let Ok(pool) = pool_id.parse() {
+            self.count(pool, &mut response);
+        }
+        if !listener_ids.is_empty() {
+            let (logs, permit) = (self.logs.clone(), READERS.acquire().await);
+            let read = spawn_blocking(move || {
+                let _permit = permit;
+                logs.tail(&project_id, &listener_ids.into_iter().collect(), limit.min(ENTRIES_MAX) as usize)
+            });
+            response.entries = read.await.map_err(std::io::Error::from)??;
+            response.entries.iter_mut().for_each(|entry| entry.node.clone_from(&self.node));
+        }
+        Ok(response)
+    }
+
+    fn count(&self, pool: Uuid, response: &mut GetNodeTrafficResponse) {
+        let plan = Arc::clone(&self.plans.borrow());
+        let Some(pool) = plan.pools.get(&pool) else { return };
+        response.members = pool.members.members().map(|(member, _)| counters(member)).collect();
+        if self.takeover.old_is_gone().now_or_never().is_none() {
+            response.warnings.push("connections from before the last reload are not counted".to_owned());
+        }
+        if plan
+            .source
+            .listeners
+            .values()
+            .any(|listener| listener.kernel_path.is_some() && listener.pool == Some(pool.id))
+        {
+            response.warnings.push("flows on the kernel data path are not counted".to_owned());
+        }
+    }
+}
+
+fn counters(member: &Member<Target>) -> MemberCounters {
+    let (latency_sum_us, latency_counts) = member.stats.latency();
+    MemberCounters {
+        member_id: Uuid::from_u128(member.id).to_string(),
+        address: member.target.address.to_string(),
+        active: member.load().into(),
+        requests: member.stats.requests(),
+        errors: member.stats.errors(),
+        latency_sum_us,
+        latency_counts,
+    }
+}
+
+type Encode = fn(&MemberCounters, MetricEncoder<'_>) -> fmt::Result;
+
+const FAMILIES: [(&str, &str, MetricType, Encode); 4] = [
+    ("fiberlb_member_active", "Requests and connections in progress", MetricType::Gauge, |member, to| {
+        ConstGauge::new(member.active).encode(to)
+    }),
+    ("fiberlb_member_requests", "Requests and connections", MetricType::Counter, |member, to| {
+        ConstCounter::new(member.requests).encode(to)
+    }),
+    ("fiberlb_member_errors", "Failures and 5xx responses", MetricType::Counter, |member, to| {
+        ConstCounter::new(member.errors).encode(to)
+    }),
+    (
+        "fiberlb_member_latency_seconds",
+        "Time to the response headers, or to connect",
+        MetricType::Histogram,
+        encode_latency,
+    ),
+];
+
+fn encode_latency(member: &MemberCounters, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+    let seconds = |us| Duration::from_micros(us).as_secs_f64();
+    let bounds = LATENCY_BOUNDS_US.into_iter().map(seconds).chain([f64::MAX]);
+    let buckets: Vec<_> = bounds.zip(member.latency_counts.iter().copied()).collect();
+    encoder.encode_histogram::<NoLabelSet>(
+        seconds(member.latency_sum_us),
+        member.latency_counts.iter().sum(),
+        &buckets,
+        None,
+    )
+}
+
+/// Members that have had no traffic are left out.
+impl Collector for NodeTraffic {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (plan, mut members) = (Arc::clone(&self.plans.borrow()), Vec::new());
+        for pool in plan.pools.values() {
+            let used = pool.members.members().filter(|(member, _)| member.stats.requests() > 0);
+            members.extend(used.map(|(member, _)| (pool.id.to_string(), counters(member))));
+        }
+        for (name, help, kind, encode) in FAMILIES {
+            let mut family = encoder.encode_descriptor(name, help, None, kind)?;
+            for (pool, member) in &members {
+                encode(
+                    member,
+                    family.encode_family(&[("pool", pool.as_str()), ("member", &member.address)])?,
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
