@@ -243,16 +243,15 @@ impl Editor {
                 return Err(Refused::ZoneVersion { zone: zone.name, expected, found: version }.into());
             }
             let trash = TrashRecord {
-                prefixes: vec![
-                    keys::rows(zone.root),
-                    keys::log(zone.id),
-                    keys::answers(zone.id),
-                    keys::settings(zone.id),
-                ],
+                prefixes: vec![keys::rows(zone.root), keys::log(zone.id), keys::answers(zone.id)],
                 not_before_unix_ms: now_ms,
                 doomed: false,
             };
-            let writes = vec![Write::Delete { key: name.key() }, plan::put(keys::trash(zone.id), &trash)?];
+            let writes = vec![
+                Write::Delete { key: name.key() },
+                Write::Delete { key: keys::settings(zone.id) },
+                plan::put(keys::trash(zone.id), &trash)?,
+            ];
             match self.commit(commit_of(vec![plan::compare(name.key(), version)], writes)).await {
                 Err(StoreError::Conflict(_)) => give_way(attempt).await,
                 other => return Ok(other?),

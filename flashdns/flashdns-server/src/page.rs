@@ -3,7 +3,9 @@
 //! A token names the prefix that it pages through, so that one list's token cannot be used on another, and so
 //! that a list of record sets goes on in the generation that it began with, whatever was imported meanwhile.
 
-use metadata_store::Token;
+use metadata_store::{LazyStore, Record, StoreError};
+use photon_records::{Listed, PageError, code};
+use photon_runtime::errors::chain;
 use tonic::Status;
 
 /// Between the prefix and the store's own token; in no key.
@@ -16,13 +18,14 @@ pub(crate) struct PageToken {
     pub(crate) prefix: String,
     /// The caller's first page.
     pub(crate) is_first: bool,
-    store: Option<Token>,
+    /// The token of [`photon_records::page`].
+    position: String,
 }
 
 impl PageToken {
     /// The first page of `prefix`.
     pub(crate) fn first(prefix: String) -> PageToken {
-        PageToken { prefix, is_first: true, store: None }
+        PageToken { prefix, is_first: true, position: String::new() }
     }
 
     /// Reads a token of a list under `within`; an empty one is the first page of all of it.
@@ -38,19 +41,26 @@ impl PageToken {
         if !prefix.starts_with(within) {
             return Err(wrong());
         }
-        let store =
-            (!token.is_empty()).then(|| token.parse::<Token>()).transpose().map_err(|_malformed| wrong())?;
-        Ok(PageToken { prefix: prefix.to_owned(), is_first: false, store })
+        Ok(PageToken { prefix: prefix.to_owned(), is_first: false, position: token.to_owned() })
     }
 
-    /// What the store goes on from.
-    pub(crate) fn store(&self) -> Option<&Token> {
-        self.store.as_ref()
-    }
-
-    /// The token of the page after one; empty after the last.
-    pub(crate) fn next(prefix: &str, store: Option<Token>) -> String {
-        store.map(|token| format!("{prefix}{SEPARATOR}{token}")).unwrap_or_default()
+    /// Reads the page that begins here.
+    pub(crate) async fn read<T>(
+        &self,
+        store: &LazyStore,
+        size: usize,
+        item: impl Fn(&Record) -> Result<T, StoreError>,
+    ) -> Result<Listed<T>, Status> {
+        let request = (u32::try_from(size).unwrap_or(u32::MAX), self.position.as_str());
+        let page = photon_records::page(store, &self.prefix, request, |record| item(record).map(Some)).await;
+        let mut page = page.map_err(|error| match &error {
+            PageError::Token(_) => Status::invalid_argument(error.to_string()),
+            PageError::Store(error) => Status::new(code(error), chain(error).to_string()),
+        })?;
+        if !page.next_page_token.is_empty() {
+            page.next_page_token.insert_str(0, &PageToken::rows(&self.prefix));
+        }
+        Ok(page)
     }
 
     /// The token of the first rows, for a first page that has no room for any.

@@ -16,7 +16,9 @@ use fiberlb_proto::v1::{
     pools_client::PoolsClient,
 };
 use flaredb_client::RdbClient;
-use flashdns_proto::v1::{record_sets_client::RecordSetsClient, zones_client::ZonesClient};
+use flashdns_proto::v1::{
+    record_sets_client::RecordSetsClient, zone_settings_client::ZoneSettingsClient, zones_client::ZonesClient,
+};
 use lightningstor_proto::v1::{
     access_keys_client::AccessKeysClient, buckets_client::BucketsClient, disks_client::DisksClient,
     doctor_client::DoctorClient, projects_client::ProjectsClient,
@@ -150,6 +152,11 @@ impl FlashDns {
     /// Calls on zones.
     pub(crate) fn zones(&self) -> ZonesClient<Caller> {
         ZonesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on TSIG keys, secondaries and DNSSEC.
+    pub(crate) fn settings(&self) -> ZoneSettingsClient<Caller> {
+        ZoneSettingsClient::new(self.caller.clone())
     }
 
     /// Calls on record sets.

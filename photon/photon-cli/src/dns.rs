@@ -6,8 +6,12 @@
 
 mod dashes;
 pub(crate) mod display;
+mod dnssec;
 mod import;
+mod key;
+mod key_file;
 mod record;
+mod secondary;
 mod zone;
 
 use std::time::Duration;
@@ -29,6 +33,15 @@ pub(crate) enum Verb {
     /// Manage record sets.
     #[command(subcommand)]
     Record(record::Verb),
+    /// Manage TSIG keys for zone transfers and dynamic updates.
+    #[command(subcommand)]
+    Key(key::Verb),
+    /// Manage the secondary servers that are notified of changes.
+    #[command(subcommand)]
+    Secondary(secondary::Verb),
+    /// Sign zones and roll their keys.
+    #[command(subcommand)]
+    Dnssec(dnssec::Verb),
 }
 
 /// Carries out a verb on zones or records.
@@ -40,6 +53,9 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
     match verb {
         Verb::Zone(verb) => zone::run(verb, client, output, Duration::from_secs(timeout_s)).await,
         Verb::Record(verb) => record::run(verb, client, output).await,
+        Verb::Key(verb) => key::run(verb, client, output).await,
+        Verb::Secondary(verb) => secondary::run(verb, client, output).await,
+        Verb::Dnssec(verb) => dnssec::run(verb, client, output).await,
     }
 }
 

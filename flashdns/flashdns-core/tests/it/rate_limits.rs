@@ -7,7 +7,7 @@ use crate::ask::{catalog, query, show, with_edns};
 // The example of RFC 9018 appendix A.1.
 const SECRET: CookieSecret = CookieSecret(0xe5e9_73e5_a6b2_a43f_48e7_dc84_9e37_bfcf_u128.to_be_bytes());
 const CLIENT_COOKIE: [u8; 8] = 0x2464_c4ab_cf10_c957_u64.to_be_bytes();
-const SERVER_COOKIE: [u8; 16] = 0x0100_0000_5cf7_9f11_1f81_30c3_eede_2480_u128.to_be_bytes();
+const SERVER_COOKIE: [u8; 16] = 0x0100_0000_5cf7_9f11_1f81_30c3_eee2_9480_u128.to_be_bytes();
 const ADDRESS: &str = "198.51.100.100";
 const NOW_S: u32 = 1_559_731_985;
 

@@ -120,9 +120,9 @@ fn type_is_read_by_name_or_number_and_shown_by_name() {
         assert_eq!(present::type_name(present::parse_type(text).unwrap()), name);
     }
     for (text, message) in [
-        ("", "not known"),
+        ("", "unknown type"),
         ("FOO", "use a mnemonic such as AAAA, or a number such as TYPE123"),
-        ("TYPE65536", "not known"),
+        ("TYPE65536", "unknown type"),
         ("ANY", "cannot be in a zone"),
         ("AXFR", "cannot be in a zone"),
         ("ALIAS", "a provider-specific alias"),

@@ -7,7 +7,7 @@ use flashdns_core::{
     validate::{self, Note},
 };
 use flashdns_proto::v1::{self, record_set_change::Precondition as Asked, record_sets_server::RecordSets};
-use metadata_store::{MetadataStore as _, Version};
+use metadata_store::{MetadataStore as _, Record, Version};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -134,13 +134,10 @@ impl RecordSetsApi {
             page.next_page_token = PageToken::rows(&from.prefix);
             return Ok(());
         }
-        let rows = self.0.editor.store().scan(&from.prefix, room, from.store()).await;
-        let rows = rows.map_err(|error| status::store(&error))?;
-        for record in &rows.records {
-            let set = decode(record).map_err(|error| status::store(&error))?;
-            page.record_sets.push(wire::record_set(set, record.version));
-        }
-        page.next_page_token = PageToken::next(&from.prefix, rows.next);
+        let set = |record: &Record| Ok(wire::record_set(decode(record)?, record.version));
+        let rows = from.read(self.0.editor.store(), room, set).await?;
+        page.record_sets.extend(rows.items);
+        page.next_page_token = rows.next_page_token;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flashdns_core::validate;
 use flashdns_proto::v1::{self, zones_server::Zones};
 use futures::{StreamExt as _, stream::BoxStream};
-use metadata_store::{MetadataStore as _, Version};
+use metadata_store::{MetadataStore as _, Record, Version};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -73,12 +73,11 @@ impl Zones for ZonesApi {
         let v1::ListZonesRequest { page_size: asked, page_token } = request.into_inner();
         let size = page_size(asked, 100, PAGE_MAX);
         let from = PageToken::parse(&page_token, keys::ZONES)?;
-        let page = self.0.editor.store().scan(keys::ZONES, size, from.store()).await;
-        let page = page.map_err(|error| status::store(&error))?;
-        let zones: Result<Vec<v1::Zone>, Status> =
-            page.records.iter().map(|record| self.listed(record)).collect();
-        let next_page_token = PageToken::next(keys::ZONES, page.next);
-        Ok(Response::new(v1::ListZonesResponse { zones: zones?, next_page_token }))
+        let zone = |record: &Record| {
+            Ok(self.shown(&record.key, Stored { zone: decode(record)?, version: record.version }))
+        };
+        let page = from.read(self.0.editor.store(), size, zone).await?;
+        Ok(Response::new(v1::ListZonesResponse { zones: page.items, next_page_token: page.next_page_token }))
     }
 
     async fn update_zone(
@@ -174,11 +173,6 @@ impl ZonesApi {
             Ok(v1::ImportZoneFileResponse { stored: stored_sets, record_sets, zone, records, notes })
         };
         imports::told(Box::pin(work), progress)
-    }
-
-    fn listed(&self, record: &metadata_store::Record) -> Result<v1::Zone, Status> {
-        let zone: ZoneRecord = decode(record).map_err(|error| status::store(&error))?;
-        Ok(self.shown(&record.key, Stored { zone, version: record.version }))
     }
 
     /// One zone, with what is odd in it.

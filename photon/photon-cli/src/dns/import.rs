@@ -17,7 +17,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
-use super::absolute;
+use super::{absolute, key_file};
 use crate::{connect::FlashDns, output::remark};
 
 /// Files that one zone file may include.
@@ -35,7 +35,14 @@ pub(crate) struct Import {
     /// Zone name. The zone is created if it does not exist.
     zone: String,
     /// Zone file in the format of BIND, NSD, Knot and provider exports.
-    file: PathBuf,
+    #[arg(required_unless_present = "from")]
+    file: Option<PathBuf>,
+    /// Fetch the zone from this name server by AXFR instead of reading a file.
+    #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "file")]
+    from: Option<String>,
+    /// TSIG key for --from, in BIND's format.
+    #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "file")]
+    key_file: Option<PathBuf>,
     /// Keep the zone's SOA and name servers, ignoring those in the file.
     #[arg(long, conflicts_with = "replace_apex")]
     keep_apex: bool,
@@ -54,29 +61,39 @@ pub(crate) struct Import {
 pub(super) async fn run(
     import: Import,
     client: &FlashDns,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> Result<v1::ImportZoneFileResponse> {
     let failed = || format!("zone {} was not imported", import.zone);
-    let (zone_file, included) = read(&import.file)?;
+
     let apex = match (import.keep_apex, import.replace_apex) {
         (true, _) => v1::Apex::Zone,
         (_, true) => v1::Apex::File,
         _ => v1::Apex::Auto,
     };
-    let bytes = zone_file.len() + included.iter().map(|file| file.text.len()).sum::<usize>();
-    let request = v1::ImportZoneFileRequest {
-        name: absolute(&import.zone),
-        zone_file: zone_file.into(),
-        comment: import.comment.clone(),
-        apex: apex.into(),
-        included,
-    };
-    let sending = patience + Duration::from_secs((bytes / BYTES_A_SECOND) as u64);
+    let (name, comment, apex) = (absolute(&import.zone), import.comment, apex.into());
     let mut zones = client.zones();
-    let begun = patient(sending, zones.import_zone_file(Request::new(request))).await.with_context(failed)?;
+    let begun = if let Some(file) = &import.file {
+        let (zone_file, included) = read(file)?;
+        let bytes = zone_file.len() + included.iter().map(|file| file.text.len()).sum::<usize>();
+        let request =
+            v1::ImportZoneFileRequest { name, zone_file: zone_file.into(), comment, apex, included };
+        let sending = idle_timeout + Duration::from_secs((bytes / BYTES_A_SECOND) as u64);
+        within(sending, zones.import_zone_file(Request::new(request))).await
+    } else {
+        let key = import.key_file.as_deref().map(key_file::read).transpose()?;
+        let request = v1::ImportZoneTransferRequest {
+            name,
+            primary: import.from.unwrap_or_default(),
+            key,
+            comment,
+            apex,
+        };
+        within(idle_timeout, zones.import_zone_transfer(Request::new(request))).await
+    };
+    let begun = begun.with_context(failed)?;
     let (mut news, mut screen) = (begun.into_inner(), Screen::new());
     loop {
-        match patient(patience, news.message()).await.with_context(failed)? {
+        match within(idle_timeout, news.message()).await.with_context(failed)? {
             Some(message) if message.zone.is_some() => {
                 screen.end();
                 return Ok(message);
@@ -91,11 +108,11 @@ pub(super) async fn run(
 }
 
 /// Waits for a word of the server, for as long as the person does.
-async fn patient<T>(limit: Duration, word: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+async fn within<T>(limit: Duration, word: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let late = |_elapsed| {
         let seconds = limit.as_secs();
         Status::deadline_exceeded(format!(
-            "no word from the server for {seconds} s; --timeout-s waits longer"
+            "no response from the server for {seconds} s; increase --timeout-s to wait longer"
         ))
     };
     timeout(limit, word).await.map_err(late)?
@@ -163,7 +180,7 @@ impl Screen {
             None if self.told.elapsed() >= TOLD_EVERY => {
                 self.told = Instant::now();
                 remark(&if all == 0 {
-                    "the server reads the file".to_owned()
+                    "the server is reading the zone".to_owned()
                 } else {
                     format!("{stored} of {all} record sets are stored")
                 });

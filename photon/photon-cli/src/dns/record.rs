@@ -178,7 +178,7 @@ async fn show(client: &FlashDns, which: &Which, output: Output) -> Result<()> {
         r#type: which.r#type.to_ascii_uppercase(),
     };
     let found = client.record_sets().get_record_set(client.request(request)).await;
-    Ok(output.row(&RecordSetRow::from(found.context("the record set cannot be shown")?.into_inner()))?)
+    Ok(output.row(&RecordSetRow::from(found.context("could not get the record set")?.into_inner()))?)
 }
 
 async fn list(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
@@ -191,7 +191,7 @@ async fn list(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
             name: String::new(),
         };
         let page = client.record_sets().list_record_sets(client.request(request)).await;
-        let page = page.with_context(|| format!("the records of {zone} cannot be listed"))?.into_inner();
+        let page = page.with_context(|| format!("could not list the records of {zone}"))?.into_inner();
         sets.extend(page.record_sets);
         if page.next_page_token.is_empty() {
             sets.sort_by_cached_key(display::place);

@@ -65,7 +65,7 @@ pub(crate) enum Verb {
         #[arg(long, default_value_t = 0)]
         if_version: u64,
     },
-    /// Replace a zone's records with those in a zone file.
+    /// Replace a zone's records with those in a zone file or on another name server.
     Import(import::Import),
     /// Print a zone as a zone file.
     Export {
@@ -270,7 +270,7 @@ async fn get(client: &FlashDns, zone: &str) -> Result<tonic::Response<v1::Zone>>
         .zones()
         .get_zone(client.request(request))
         .await
-        .with_context(|| format!("zone {zone} cannot be shown"))
+        .with_context(|| format!("could not get zone {zone}"))
 }
 
 async fn show_one(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
@@ -282,7 +282,7 @@ async fn list(client: &FlashDns, output: Output) -> Result<()> {
     loop {
         let request = v1::ListZonesRequest { page_size: PAGE_ROWS, page_token };
         let page =
-            client.zones().list_zones(client.request(request)).await.context("zones cannot be listed")?;
+            client.zones().list_zones(client.request(request)).await.context("could not list zones")?;
         let page = page.into_inner();
         rows.extend(page.zones.into_iter().map(ZoneRow::from));
         if page.next_page_token.is_empty() {
@@ -317,7 +317,7 @@ async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Re
     if !yes && display::is_watched() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
         if !display::confirmed(&format!("{name} has {record_sets} record sets. Delete it?"))? {
-            return Err(Misuse(format!("{name} was not deleted; answer y, or give --yes")).into());
+            return Err(Misuse(format!("{name} was not deleted; answer y, or pass --yes")).into());
         }
     }
     let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version };
@@ -327,7 +327,7 @@ async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Re
 }
 
 async fn export(client: &FlashDns, zone: &str) -> Result<()> {
-    let failed = || format!("zone {zone} cannot be exported");
+    let failed = || format!("could not export zone {zone}");
     let request = v1::ExportZoneRequest { name: absolute(zone) };
     let mut chunks =
         client.zones().export_zone(client.request(request)).await.with_context(failed)?.into_inner();
@@ -342,7 +342,7 @@ async fn history(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
     loop {
         let request = v1::ListChangesRequest { zone: absolute(zone), page_size: PAGE_ROWS, page_token };
         let page = client.zones().list_changes(client.request(request)).await;
-        let page = page.with_context(|| format!("the history of {zone} cannot be shown"))?.into_inner();
+        let page = page.with_context(|| format!("could not get the history of {zone}"))?.into_inner();
         rows.extend(page.changes.into_iter().map(ChangeRow::from));
         if page.next_page_token.is_empty() {
             return Ok(output.rows(&rows)?);

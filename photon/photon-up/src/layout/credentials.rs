@@ -23,7 +23,7 @@ impl Layout {
         if !self.admin_token().exists() {
             commands.push(words(&["pki", "token", "--dir", &pki, "--name", "admin", "--role", "admin"]));
         }
-        let has_secrets = !self.storage.is_empty() || !self.balancers.is_empty();
+        let has_secrets = self.dns.is_some() || !self.storage.is_empty() || !self.balancers.is_empty();
         if has_secrets && !self.sealing_keys().exists() {
             commands.push(words(&["pki", "sealing-key", "--dir", &pki, "--name", "first"]));
         }

@@ -27,8 +27,9 @@ impl Layout {
 
     pub(super) fn dns_config(&self, dns: Dns) -> String {
         format!(
-            "data_dir = {}\n\n{}\n[metadata]\n{}\n[dns]\nlisten = {}\nworkers = {}\n{}",
+            "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n[dns]\nlisten = {}\nworkers = {}\n{}",
             quoted(&self.folder.join("flashdns")),
+            quoted(&self.sealing_keys()),
             self.common("flashdns", "1", dns.port, dns.admin_port),
             self.metadata("flashdns"),
             list(self.dns_addresses(dns).into_iter().map(|address| address.to_string())),

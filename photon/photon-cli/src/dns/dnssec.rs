@@ -1,0 +1,158 @@
+//! `photon dns dnssec`: signing and key rollover.
+
+use anyhow::{Context as _, Result};
+use clap::{Args, Subcommand};
+use flashdns_proto::v1;
+use serde::Serialize;
+use serde_json::json;
+
+use super::display::utc;
+use crate::{
+    connect::FlashDns,
+    output::{Output, Row, line, remark},
+};
+
+/// Subcommands for DNSSEC.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Sign a zone, or change its policy, and print the DS record, e.g. `photon dns dnssec enable example.org`.
+    Enable {
+        /// Zone name.
+        zone: String,
+        #[command(flatten)]
+        policy: Policy,
+    },
+    /// Show the keys, the DS record and the next step.
+    Show {
+        /// Zone name.
+        zone: String,
+    },
+    /// Start a key rollover now.
+    Rollover {
+        /// Zone name.
+        zone: String,
+        /// Zone-signing key or key-signing key. A new KSK needs a new DS at the registrar.
+        #[arg(value_parser = ["zsk", "ksk"], ignore_case = true)]
+        role: String,
+    },
+    /// Confirm that the parent zone has added, replaced or removed the DS record as requested.
+    ConfirmDs {
+        /// Zone name.
+        zone: String,
+    },
+    /// Stop signing a zone once its DS record is removed.
+    Disable {
+        /// Zone name.
+        zone: String,
+        /// Delete the keys at once. Validating resolvers fail for as long as they see a DS record.
+        #[arg(long)]
+        now: bool,
+    },
+}
+
+#[derive(Debug, Args, Serialize)]
+pub(crate) struct Policy {
+    /// Time between ZSK rollovers; 0: only on request. Default: 90 days.
+    #[arg(long, value_name = "SECONDS")]
+    zsk_lifetime_s: Option<u32>,
+    /// Time between KSK rollovers. Default: 0, only on request.
+    #[arg(long, value_name = "SECONDS")]
+    ksk_lifetime_s: Option<u32>,
+    /// TTL of the DNSKEY records. Default: 3600.
+    #[arg(long, value_name = "SECONDS")]
+    dnskey_ttl_s: Option<u32>,
+    /// Time that a change needs to reach all nodes and secondaries. Default: 3600.
+    #[arg(long, value_name = "SECONDS")]
+    propagation_s: Option<u32>,
+    /// TTL of the DS record in the parent zone. Default: 86400.
+    #[arg(long, value_name = "SECONDS")]
+    parent_ds_ttl_s: Option<u32>,
+}
+
+#[derive(Serialize)]
+struct KeyRow {
+    tag: u32,
+    role: String,
+    state: String,
+    next_unix_ms: i64,
+}
+
+impl Row for KeyRow {
+    const COLUMNS: &'static [&'static str] = &["KEY TAG", "ROLE", "STATE", "NEXT STEP (UTC)"];
+
+    fn cells(&self) -> Vec<String> {
+        let next = if self.next_unix_ms == 0 { String::new() } else { utc(self.next_unix_ms) };
+        vec![self.tag.to_string(), self.role.to_uppercase(), self.state.clone(), next]
+    }
+}
+
+pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
+    let mut api = client.settings();
+    let (response, action) = match verb {
+        Verb::Enable { zone, policy } => {
+            let Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
+                policy;
+            let policy = Some(v1::DnssecPolicy {
+                zsk_lifetime_s,
+                ksk_lifetime_s,
+                dnskey_ttl_s,
+                propagation_s,
+                parent_ds_ttl_s,
+            });
+            (
+                api.enable_dnssec(client.request(v1::EnableDnssecRequest { zone, policy })).await,
+                "enable DNSSEC",
+            )
+        }
+        Verb::Show { zone } => {
+            (api.get_dnssec(client.request(v1::GetDnssecRequest { zone })).await, "get the DNSSEC status")
+        }
+        Verb::Rollover { zone, role } => (
+            api.roll_dnssec_key(client.request(v1::RollDnssecKeyRequest { zone, role })).await,
+            "start the rollover",
+        ),
+        Verb::ConfirmDs { zone } => {
+            (api.confirm_ds(client.request(v1::ConfirmDsRequest { zone })).await, "confirm the DS")
+        }
+        Verb::Disable { zone, now } => (
+            api.disable_dnssec(client.request(v1::DisableDnssecRequest { zone, now })).await,
+            "disable DNSSEC",
+        ),
+    };
+    show(response.with_context(|| format!("could not {action}"))?.into_inner(), output)
+}
+
+fn policy(policy: v1::DnssecPolicy) -> Policy {
+    let v1::DnssecPolicy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
+        policy;
+    Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s }
+}
+
+fn show(status: v1::Dnssec, output: Output) -> Result<()> {
+    let v1::Dnssec { zone, state, ds, dnskey, action, keys, signatures_expire_unix_ms, problem, .. } = status;
+    let row = |v1::DnssecKey { tag, role, state, next_unix_ms }| KeyRow { tag, role, state, next_unix_ms };
+    let keys: Vec<KeyRow> = keys.into_iter().map(row).collect();
+    if output == Output::Json {
+        let object = json!({
+            "zone": zone, "state": state, "ds": ds, "dnskey": dnskey, "action": action, "keys": keys, "problem": problem,
+            "policy": status.policy.map(policy), "signatures_expire_unix_ms": signatures_expire_unix_ms,
+        });
+        return Ok(line(&serde_json::to_string_pretty(&object)?)?);
+    }
+    line(&format!("DNSSEC status of {zone}: {state}"))?;
+    if !keys.is_empty() {
+        output.rows(&keys)?;
+    }
+    if !ds.is_empty() {
+        line(&format!("\n{zone} IN DS {ds}\n{zone} IN DNSKEY {dnskey}"))?;
+    }
+    if !action.is_empty() {
+        line(&format!(
+            "\n{action}\nWhen the parent zone has the change, run: photon dns dnssec confirm-ds {zone}"
+        ))?;
+    }
+    if !problem.is_empty() {
+        remark(&format!("note: {problem}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! `photon dns secondary`: the servers that receive NOTIFY.
+
+use anyhow::{Context as _, Result};
+use clap::Subcommand;
+use flashdns_proto::v1;
+use serde::Serialize;
+
+use crate::{
+    connect::FlashDns,
+    outcome::report,
+    output::{Output, Row},
+};
+
+/// Subcommands for secondaries.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Notify a server of changes, e.g. `photon dns secondary add example.org 192.0.2.2 --key ns2`.
+    Add {
+        /// Zone name.
+        zone: String,
+        /// IP or IP:PORT.
+        address: String,
+        /// Sign NOTIFY with this TSIG key.
+        #[arg(long, value_name = "NAME")]
+        key: Option<String>,
+    },
+    /// List secondaries and the last NOTIFY that each acknowledged.
+    List {
+        /// Zone name.
+        zone: String,
+    },
+    /// Stop notifying a server. To stop its transfers, delete its key too.
+    Remove {
+        /// Zone name.
+        zone: String,
+        /// IP or IP:PORT.
+        address: String,
+    },
+}
+
+#[derive(Serialize)]
+struct SecondaryRow {
+    address: String,
+    key: String,
+    notified_serial: u32,
+    error: String,
+}
+
+impl From<v1::Secondary> for SecondaryRow {
+    fn from(v1::Secondary { address, key, notified_serial, error }: v1::Secondary) -> Self {
+        Self { address, key, notified_serial, error }
+    }
+}
+
+impl Row for SecondaryRow {
+    const COLUMNS: &'static [&'static str] = &["ADDRESS", "KEY", "NOTIFIED SERIAL", "ERROR"];
+
+    fn cells(&self) -> Vec<String> {
+        let serial = if self.notified_serial == 0 { String::new() } else { self.notified_serial.to_string() };
+        vec![self.address.clone(), self.key.clone(), serial, self.error.clone()]
+    }
+}
+
+pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
+    let mut api = client.settings();
+    match verb {
+        Verb::Add { zone, address, key } => {
+            let request =
+                client.request(v1::AddSecondaryRequest { zone, address, key: key.unwrap_or_default() });
+            let added = api.add_secondary(request).await.context("could not add the secondary")?;
+            Ok(output.row(&SecondaryRow::from(added.into_inner()))?)
+        }
+        Verb::List { zone } => {
+            let listed = api.list_secondaries(client.request(v1::ListSecondariesRequest { zone })).await;
+            let secondaries = listed.context("could not list the secondaries")?.into_inner().secondaries;
+            Ok(output.rows(&secondaries.into_iter().map(SecondaryRow::from).collect::<Vec<_>>())?)
+        }
+        Verb::Remove { zone, address } => {
+            let request = client.request(v1::RemoveSecondaryRequest { zone, address: address.clone() });
+            api.remove_secondary(request).await.context("could not remove the secondary")?;
+            Ok(report(&format!("removed secondary {address}"))?)
+        }
+    }
+}
