@@ -8,7 +8,7 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    backup, cluster, context, dns, doctor, image, lb, login, migrate, net, node, outcome::report,
+    backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, outcome::report,
     output::Output, pki, project, restore, status, storage, token, vm,
 };
 
@@ -173,6 +173,8 @@ enum Verb {
     Uninstall,
     /// Log in to a cloud: paste the command printed by `photon token create --login`.
     Login(login::Login),
+    /// Print a one-time login link for the web console.
+    Console,
     /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and suggest fixes.
     Doctor,
     /// Show the role, health and readiness problems of every cloud process.
@@ -251,6 +253,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         cli.verb,
         Verb::Status { .. }
             | Verb::Doctor
+            | Verb::Console
             | Verb::Dns(_)
             | Verb::Storage(_)
             | Verb::Lb(_)
@@ -268,6 +271,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Verb::Logs(logs) => logs.run(),
         Verb::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
         Verb::Login(wanted) => block_on(login::run(wanted, cli.context.as_deref(), cli.timeout_s)),
+        Verb::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Verb::Status { wait_s } => {
             let wait = Duration::from_secs(wait_s);

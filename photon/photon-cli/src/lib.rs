@@ -11,6 +11,7 @@ mod backup;
 mod cli;
 mod cluster;
 mod connect;
+mod console;
 mod context;
 mod dns;
 mod doctor;

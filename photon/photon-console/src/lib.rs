@@ -1,1 +1,110 @@
-//! The web console.
+//! The web console's server: static pages, sessions, and a proxy to the public APIs. The pages are in `web/`.
+//!
+//! # Invariants
+//! - Every upstream call carries the user's own token and no client certificate, so the services decide all access.
+//! - The token is checked again on every request, and every second while a stream or WebSocket is open.
+//! - There are no cookies. Browsers send them to every port of a host, where tenants' load balancers listen too.
+//! - Only embedded files are served as anything a browser would render. Objects are always attachments.
+//! - Uploads and downloads are streamed.
+
+mod assets;
+mod config;
+mod error;
+mod expiring;
+mod guard;
+mod images;
+mod listener;
+mod proxy;
+mod s3;
+mod session;
+mod terminal;
+mod upstream;
+
+use std::{path::PathBuf, sync::Arc};
+
+use axum::{
+    Router, middleware,
+    routing::{any, get, post},
+};
+use photon_runtime::{Authenticator, CommonRef, Context, StartError, Tasks};
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+pub use self::config::ConsoleConfig;
+use self::{expiring::Expiring, listener::Identity, session::Sessions, upstream::Upstream};
+
+/// A running console.
+#[derive(Clone, Debug)]
+pub struct Console {
+    url: String,
+    sessions: Arc<Sessions>,
+}
+
+/// What all requests share.
+#[derive(Debug)]
+struct App {
+    sessions: Arc<Sessions>,
+    upstream: Upstream,
+    downloads: Expiring<s3::Download>,
+    terminals: Arc<Semaphore>,
+    assets_dir: Option<PathBuf>,
+    tasks: Tasks,
+}
+
+type Shared = axum::extract::State<Arc<App>>;
+
+impl Console {
+    /// Serves the console until the process shuts down. Returns `None` if it has no address.
+    ///
+    /// # Errors
+    /// When an address cannot be bound, or a certificate cannot be read.
+    pub async fn start(
+        config: &ConsoleConfig,
+        common: CommonRef<'_>,
+        authenticator: Authenticator,
+        context: &Context,
+    ) -> Result<Option<Self>, StartError> {
+        let Some(url) = config.url() else { return Ok(None) };
+        let ca = context.tls.as_ref().ok_or_else(|| StartError::new("the console needs [tls]"))?.ca_pem();
+        let sessions = Arc::new(Sessions::new(authenticator));
+        let router = router(App {
+            sessions: Arc::clone(&sessions),
+            upstream: Upstream::new(&config.apis, common.auth.machines_file.clone(), ca)?,
+            downloads: Expiring::new(s3::DOWNLOAD_LINK_LIFETIME),
+            terminals: Arc::new(Semaphore::new(terminal::CONNECTIONS_MAX)),
+            assets_dir: config.assets_dir.clone(),
+            tasks: context.tasks.clone(),
+        });
+        if let Some(address) = config.tls_listen {
+            let identity = Identity::new(config, common.tls)?;
+            listener::start(address, Some(identity), router.clone(), &context.tasks).await?;
+        }
+        if let Some(address) = config.plain_address() {
+            listener::start(address, None, router, &context.tasks).await?;
+        }
+        Ok(Some(Self { url, sessions }))
+    }
+
+    /// A URL that starts one session with this token's rights. The code is in the fragment, which link previews do not send.
+    ///
+    /// # Errors
+    /// When too many links are outstanding.
+    pub fn login_link(&self, token: &str) -> Result<String, Status> {
+        Ok(format!("{}/#/login?code={}", self.url, self.sessions.create_code(token)?))
+    }
+}
+
+fn router(app: App) -> Router {
+    Router::new()
+        .route("/session", post(session::log_in).get(session::describe).delete(session::log_out))
+        .route("/api/{service}/{method}", post(proxy::call))
+        .route("/s3", any(s3::proxy))
+        .route("/downloads", post(s3::create_download))
+        .route("/downloads/{code}", get(s3::download))
+        .route("/images", post(images::upload))
+        .route("/terminal", get(terminal::open))
+        .route_layer(middleware::from_fn(guard::same_origin))
+        .fallback(get(assets::serve))
+        .layer(middleware::map_response(guard::add_headers))
+        .with_state(Arc::new(app))
+}

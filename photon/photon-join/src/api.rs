@@ -1,15 +1,18 @@
 //! The control API for projects, tokens and nodes: who may call it, and how its changes are carried out.
 
+mod diagnosis;
+mod load;
 mod nodes;
 mod projects;
 mod tokens;
 
 use std::{
-    path::{Path, PathBuf},
-    process::Command,
+    path::PathBuf,
+    process::{Command, Output},
     sync::Arc,
 };
 
+use photon_console::Console;
 use photon_join_proto::{
     FILE_DESCRIPTOR_SET,
     cloud::{
@@ -21,11 +24,12 @@ use photon_runtime::{Action, Authenticator, GrpcServer, Resource, authorize, err
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use tonic::{Code, Request, Response, Status};
 
-use crate::{CONTEXT_FILE, records::Records};
+use crate::{CONTEXT_FILE, JoinConfig, records::Records};
 
 const COMMANDS_MAX: usize = 8;
 /// Calls that may outlast the server's request timeout.
-const LONG_CALLS: [&str; 4] = [
+const LONG_CALLS: [&str; 5] = [
+    "/photon.cloud.v1.Nodes/Diagnose",
     "/photon.cloud.v1.Nodes/DrainNode",
     "/photon.cloud.v1.Nodes/PromoteNode",
     "/photon.cloud.v1.Nodes/RemoveNode",
@@ -43,11 +47,28 @@ pub(crate) struct Api {
     /// Knows the tokens file alone.
     operators: Authenticator,
     commands: Arc<Semaphore>,
+    config_dir: PathBuf,
+    diagnosis: Arc<diagnosis::Cache>,
+    /// The error says why this node has none.
+    console: Result<Console, String>,
 }
 
 impl Api {
-    pub(crate) fn new(records: Option<Records>, pki: &Path, operators: Authenticator) -> Self {
-        Self { records, pki: pki.to_owned(), operators, commands: Arc::new(Semaphore::new(COMMANDS_MAX)) }
+    pub(crate) fn new(
+        records: Option<Records>,
+        config: &JoinConfig,
+        operators: Authenticator,
+        console: Result<Console, String>,
+    ) -> Self {
+        Self {
+            records,
+            pki: config.credentials.clone(),
+            config_dir: config.config_dir.clone(),
+            operators,
+            commands: Arc::new(Semaphore::new(COMMANDS_MAX)),
+            diagnosis: Arc::default(),
+            console,
+        }
     }
 
     pub(crate) fn server(self, request_bytes_max: usize) -> GrpcServer {
@@ -60,9 +81,7 @@ impl Api {
     }
 
     fn is_operator<T>(&self, request: &Request<T>) -> bool {
-        let header =
-            request.metadata().get("authorization").and_then(|value| value.to_str().ok()?.split_once(' '));
-        header.is_some_and(|(_, token)| self.operators.identify(token.trim()).is_ok())
+        bearer_token(request).is_some_and(|token| self.operators.identify(token).is_ok())
     }
 
     /// Admits those whom FlareDB would admit: a token of the cloud's own records must not mint others, nor get at the CA's key by a join.
@@ -94,13 +113,7 @@ impl Api {
 
     /// Runs `photon` for a change that spans several services. Returns its standard output and its remarks.
     async fn photon(&self, arguments: &[&str]) -> Result<[String; 2], Status> {
-        let permit = Arc::clone(&self.commands).try_acquire_owned();
-        let permit = permit
-            .map_err(|_full| Status::resource_exhausted(format!("{COMMANDS_MAX} such calls are running")))?;
-        let mut command = Command::new(self.pki.with_file_name("bin/photon"));
-        command.args(arguments).env_clear().env("PHOTON_CONFIG", self.pki.with_file_name(CONTEXT_FILE));
-        let ran = spawn_blocking(move || (command.output(), permit).0).await;
-        let ran = ran.map_err(|error| Status::internal(error.to_string()))??;
+        let ran = self.run_photon(arguments).await?;
         let [stdout, stderr] =
             [ran.stdout, ran.stderr].map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned());
         let code = match ran.status.code() {
@@ -114,10 +127,24 @@ impl Api {
         Err(Status::new(code, stderr.split_once("error: ").map_or(&*stderr, |(_, error)| error)))
     }
 
+    async fn run_photon(&self, arguments: &[&str]) -> Result<Output, Status> {
+        let permit = Arc::clone(&self.commands).try_acquire_owned();
+        let permit = permit
+            .map_err(|_full| Status::resource_exhausted(format!("{COMMANDS_MAX} such calls are running")))?;
+        let mut command = Command::new(self.pki.with_file_name("bin/photon"));
+        command.args(arguments).env_clear().env("PHOTON_CONFIG", self.pki.with_file_name(CONTEXT_FILE));
+        let ran = spawn_blocking(move || (command.output(), permit).0).await;
+        Ok(ran.map_err(|error| Status::internal(error.to_string()))??)
+    }
+
     async fn outcome(&self, verb: &[&str], subject: &str) -> Reply<Outcome> {
         let printed = self.photon(&[verb, &["--", subject]].concat()).await?;
         Ok(Response::new(Outcome { message: printed.join("\n").trim().to_owned() }))
     }
+}
+
+fn bearer_token<T>(request: &Request<T>) -> Option<&str> {
+    Some(request.metadata().get("authorization")?.to_str().ok()?.split_once(' ')?.1.trim())
 }
 
 fn status(error: &EditError) -> Status {

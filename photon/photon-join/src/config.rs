@@ -7,6 +7,7 @@ use std::{
 };
 
 use metadata_store::MetadataConfig;
+use photon_console::ConsoleConfig;
 use photon_runtime::{AuthConfig, CommonRef, HasCommon, LogConfig, ServerConfig, TlsConfig};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,8 @@ pub struct Config {
     pub metadata: MetadataConfig,
     /// Where machines are let in, and what they get.
     pub join: JoinConfig,
+    /// The web console.
+    pub console: ConsoleConfig,
 }
 
 /// `[join]`
@@ -40,6 +43,8 @@ pub struct JoinConfig {
     pub name: String,
     /// The folder with this machine's certificates and what machines share, as `photon up` keeps it.
     pub credentials: PathBuf,
+    /// The directory with the configuration files of this node's services.
+    pub config_dir: PathBuf,
     /// How long the certificates count that this machine issues. They are renewed after two thirds of that.
     pub certificate_lifetime_s: u64,
 }
@@ -51,6 +56,7 @@ impl Default for JoinConfig {
             listen,
             name: String::new(),
             credentials: PathBuf::new(),
+            config_dir: PathBuf::new(),
             certificate_lifetime_s: 30 * 24 * 3_600,
         }
     }

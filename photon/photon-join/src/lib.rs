@@ -7,7 +7,7 @@
 //! From then on, the same service runs on that machine, and keeps its folder of [`CredentialStore`]: it renews the certificates, and writes the
 //! roster by which the other processes know whose certificates count. A voter does so by the CA's key and FlareDB; any other machine asks a voter.
 //!
-//! It also serves the control API for projects, tokens and nodes ([`cloud`]). In a cloud without an address, it does nothing else.
+//! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. In a cloud without an address, it does nothing else.
 //!
 //! # Invariants
 //! - A voter needs nobody to renew its certificates, so a cloud starts after any pause.

@@ -3,9 +3,12 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use metadata_store::LazyStore;
+use photon_console::Console;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
 use photon_projects::{Editor, Projects};
-use photon_runtime::{ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started};
+use photon_runtime::{
+    ConfigError, Context, GrpcServer, HasCommon as _, OpenPort, Service, StartError, Started,
+};
 
 use crate::{
     admission::Admission, api::Api, config::Config, credentials::CredentialStore, records::Records, voter,
@@ -28,7 +31,8 @@ impl Service for PhotonJoin {
     const NAME: &'static str = "photon-join";
     type Config = Config;
 
-    fn validate(Config { join, .. }: &Config) -> Result<(), ConfigError> {
+    fn validate(Config { join, console, .. }: &Config) -> Result<(), ConfigError> {
+        console.validate()?;
         if join.listen.ip().is_unspecified() {
             let accepted = "the address by which other nodes reach this one";
             return Err(ConfigError::invalid("join.listen", join.listen.to_string(), accepted));
@@ -55,8 +59,9 @@ impl Service for PhotonJoin {
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let papers = CredentialStore::new(&config.join.credentials);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
+        let console = start_console(&config, Arc::clone(&projects), &context).await;
         let serve = |records| {
-            let api = Api::new(records, &config.join.credentials, context.authenticator.clone());
+            let api = Api::new(records, &config.join, context.authenticator.clone(), console);
             Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
         };
         if !papers.authority_key().exists() {
@@ -76,6 +81,23 @@ impl Service for PhotonJoin {
         let service = JoiningServer::new(door).max_decoding_message_size(REQUEST_BYTES_MAX);
         let open = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
         Ok(started.open(port, open))
+    }
+}
+
+/// A failure is reported but not fatal: the node depends on this process for its certificates.
+async fn start_console(
+    config: &Config,
+    projects: Arc<Projects>,
+    context: &Context,
+) -> Result<Console, String> {
+    let authenticator = context.authenticator.clone().with(Some(projects));
+    match Console::start(&config.console, config.common(), authenticator, context).await {
+        Ok(console) => console.ok_or_else(|| "[console] has no address".to_owned()),
+        Err(error) => {
+            tracing::error!(%error, "the web console did not start");
+            context.health.condition("console").ok_with(error.to_string());
+            Err(error.to_string())
+        }
     }
 }
 

@@ -59,6 +59,8 @@ pub struct Layout {
     pub is_public: bool,
     /// Keeps this machine in a cloud of several, and on a voter lets others in.
     pub door: Option<JoinService>,
+    /// Port of the web console, which `photon-join` serves.
+    pub console_port: Option<u16>,
     /// Gossips for a machine without a node of ChainFire.
     pub agent: Option<Agent>,
     /// ChainFire's nodes.
@@ -110,6 +112,7 @@ impl Layout {
             joins: false,
             is_public: false,
             door: None,
+            console_port: None,
             agent: None,
             members: Vec::new(),
             databases: Vec::new(),

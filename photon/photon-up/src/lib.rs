@@ -83,7 +83,7 @@ pub struct Options {
     /// Additional host name or IP address for the certificates of this voter and of nodes that join through it. Persists across restarts.
     #[arg(long, value_name = "NAME", value_parser = address::tls_san, value_delimiter = ',', conflicts_with = "join")]
     tls_san: Vec<String>,
-    /// Override the port for dns, s3, ec2, neutron or octavia, e.g. dns=53. Persists across restarts.
+    /// Override the port for console, dns, s3, ec2, neutron or octavia, e.g. dns=53. Persists across restarts.
     #[arg(long = "port", value_name = "API=PORT", value_parser = ports::parse, value_delimiter = ',')]
     ports: Vec<(ports::Api, u16)>,
     /// Run the cloud under systemd, now and at every boot.

@@ -98,6 +98,7 @@ pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machin
         }],
         hosts: vec![host],
         door: Some(JoinService::USUAL),
+        console_port: Some(7280),
         ..Layout::empty(&place.data)
     }
 }

@@ -22,12 +22,15 @@ pub(crate) enum Api {
     Ec2,
     Neutron,
     Octavia,
+    Console,
 }
 
 pub(crate) fn parse(text: &str) -> Result<(Api, u16), &'static str> {
     match text.split_once('=').map(|(api, port)| (Api::from_str(api, true), port.parse())) {
         Some((Ok(api), Ok(port @ 1..))) => Ok((api, port)),
-        _ => Err("expected dns, s3, ec2, neutron or octavia, and a port from 1 to 65535, such as dns=53"),
+        _ => Err(
+            "expected console, dns, s3, ec2, neutron or octavia, and a port from 1 to 65535, such as dns=53",
+        ),
     }
 }
 
@@ -53,6 +56,7 @@ pub(crate) fn remember(place: &Paths, given: &[(Api, u16)]) -> Result<()> {
 pub(crate) fn apply(place: &Paths, given: &[(Api, u16)], mut layout: Layout) -> Result<Layout> {
     for (api, port) in chosen(place, given)? {
         match api {
+            Api::Console => layout.console_port = Some(port),
             Api::Dns => layout.dns.iter_mut().for_each(|dns| dns.dns_port = port),
             Api::S3 => layout.storage.iter_mut().for_each(|storage| storage.s3_port = port),
             Api::Ec2 => layout.hosts.iter_mut().for_each(|host| host.ec2_port = port),

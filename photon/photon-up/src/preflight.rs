@@ -28,7 +28,7 @@ pub(crate) fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>> {
     let bind = |address: &SocketAddr| match TcpListener::bind(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             bail!(
-                "{address} is in use on this node; `ss -ltnp` shows by which process, and --port moves DNS, S3, EC2, Neutron or Octavia"
+                "{address} is in use on this node; `ss -ltnp` shows by which process, and --port moves the console, DNS, S3, EC2, Neutron or Octavia"
             )
         }
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {

@@ -50,6 +50,9 @@ fn endpoints(layout: &Layout) -> Vec<[String; 3]> {
     let mut add = |name: &str, process: &str, usual: String| {
         rows.push([name.to_owned(), configured(layout, process, name).unwrap_or(usual), String::new()]);
     };
+    if let Some(port) = layout.console_port {
+        add("console", "photon-join", format!("http://127.0.0.1:{port}"));
+    }
     if let Some(dns) = layout.dns {
         add("dns", "flashdns", format!("127.0.0.1:{} (UDP and TCP)", dns.dns_port));
     }
@@ -74,7 +77,9 @@ fn configured(layout: &Layout, process: &str, api: &str) -> Option<String> {
     let section = config.get(api)?;
     let text = |key| section.get(key).and_then(toml::Value::as_str);
     Some(match (text("tls_listen"), text("listen")) {
-        (None, Some(address)) if text("tls") == Some("off") => format!("http://{address}"),
+        (None, Some(address)) if text("tls") == Some("off") || api == "console" => {
+            format!("http://{address}")
+        }
         (Some(address), _) | (None, Some(address)) => format!("https://{address}"),
         (None, None) => format!("{} (UDP and TCP)", section.get("listen")?.as_array()?.last()?.as_str()?),
     })
@@ -86,7 +91,7 @@ fn commands(layout: &Layout, photon: &str) -> Vec<String> {
         // A machine that was only let in has no operator.
         return Vec::new();
     }
-    let mut lines = vec![format!("{photon} dns zone create example.org")];
+    let mut lines = vec![format!("{photon} console"), format!("{photon} dns zone create example.org")];
     lines.push(format!("{photon} dns record create example.org www A 192.0.2.1"));
     if let Some(dns) = layout.dns {
         lines.push(format!("dig @127.0.0.1 -p {} www.example.org", dns.dns_port));
@@ -166,6 +171,7 @@ mod tests {
             "https://127.0.0.1:7001",
             "https://127.0.0.1:7201",
             "http://127.0.0.1:9000",
+            "http://127.0.0.1:7280",
             "dig @127.0.0.1 -p 5300",
             "https://127.0.0.1:7203",
             "http://127.0.0.1:9876",
@@ -180,7 +186,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
-        assert_eq!(text.lines().filter(|line| line.starts_with("  ")).count(), 9);
+        assert_eq!(text.lines().filter(|line| line.starts_with("  ")).count(), 10);
     }
 
     #[test]

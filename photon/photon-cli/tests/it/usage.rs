@@ -249,6 +249,7 @@ fn help_shows_examples() {
           uninstall    Stop this node and remove the systemd units of `photon up --install`. Keeps data and
                        configuration
           login        Log in to a cloud: paste the command printed by `photon token create --login`
+          console      Print a one-time login link for the web console
           doctor       Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
                        suggest fixes
           status       Show the role, health and readiness problems of every cloud process

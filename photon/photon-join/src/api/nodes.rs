@@ -8,7 +8,7 @@ use photon_records::unix_ms;
 use photon_runtime::{Action, Resource, authorize, errors::chain, pki::Certified, principal};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply, status};
+use super::{Api, Reply, load, status};
 use crate::{CredentialError, CredentialStore, LAST_BACKUP_FILE};
 
 #[tonic::async_trait]
@@ -41,7 +41,14 @@ impl Nodes for Api {
             certificate,
             certificate_expires_unix_s,
             backup_unix_ms: backup.parse().unwrap_or_default(),
+            ..load::read()
         }))
+    }
+
+    async fn diagnose(&self, request: Request<cloud::Empty>) -> Reply<cloud::Diagnosis> {
+        authorize(principal(&request)?, Action::Read, &Resource::Cluster)?;
+        self.records()?;
+        Ok(Response::new(self.cached_diagnosis().await?))
     }
 
     async fn drain_node(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {

@@ -6,7 +6,7 @@ use photon_runtime::Action;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply};
+use super::{Api, Reply, bearer_token};
 
 const PAGE: usize = 10_000;
 
@@ -58,6 +58,15 @@ impl Tokens for Api {
         let name = self.admit(request, Action::Admin)?.name;
         self.edit(async move |editor| editor.revoke_token(&name).await).await?;
         Ok(Response::new(cloud::Empty {}))
+    }
+
+    async fn create_console_link(&self, request: Request<cloud::Empty>) -> Reply<cloud::ConsoleLink> {
+        let token = bearer_token(&request).ok_or_else(|| Status::permission_denied("this takes a token"))?;
+        let console = self
+            .console
+            .as_ref()
+            .map_err(|why| Status::failed_precondition(format!("the web console is not running: {why}")))?;
+        Ok(Response::new(cloud::ConsoleLink { url: console.login_link(token)? }))
     }
 
     async fn create_join_token(

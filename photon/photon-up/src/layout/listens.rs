@@ -24,6 +24,10 @@ impl Layout {
         if let Some(door) = self.door {
             all.extend([own(door.port), local(door.admin_port), photon_join::reached_at(self.address)]);
         }
+        if let Some(port) = self.console_port {
+            all.push(local(port));
+            all.extend(self.is_public.then(|| own(port)));
+        }
         let storage = self.storage.iter().map(|node| (node.port, [node.admin_port, node.s3_port]));
         let balancers = self.balancers.iter().map(|node| (node.port, [node.admin_port, node.octavia_port]));
         let nets = self.nets.iter().map(|node| (node.port, [node.admin_port, node.neutron_port]));

@@ -1,0 +1,30 @@
+// Two nodes: the console of a worker, a move, and failover.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { photon, reconfigure, shell, User } from "./driver.js";
+
+test("a worker's console manages the cloud and moves an instance", async () => {
+  photon("image import guest/disk.qcow2 --name small");
+  photon("vm launch small mover --memory 256M --no-network --machine n1");
+  // Plain HTTP is redirected.
+  const url = shell("curl -so /dev/null -w '%{redirect_url}' http://192.168.1.11:7280").slice(0, -1);
+  const user = await User.withToken(shell("cat n1/pki/admin.token"), url);
+  await user.row(/n2.*up.*worker/).waitFor();
+  assert.match((await user.act("Add node"))[0], /^photon up --join pcj_/);
+  await user.go("Instances", "mover");
+  await user.act("Move", { Node: "n2" });
+  assert.equal(JSON.parse(photon("-o json vm show mover")).machine, "n2");
+  await user.act("Delete");
+  await user.go("Overview");
+  await user.act("Maintenance", {}, /^n2/);
+  await user.act("Maintenance", { "Return the node": true }, /^n2/);
+});
+
+test("another node answers for a service that is down on this one", async () => {
+  const user = await User.admin();
+  reconfigure("flashdns", () => "broken");
+  await user.go("DNS");
+  await user.act("Create zone", { Name: "failover.test" });
+});

@@ -1,0 +1,235 @@
+// Drives the console in headless Chromium. The scenario provides a running cloud, PHOTON and PHOTON_CONFIG.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { after, afterEach } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+
+const TIMEOUT_MS = 1000 * Number(process.env.WITHIN ?? 90);
+const DESKTOP = { width: 1280, height: 800 };
+const PHONE = { width: 375, height: 700 };
+
+/** @param {string} script */
+export const shell = (script) => execFileSync("bash", ["-ec", script], { encoding: "utf8", stdio: "pipe" }).trim();
+/** @param {string} words */
+export const photon = (words) => shell(`"$PHOTON" --timeout-s 60 ${words}`);
+/** @type {(name: string, content: string | Buffer, mimeType?: string) => {name: string, mimeType: string, buffer: Buffer}} */
+export const file = (name, content, mimeType = "text/plain") => ({ name, mimeType, buffer: Buffer.from(content) });
+export const origin = new URL(photon("console")).origin;
+
+const browser = await chromium.launch({
+  executablePath: shell("command -v chromium"),
+  args: ["--disable-gpu", "--no-proxy-server"],
+});
+/** Script errors, policy violations and requests to other origins. */
+const problems = /** @type {string[]} */ ([]);
+after(() => browser.close());
+afterEach(async () => {
+  for (const context of browser.contexts()) await context.close();
+  assert.deepEqual(problems.splice(0), []);
+});
+
+/** @type {<T>(check: () => T) => Promise<Awaited<T>>} */
+export async function eventually(check) {
+  for (const deadline = Date.now() + TIMEOUT_MS; ; await sleep(300)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+/**
+ * Restarts a service of the first node with an edited configuration. Returns what undoes the edit.
+ * @type {(service: string, edit: (config: string) => string) => () => void}
+ */
+export function reconfigure(service, edit) {
+  const path = `n1/config/${service}.toml`;
+  const original = readFileSync(path, "utf8");
+  writeFileSync(path, edit(original));
+  process.kill(pidOf(service), "SIGKILL");
+  return () => writeFileSync(path, original);
+}
+
+/** @param {string} service */
+export const pidOf = (service) =>
+  Number(
+    shell("cat /proc/$SUPERVISOR/task/*/children")
+      .split(" ")
+      .find((pid) => readFileSync(`/proc/${pid}/comm`, "utf8").trim() === service),
+  );
+
+/**
+ * Without a context, a command that parses fails for that reason alone.
+ * @param {string} command
+ */
+function assertParses(command) {
+  if (command.startsWith("aws ")) return;
+  const { stderr } = spawnSync("bash", ["-c", command.replace(/^photon /, 'PHOTON_CONFIG=absent.toml "$PHOTON" ')], {
+    encoding: "utf8",
+  });
+  assert.match(stderr, /no context is set/, `${command}\n${stderr}`);
+}
+
+/** One user's browser. */
+export class User {
+  /** @param {import("playwright-core").Page} page */
+  constructor(page) {
+    this.page = page;
+    this.dialog = page.getByRole("dialog");
+  }
+
+  /** @param {string} url */
+  static async visit(url) {
+    const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: DESKTOP });
+    context.setDefaultTimeout(TIMEOUT_MS);
+    const page = await context.newPage();
+    page.on("pageerror", (error) => problems.push(error.stack ?? error.message));
+    page.on("console", (message) => message.text().includes("Content Security Policy") && problems.push(message.text()));
+    page.on("request", (request) => new URL(request.url()).origin === new URL(url).origin || problems.push(request.url()));
+    await page.goto(url);
+    return new User(page);
+  }
+
+  static async admin() {
+    const user = await User.visit(photon("console"));
+    await user.button("Log out").waitFor();
+    return user;
+  }
+
+  /** @param {string} token */
+  static async withToken(token, url = origin) {
+    const user = await User.visit(url);
+    // A new token takes a moment to reach every process.
+    await eventually(async () => assert.ok((await user.page.request.post(`${url}/session`, { data: { token } })).ok()));
+    await user.page.getByLabel("Token").fill(token);
+    await user.page.keyboard.press("Enter");
+    await user.button("Log out").waitFor();
+    return user;
+  }
+
+  /** @param {string} name */
+  button(name) {
+    return this.page.getByRole("button", { name, exact: true });
+  }
+
+  /** @param {string | RegExp} hasText */
+  row(hasText) {
+    return this.page.locator("tbody tr", { hasText }).first();
+  }
+
+  /** @param {string | RegExp} text */
+  async sees(text) {
+    const main = this.page.locator("main");
+    await main
+      .getByText(text)
+      .first()
+      .waitFor()
+      .catch(async () => assert.fail(`no ${text} in:\n${await main.innerText()}`));
+  }
+
+  /** @type {(section: string, ...links: string[]) => Promise<void>} */
+  async go(section, ...links) {
+    await this.page.getByLabel("Sections").getByText(section).click();
+    await this.page.getByRole("heading", { name: section, level: 1 }).waitFor();
+    for (const name of links) await this.follow(name);
+  }
+
+  /** @param {string} name */
+  async follow(name) {
+    await this.page.locator("main").getByRole("link", { name, exact: true }).click();
+    await this.page.evaluate(() => new Promise(requestAnimationFrame));
+  }
+
+  /** @type {(label: string, input?: Values, row?: string | RegExp) => Promise<void>} */
+  async open(label, input = {}, row = undefined) {
+    await (row ? this.row(row) : this.page.locator("main")).getByRole("button", { name: label, exact: true }).first().click();
+    await this.dialog.waitFor();
+    for (const summary of await this.dialog.locator("summary").all()) await summary.click();
+    for (const [name, value] of Object.entries(input)) {
+      const control = this.dialog.getByLabel(name, { exact: typeof value !== "boolean" });
+      const type = await control.evaluate((/** @type {HTMLInputElement} */ element) => element.type);
+      if (type === "checkbox") await control.setChecked(value);
+      else if (type === "file") await control.setInputFiles(value);
+      else if (type === "select-one") await control.selectOption(value);
+      else await control.fill(`${value}`);
+    }
+    await this.dialog.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
+  }
+
+  /**
+   * Fills in and submits a form, checks its command, and waits for success. Returns the copyable results.
+   * @type {(label: string, input?: Values, row?: string | RegExp) => Promise<string[]>}
+   */
+  async act(label, input, row) {
+    await this.open(label, input, row);
+    assertParses(await this.dialog.locator("figure code").innerText());
+    await this.dialog.locator("[type=submit]").click();
+    await this.page.waitForFunction(
+      () => document.querySelector("dialog :is(.error, .bad)") || !document.querySelector("dialog form, .tasks progress"),
+    );
+    assert.deepEqual(await this.dialog.locator(".error, .bad").allInnerTexts(), [], label);
+    assert.match(await this.page.locator(".tasks [role=status]").innerText(), /^done/);
+    const results = await this.dialog.locator("figure code").allInnerTexts();
+    if (await this.dialog.isVisible()) await this.button("Close").click();
+    return results;
+  }
+
+  /** @param {string | RegExp} row */
+  async remove(row, label = "Delete", input = {}) {
+    await this.act(label, input, row);
+    await this.row(row).waitFor({ state: "detached" });
+  }
+
+  /** @param {() => Promise<unknown>} start */
+  async download(start) {
+    const [download] = await Promise.all([this.page.waitForEvent("download"), start()]);
+    return readFileSync(await download.path());
+  }
+
+  async sessionId() {
+    return (await this.page.evaluate(() => localStorage.getItem("session"))) ?? "";
+  }
+
+  /**
+   * A request with this session that the pages would not make.
+   * @type {(method: string, path: string, data?: unknown, headers?: Record<string, string>) => Promise<import("playwright-core").APIResponse>}
+   */
+  async request(method, path, data, headers) {
+    return this.page.request.fetch(origin + path, {
+      method,
+      data,
+      headers: { authorization: `Bearer ${await this.sessionId()}`, ...headers },
+    });
+  }
+
+  /**
+   * Runs axe on a light desktop and a dark phone, and saves a screenshot of each.
+   * @param {string} name
+   */
+  async audit(name) {
+    const { page } = this;
+    await page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
+    assert.deepEqual(await page.locator("main .banner[role=alert]").allInnerTexts(), [], name);
+    if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+    for (const [theme, size] of Object.entries({ dark: PHONE, light: DESKTOP })) {
+      await page.setViewportSize(size);
+      await page.evaluate((chosen) => (document.documentElement.dataset.theme = localStorage.theme = chosen), theme);
+      /** @type {import("axe-core").Result[]} */
+      const violations = await page.evaluate(
+        "axe.run({ resultTypes: ['violations'], preload: false }).then((result) => result.violations)",
+      );
+      await page.screenshot({ path: `screenshots/${theme}/${name}.png` });
+      for (const { impact, id, nodes } of violations) {
+        if (impact === "serious" || impact === "critical") problems.push(`${name}, ${theme}: ${id}: ${nodes[0].html}`);
+      }
+      if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth))
+        problems.push(`${name} is wider than ${size.width}px`);
+    }
+  }
+}

@@ -1,0 +1,31 @@
+// The gate's test: login, one form by keyboard, and an object's round trip.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { file, photon, User } from "./driver.js";
+
+test("a login link works once, and its session can store an object", async () => {
+  const link = photon("console");
+  const user = await User.visit(link);
+  await user.sees("photon backup schedule");
+  await user.audit("first-login");
+  assert.equal((await user.request("POST", "/session", { code: link.split("=")[1] })).status(), 401);
+  assert.equal((await user.request("GET", "/session", undefined, { origin: "https://other.test" })).status(), 403);
+
+  await user.go("Storage");
+  await user.button("Create bucket").press("Enter");
+  await user.page.keyboard.type("Bad_Name\n");
+  assert.equal(await user.dialog.locator("[aria-invalid=true]:focus").inputValue(), "Bad_Name");
+  await user.page.keyboard.press("Control+A");
+  await user.page.keyboard.type("smoke\n");
+  await user.follow("smoke");
+  const name = "<b>ü +%&#'.html";
+  await user.act("Upload", { Files: file(name, "hello") });
+  assert.equal(`${await user.download(() => user.follow(name))}`, "hello");
+
+  const authorization = `Bearer ${await user.sessionId()}`;
+  await user.button("Log out").click();
+  await user.sees("Log in");
+  assert.equal((await user.request("GET", "/session", undefined, { authorization })).status(), 401);
+});

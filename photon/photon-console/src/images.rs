@@ -1,0 +1,77 @@
+//! Turns an HTTP upload into PlasmaVMC's client-streaming `ImportImage`.
+
+use axum::body::Body;
+use futures::StreamExt as _;
+use http::Uri;
+use plasmavmc_proto::v1::{
+    ImageSpec, ImportImageRequest, images_client::ImagesClient, import_image_request::Step,
+};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use crate::{
+    Shared,
+    error::{READ_TIMEOUT, Result, invalid, json_response, parse_query},
+    session::Session,
+};
+
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+const QUEUED_CHUNKS_MAX: usize = 4;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Upload {
+    project: String,
+    name: String,
+    sha256: String,
+    is_public: bool,
+}
+
+pub(crate) async fn upload(app: Shared, session: Session, uri: Uri, body: Body) -> Result {
+    let Upload { project, name, sha256, is_public } = parse_query(&uri)?;
+    let spec = ImageSpec { project, name, sha256, is_public, ..ImageSpec::default() };
+    let mut client = ImagesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
+    let ((steps, queued), (sender, outcome)) = (mpsc::channel(QUEUED_CHUNKS_MAX), oneshot::channel());
+    let shutdown = app.tasks.shutdown();
+    let feed = async move {
+        let is_complete = tokio::select! {
+            sent = send_body(spec, body, &steps) => sent.is_ok(),
+            _ = session.ended() => false,
+            () = shutdown.cancelled() => false,
+        };
+        // The end of the stream would commit half a raw image. An empty step makes the import fail.
+        if !is_complete {
+            send(&steps, None).await;
+        }
+    };
+    // A task, because this handler is dropped when the browser disconnects.
+    app.tasks.spawn("console image upload", async move {
+        let (imported, ()) = tokio::join!(client.import_image(ReceiverStream::new(queued)), feed);
+        drop(sender.send(imported));
+    });
+    let image = outcome.await.map_err(|_closed| Status::unavailable("the console is shutting down"))??;
+    Ok(json_response(&json!({ "id": image.into_inner().id })))
+}
+
+async fn send_body(spec: ImageSpec, body: Body, steps: &mpsc::Sender<ImportImageRequest>) -> Result<()> {
+    send(steps, Some(Step::Spec(spec))).await;
+    let mut body = body.into_data_stream();
+    while let Some(data) = timeout(READ_TIMEOUT, body.next()).await.map_err(invalid)? {
+        let data = data.map_err(invalid)?;
+        for chunk in data.chunks(CHUNK_BYTES_MAX) {
+            send(steps, Some(Step::Data(chunk.to_vec()))).await;
+        }
+    }
+    Ok(())
+}
+
+/// Discards the step after a refusal: a browser reads the response only once it has sent everything.
+async fn send(steps: &mpsc::Sender<ImportImageRequest>, step: Option<Step>) {
+    steps.send(ImportImageRequest { step }).await.ok();
+}

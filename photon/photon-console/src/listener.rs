@@ -1,0 +1,126 @@
+//! Accepts browsers' connections. Unlike the runtime's listener, it upgrades to WebSockets and can show any CA's certificate.
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    response::{IntoResponse as _, Redirect, Response},
+};
+use http::{HeaderMap, StatusCode, header::HOST, uri::Authority};
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use photon_runtime::{BoxError, StartError, Tasks, TlsConfig};
+use rustls::{
+    ServerConfig,
+    crypto::ring::default_provider,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+    time::{interval, sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+use crate::ConsoleConfig;
+
+const CONNECTIONS_MAX: usize = 512;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
+/// The first byte of a TLS connection (RFC 8446 §5.1).
+const TLS_HANDSHAKE: u8 = 22;
+
+/// The certificate's files, which are read again to pick up renewals.
+pub(crate) struct Identity {
+    cert: PathBuf,
+    key: PathBuf,
+}
+
+impl Identity {
+    pub(crate) fn new(console: &ConsoleConfig, own: &TlsConfig) -> Result<Self, StartError> {
+        let files =
+            console.cert.clone().zip(console.key.clone()).or_else(|| own.cert.clone().zip(own.key.clone()));
+        let (cert, key) = files.ok_or_else(|| StartError::new("console.tls_listen needs a certificate"))?;
+        Ok(Self { cert, key })
+    }
+
+    fn load(&self) -> Result<TlsAcceptor, StartError> {
+        let read = || -> Result<_, BoxError> {
+            let chain = CertificateDer::pem_file_iter(&self.cert)?.collect::<Result<_, _>>()?;
+            Ok(ServerConfig::builder_with_provider(Arc::new(default_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_single_cert(chain, PrivateKeyDer::from_pem_file(&self.key)?)?)
+        };
+        let (cert, key) = (self.cert.display(), self.key.display());
+        let config =
+            read().map_err(|error| StartError::new(format!("cannot use {cert} with {key}: {error}")))?;
+        Ok(Arc::new(config).into())
+    }
+}
+
+pub(crate) async fn start(
+    address: SocketAddr,
+    identity: Option<Identity>,
+    router: Router,
+    tasks: &Tasks,
+) -> Result<(), StartError> {
+    let mut tls = identity.as_ref().map(Identity::load).transpose()?;
+    let listener = TcpListener::bind(address).await;
+    let listener =
+        listener.map_err(|error| StartError::new(format!("cannot listen at {address}: {error}")))?;
+    let shutdown = tasks.shutdown();
+    tasks.spawn("console", async move {
+        let (mut connections, mut reload) = (JoinSet::new(), interval(RELOAD_INTERVAL));
+        loop {
+            tokio::select! {
+                () = shutdown.cancelled() => break,
+                // The previous certificate stays while its files are half replaced.
+                _ = reload.tick() => tls = identity.as_ref().and_then(|files| files.load().ok()).or(tls),
+                Some(ended) = connections.join_next() => tracing::debug!(?ended, "console connection ended"),
+                accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                    Ok((stream, _)) => drop(connections.spawn(connection(stream, tls.clone(), router.clone()))),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept a console connection");
+                        sleep(ACCEPT_BACKOFF).await;
+                    }
+                },
+            }
+        }
+    });
+    Ok(())
+}
+
+async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, router: Router) -> Result<(), BoxError> {
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else { return serve(stream, router).await };
+    let mut first = [0];
+    timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await??;
+    match first {
+        [TLS_HANDSHAKE] => serve(timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??, router).await,
+        _ => serve(stream, Router::new().fallback(redirect_to_https)).await,
+    }
+}
+
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    router: Router,
+) -> Result<(), BoxError> {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
+    Ok(http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)).with_upgrades().await?)
+}
+
+/// Browsers assume HTTP for an address that is typed with a port.
+async fn redirect_to_https(headers: HeaderMap) -> Response {
+    match headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
+        Some(host) => Redirect::temporary(&format!("https://{host}/")).into_response(),
+        None => StatusCode::BAD_REQUEST.into_response(),
+    }
+}

@@ -1,0 +1,26 @@
+//! `/api/SERVICE/METHOD`: the services' JSON APIs, called with the session's token.
+
+use axum::{body::Body, response::IntoResponse as _};
+use http::{Uri, header::CONTENT_TYPE};
+use serde::Deserialize;
+
+use crate::{
+    Shared,
+    error::{Result, parse_query, read_body},
+    session::Session,
+};
+
+/// Zone files are the largest requests.
+const REQUEST_BYTES_MAX: usize = 24 << 20;
+
+#[derive(Deserialize)]
+struct Target {
+    node: Option<String>,
+}
+
+pub(crate) async fn call(app: Shared, session: Session, uri: Uri, body: Body) -> Result {
+    let Target { node } = parse_query(&uri)?;
+    let (rpc, body) = (uri.path().trim_start_matches("/api/"), read_body(body, REQUEST_BYTES_MAX).await?);
+    let (head, body) = app.upstream.call(&session.token, rpc, node.as_deref(), body).await?.into_parts();
+    Ok((head.status, [(CONTENT_TYPE, "application/json")], session.limit(body)).into_response())
+}

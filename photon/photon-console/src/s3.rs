@@ -1,0 +1,176 @@
+//! Signs and forwards S3 requests. Like the CLI, it uses a temporary access key, which the user's token creates.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    body::{Body, HttpBody as _},
+    extract::{Path, Request},
+    response::IntoResponse as _,
+};
+use http::{
+    StatusCode, Uri,
+    header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG},
+};
+use lightningstor_sigv4::{self as sigv4, Endpoint, Signer, encode_path, encode_value};
+use photon_runtime::Secret;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use tokio::{sync::oneshot, time::timeout};
+use tonic::Status;
+
+use crate::{
+    App, Shared,
+    error::{ApiError, Result, invalid, json_response, parse_query, read_body},
+    session::Session,
+};
+
+pub(crate) const DOWNLOAD_LINK_LIFETIME: Duration = Duration::from_secs(60);
+/// A key that cannot be deleted, as after a crash or a revocation, expires. S3 checks it when a request begins.
+const KEY_LIFETIME_S: u32 = 300;
+const KEY_CALL_TIMEOUT: Duration = Duration::from_secs(20);
+const KEY_RESPONSE_BYTES_MAX: usize = 64 << 10;
+const FORWARDED_HEADERS: [&str; 5] =
+    ["content-length", "content-type", "if-none-match", "x-amz-acl", "x-amz-checksum-sha256"];
+
+/// The path is a query parameter, because browsers would resolve `..` in an object key.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Target {
+    project: String,
+    /// `BUCKET` or `BUCKET/KEY`.
+    path: String,
+    /// Percent-encoded already.
+    query: String,
+}
+
+/// What a one-time link fetches. A navigation cannot send the session's header.
+#[derive(Clone)]
+pub(crate) struct Download {
+    session_id: String,
+    target: Target,
+}
+
+/// Deleted when it is dropped.
+struct TemporaryKey {
+    app: Arc<App>,
+    token: Secret,
+    created: Value,
+}
+
+pub(crate) async fn proxy(app: Shared, session: Session, request: Request) -> Result {
+    let target = parse_query(request.uri())?;
+    forward(&app, &session, &target, request).await
+}
+
+pub(crate) async fn create_download(app: Shared, session: Session, uri: Uri) -> Result {
+    let download = Download { session_id: session.id, target: parse_query(&uri)? };
+    let code = app.downloads.insert(session.token.expose(), download)?;
+    Ok(json_response(&json!({ "url": format!("/downloads/{code}") })))
+}
+
+pub(crate) async fn download(app: Shared, Path(code): Path<String>) -> Result {
+    let found =
+        app.downloads.take(&code).ok_or_else(|| Status::not_found("this link was used or has expired"))?;
+    forward(&app, &app.sessions.find(&found.session_id)?, &found.target, Request::new(Body::empty())).await
+}
+
+async fn forward(app: &Arc<App>, session: &Session, target: &Target, request: Request) -> Result {
+    let key = TemporaryKey::create(app, session, &target.project, request.method().is_safe()).await?;
+    let request =
+        key.sign(target, request.map(|body| if body.is_end_stream() { body } else { session.limit(body) }))?;
+    let (head, body) = app.upstream.send("lightningstor", request).await?.into_parts();
+    let name = encode_value(target.path.rsplit('/').next().unwrap_or_default());
+    let inert = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (CONTENT_DISPOSITION, &format!("attachment; filename*=UTF-8''{name}")),
+        (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+    ];
+    let mut response = (head.status, inert, session.limit(body)).into_response();
+    for name in [CONTENT_LENGTH, ETAG] {
+        response.headers_mut().extend(head.headers.get(&name).map(|value| (name.clone(), value.clone())));
+    }
+    Ok(response)
+}
+
+impl TemporaryKey {
+    /// Runs as a task, so that the key is deleted even if the browser leaves during the call.
+    async fn create(app: &Arc<App>, session: &Session, project: &str, is_read_only: bool) -> Result<Self> {
+        let request = json!({ "project": project, "is_read_only": is_read_only, "comment": "web console, for one request" });
+        let (tasks, app, token) = (&app.tasks, Arc::clone(app), session.token.clone());
+        let (sender, key) = oneshot::channel();
+        tasks.spawn("console key creation", async move {
+            let created = create_key(&app, &token, &request).await;
+            drop(sender.send(created.map(|created| Self { app, token, created })));
+        });
+        key.await.map_err(|_closed| Status::unavailable("the console is shutting down"))?
+    }
+
+    fn field(&self, pointer: &str) -> &str {
+        self.created.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    fn sign(&self, target: &Target, request: Request) -> Result<Request> {
+        let (head, body) = request.into_parts();
+        let (endpoint, path) = (self.field("/endpoint"), encode_path(&format!("/{}", target.path)));
+        let mut headers = vec![("host", endpoint.split_once("://").unwrap_or_default().1.as_bytes())];
+        headers.extend(
+            FORWARDED_HEADERS.into_iter().filter_map(|name| Some((name, head.headers.get(name)?.as_bytes()))),
+        );
+        let signer = Signer {
+            access_key: self.field("/key/id"),
+            secret_key: self.field("/secret_key"),
+            session_token: None,
+            endpoint: &Endpoint::s3(self.field("/region")),
+            now: OffsetDateTime::now_utc(),
+        };
+        let unsigned = sigv4::Request {
+            method: head.method.as_str(),
+            path: &path,
+            query: &target.query,
+            headers: &headers,
+        };
+        let signature = signer.sign_headers(&unsigned, "UNSIGNED-PAYLOAD").map_err(invalid)?;
+        let mut signed =
+            Request::builder().method(&head.method).uri(format!("{endpoint}{path}?{}", target.query));
+        for (name, value) in
+            headers.into_iter().chain(signature.iter().map(|(name, value)| (*name, value.as_bytes())))
+        {
+            signed = signed.header(name, value);
+        }
+        signed.body(body).map_err(invalid)
+    }
+}
+
+impl Drop for TemporaryKey {
+    fn drop(&mut self) {
+        let (app, token, id) = (Arc::clone(&self.app), self.token.clone(), self.field("/key/id").to_owned());
+        self.app.tasks.spawn("console key deletion", async move {
+            if let Err(error) = call(&app, &token, "DeleteAccessKey", &json!({ "id": id })).await {
+                tracing::warn!(id, ?error, "cannot delete a temporary access key");
+            }
+        });
+    }
+}
+
+async fn create_key(app: &App, token: &Secret, request: &Value) -> Result<Value> {
+    let mut expiring = request.clone();
+    expiring["lifetime_s"] = KEY_LIFETIME_S.into();
+    match call(app, token, "CreateScopedAccessKey", &expiring).await {
+        // During a rolling upgrade, the service may not have expiring keys yet.
+        Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
+            call(app, token, "CreateAccessKey", request).await
+        }
+        created => created,
+    }
+}
+
+async fn call(app: &App, token: &Secret, method: &str, request: &Value) -> Result<Value> {
+    let rpc = format!("photon.lightningstor.v1.AccessKeys/{method}");
+    let response =
+        timeout(KEY_CALL_TIMEOUT, app.upstream.call(token, &rpc, None, request.to_string().into())).await;
+    let (head, body) =
+        response.map_err(|_elapsed| Status::unavailable("lightningstor does not answer"))??.into_parts();
+    let value = serde_json::from_slice(&read_body(body, KEY_RESPONSE_BYTES_MAX).await?).map_err(invalid)?;
+    if head.status.is_success() { Ok(value) } else { Err(ApiError::Upstream(head.status, value)) }
+}

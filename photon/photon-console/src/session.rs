@@ -1,0 +1,122 @@
+//! Sessions. The browser holds a random id; the token stays in this process's memory.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{body::Body, extract::FromRequestParts};
+use futures::StreamExt as _;
+use http::{header::AUTHORIZATION, request::Parts};
+use photon_runtime::{Authenticator, MemberRole, Principal, Role, Secret};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::sleep;
+use tonic::Status;
+
+use crate::{
+    App, Shared,
+    error::{ApiError, Result, invalid, json_response, read_body},
+    expiring::Expiring,
+};
+
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
+const CODE_LIFETIME: Duration = Duration::from_secs(10 * 60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+const LOGIN_BYTES_MAX: usize = 4 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Sessions {
+    authenticator: Authenticator,
+    tokens: Expiring<Secret>,
+    codes: Expiring<Secret>,
+}
+
+/// The caller of a request.
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub(crate) id: String,
+    pub(crate) token: Secret,
+    principal: Arc<Principal>,
+    sessions: Arc<Sessions>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Credential {
+    Token(String),
+    Code(String),
+}
+
+impl Sessions {
+    pub(crate) fn new(authenticator: Authenticator) -> Self {
+        Self { authenticator, tokens: Expiring::new(SESSION_LIFETIME), codes: Expiring::new(CODE_LIFETIME) }
+    }
+
+    pub(crate) fn create_code(&self, token: &str) -> std::result::Result<String, Status> {
+        self.authenticator.identify(token)?;
+        self.codes.insert(token, Secret::new(token))
+    }
+
+    pub(crate) fn find(self: &Arc<Self>, id: &str) -> Result<Session> {
+        let token = self.tokens.get(id).ok_or_else(session_ended)?;
+        let principal = self.authenticator.identify(token.expose())?;
+        Ok(Session { id: id.to_owned(), token, principal, sessions: Arc::clone(self) })
+    }
+}
+
+impl Session {
+    /// Returns after logout, expiry, or revocation of the token.
+    pub(crate) async fn ended(self) -> Status {
+        while self.sessions.find(&self.id).is_ok() {
+            sleep(RECHECK_INTERVAL).await;
+        }
+        session_ended()
+    }
+
+    /// Cuts a body off when the session ends.
+    pub(crate) fn limit(&self, body: Body) -> Body {
+        Body::from_stream(body.into_data_stream().take_until(self.clone().ended()))
+    }
+}
+
+impl FromRequestParts<Arc<App>> for Session {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self> {
+        let id =
+            parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        app.sessions.find(id.unwrap_or_default())
+    }
+}
+
+fn session_ended() -> Status {
+    Status::unauthenticated("the session has ended")
+}
+
+pub(crate) async fn log_in(app: Shared, body: Body) -> Result {
+    let token = match serde_json::from_slice(&read_body(body, LOGIN_BYTES_MAX).await?).map_err(invalid)? {
+        Credential::Token(token) => Secret::new(token.trim()),
+        Credential::Code(code) => app.sessions.codes.take(&code).ok_or_else(|| {
+            Status::unauthenticated("this link was used or has expired; run `photon console` for a new one")
+        })?,
+    };
+    let principal = app.sessions.authenticator.identify(token.expose())?;
+    let id = app.sessions.tokens.insert(token.expose(), token.clone())?;
+    tracing::info!(%principal, "console login");
+    Ok(json_response(&json!({ "id": id })))
+}
+
+/// Who is logged in, so that the pages can hide what the services would refuse.
+pub(crate) async fn describe(session: Session) -> Result {
+    let (name, role) = match &*session.principal {
+        Principal::Operator { name, role: Role::Admin } => (name, "admin"),
+        Principal::Member { name, role: MemberRole::Editor, .. } => (name, "editor"),
+        Principal::Operator { name, .. }
+        | Principal::Member { name, .. }
+        | Principal::Service { service: name, .. } => (name, "viewer"),
+    };
+    Ok(json_response(&json!({ "name": name, "role": role, "project": session.principal.project() })))
+}
+
+pub(crate) async fn log_out(session: Session) -> Result {
+    session.sessions.tokens.take(&session.id);
+    Ok(json_response(&json!({})))
+}

@@ -1,0 +1,42 @@
+// Conversions between the APIs' values and text.
+
+export const MIB = 2 ** 20;
+export const GIB = 2 ** 30;
+
+const NUMBER = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
+
+/** @type {(value: number | string) => string} */
+export const count = (value) => NUMBER.format(Number(value));
+
+/** @type {(value: number | string) => string} */
+export function bytes(value) {
+  const power = Math.floor(Math.log2(Math.max(1, Number(value))) / 10);
+  return `${count(Number(value) / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
+}
+
+/** @type {(unixMs: number | string) => string} */
+export const date = (unixMs) => (Number(unixMs) ? DATE.format(Number(unixMs)) : "");
+
+/** @type {(value: string, prefix: string) => string} */
+export const fromEnum = (value, prefix) =>
+  value
+    .slice(prefix.length + 1)
+    .toLowerCase()
+    .replaceAll("_", "-");
+
+/** @type {(value: string | undefined, prefix: string) => string | undefined} */
+export const toEnum = (value, prefix) => value && `${prefix}_${value.toUpperCase().replaceAll("-", "_")}`;
+
+/** @type {(text?: string) => string[]} */
+export const words = (text = "") => text.split(/[\s,]+/).filter(Boolean);
+
+/** @type {(text?: string) => string[]} */
+export const lines = (text = "") =>
+  text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+
+/** @type {(rows: Resource[], value: (row: Resource) => number | string | undefined) => number} */
+export const sum = (rows, value) => rows.reduce((total, row) => total + Number(value(row) ?? 0), 0);

@@ -1,0 +1,116 @@
+// The list of load balancers, and the page of one.
+
+import { lb, nameOf } from "../lib/api.js";
+import { photon } from "../lib/command.js";
+import { toEnum } from "../lib/format.js";
+import { isOperator } from "../lib/state.js";
+import { deletion } from "../ui/dialog.js";
+import { NAME } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { table } from "../ui/table.js";
+import { heading, link, mono, tabs } from "../ui/widgets.js";
+import { html } from "../vendor/preact.js";
+import { Certificates } from "./balancers/certificates.js";
+import { LISTENER_FIELDS, listenerPort, listenerSpec, listenerTables } from "./balancers/listeners.js";
+import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
+import { accessLog, trafficCharts } from "./balancers/traffic.js";
+
+/** @type {Action} */
+const createBalancer = {
+  label: "Create load balancer",
+  fields: [
+    NAME,
+    ...LISTENER_FIELDS,
+    ...MEMBER_FIELDS,
+    { name: "dns_name", label: "DNS name", hint: "A name in one of your zones.", when: isOperator },
+    { name: "address_pool", label: "Virtual IP from address pool", hint: "Default: the addresses of all nodes.", advanced: true },
+    { name: "url_path", label: "HTTP health check path", hint: "Default: a connection check.", advanced: true },
+  ],
+  command: (input) =>
+    photon("lb create", [input.name], {
+      listen: `${input.port}/${input.protocol}`,
+      certificate: input.certificate,
+      member: memberOperand(input),
+      "dns-name": input.dns_name,
+      "address-pool": input.address_pool,
+      check: input.url_path && `http:${input.url_path}`,
+    }),
+  run(input) {
+    const { name, dns_name, address_pool, url_path, protocol } = input;
+    const health_monitor = url_path ? { type: "HEALTH_MONITOR_TYPE_HTTP", url_path } : {};
+    const pool = {
+      name,
+      protocol: toEnum(protocol.replace("https", "http"), "POOL_PROTOCOL"),
+      health_monitor,
+      ...memberSpec(input),
+    };
+    return lb.call("LoadBalancers/CreateLoadBalancer", {
+      spec: { name, dns_name, address_pool, listeners: [listenerSpec(name, { ...input, pool: name })], pools: [pool] },
+    });
+  },
+};
+
+/** @type {RowAction} */
+const deleteBalancer = (row) =>
+  deletion(
+    nameOf(row),
+    photon("lb delete", [nameOf(row)], { cascade: true }),
+    () => lb.call("LoadBalancers/DeleteLoadBalancer", { load_balancer: row.id, cascade: true }),
+    { text: "Its listeners and pools are deleted too. This cannot be undone.", next: "balancers" },
+  );
+
+const Balancers = () =>
+  live(
+    () => Promise.all([lb.list("LoadBalancers/ListLoadBalancers"), lb.list("Listeners/ListListeners")]),
+    ([rows, listeners]) =>
+      table(rows, {
+        noun: "load balancers",
+        empty: "Create a load balancer to publish instances. For HTTPS, add a certificate first.",
+        actions: [createBalancer],
+        columns: {
+          Name: (row) => link(nameOf(row), "balancers/balancer", { id: row.id }),
+          Address: (row) => mono(row.vip_address) || "all nodes",
+          Ports: (row) =>
+            listeners
+              .filter((listener) => listener.load_balancer_id === row.id)
+              .map(listenerPort)
+              .join(", "),
+          "DNS name": (row) => row.dns_name,
+        },
+        rowActions: (row) => [deleteBalancer(row)],
+      }),
+  );
+
+/** @type {Page} */
+const Balancer = ({ id }) =>
+  live(
+    () => lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }),
+    ({ load_balancer, listeners, pools }) => [
+      heading(
+        nameOf(load_balancer),
+        [createPool(load_balancer), deleteBalancer(load_balancer)],
+        mono(load_balancer.dns_name || load_balancer.vip_address),
+      ),
+      tabs({
+        Members: () => [
+          trafficCharts(id),
+          pools.map((/** @type {Resource} */ status) => html`<${Pool} key=${status.pool.id} ...${status} />`),
+        ],
+        Listeners: () =>
+          listenerTables(
+            load_balancer,
+            listeners,
+            pools.map((/** @type {Resource} */ { pool }) => pool),
+          ),
+        "Access log": () => accessLog(id),
+      }),
+    ],
+  );
+
+/** @type {Section} */
+export const balancers = {
+  title: "Load balancers",
+  icon: "split",
+  tabs: { list: ["Load balancers", Balancers], certificates: ["Certificates", Certificates] },
+  details: { balancer: Balancer },
+};

@@ -1,0 +1,204 @@
+// Pools and their members.
+
+import { lb, nameOf, UNSCOPED, vm } from "../../lib/api.js";
+import { photon } from "../../lib/command.js";
+import { count, fromEnum, toEnum } from "../../lib/format.js";
+import { deletion } from "../../ui/dialog.js";
+import { NAME } from "../../ui/fields.js";
+import { useLive } from "../../ui/live.js";
+import { table } from "../../ui/table.js";
+import { badge, warningBanners } from "../../ui/widgets.js";
+import { html } from "../../vendor/preact.js";
+import { health } from "./traffic.js";
+
+const DRAIN_POLL_INTERVAL_MS = 1000;
+
+/** @type {Field[]} */
+export const MEMBER_FIELDS = [
+  {
+    name: "kind",
+    label: "Send traffic to",
+    options: [
+      ["instance", "An instance"],
+      ["group", "A placement group"],
+      ["address", "An IP address"],
+      ["host", "A host name"],
+    ],
+  },
+  {
+    name: "instance",
+    label: "Instance",
+    required: true,
+    options: vm.names("Instances/ListInstances"),
+    when: ({ kind }) => kind === "instance",
+  },
+  {
+    name: "group",
+    label: "Placement group",
+    required: true,
+    options: vm.names("Groups/ListGroups"),
+    when: ({ kind }) => kind === "group",
+  },
+  { name: "address", label: "IP address", required: true, when: ({ kind }) => kind === "address" },
+  { name: "host", label: "Host name", required: true, when: ({ kind }) => kind === "host" },
+  { name: "member_port", label: "Member port", type: "number", value: 80, required: true },
+];
+
+/** @type {(host: string, port: number) => string} */
+const hostPort = (host, port) => (host?.includes(":") ? `[${host}]:${port}` : `${host}:${port}`);
+
+/** @param {Values} input */
+export const memberOperand = ({ instance, group, address, host, member_port }) =>
+  instance
+    ? `instance:${instance}:${member_port}`
+    : group
+      ? `group:${group}:${member_port}`
+      : hostPort(address ?? host, member_port);
+
+/**
+ * The part of a PoolSpec that adds the member.
+ * @param {Values} input
+ */
+export function memberSpec({ instance, group, address, host, member_port: protocol_port }) {
+  if (group) return { add_groups: [{ group, protocol_port }] };
+  return host ? { add_hosts: [{ host, protocol_port }] } : { members: [{ instance, address, protocol_port }] };
+}
+
+/** @type {RowAction} */
+export const createPool = (balancer) => ({
+  label: "Add pool",
+  subject: nameOf(balancer),
+  fields: [NAME, { name: "protocol", label: "Protocol", options: ["http", "h2", "tcp", "udp"] }],
+  command: ({ name, protocol }) => photon("lb pool create", [nameOf(balancer), name], { protocol }),
+  run: ({ name, protocol }) =>
+    lb.call("Pools/CreatePool", {
+      load_balancer: balancer.id,
+      spec: { name, protocol: toEnum(protocol, "POOL_PROTOCOL"), health_monitor: {} },
+    }),
+});
+
+/** @type {(pool: Resource) => Actions} */
+function poolActions(pool) {
+  const subject = nameOf(pool);
+  /** @param {Resource} spec */
+  const change = (spec) => lb.call("Pools/UpdatePool", { pool: pool.id, spec });
+  /** @param {Resource} source A placement group or a host name, whose members come and go together. */
+  function removeSource(source) {
+    const operand = memberOperand({ ...source, member_port: source.protocol_port });
+    return deletion(
+      "",
+      photon("lb member remove", [subject, operand]),
+      () => change({ [source.group ? "remove_groups" : "remove_hosts"]: [source] }),
+      { label: `Remove ${operand}`, text: "All its members leave the pool." },
+    );
+  }
+  return [
+    {
+      label: "Add member",
+      subject,
+      fields: MEMBER_FIELDS,
+      command: (input) => photon("lb member add", [subject, memberOperand(input)]),
+      run(input) {
+        const spec = memberSpec(input);
+        return spec.members ? lb.call("Members/CreateMember", { pool: pool.id, spec: spec.members[0] }) : change(spec);
+      },
+    },
+    {
+      label: "Edit pool",
+      subject,
+      fields: [
+        {
+          name: "algorithm",
+          label: "Algorithm",
+          value: fromEnum(pool.lb_algorithm, "LB_ALGORITHM"),
+          options: ["round-robin", "least-connections", "source-ip", "source-ip-port", "two-random"],
+        },
+        { name: "fail_open", label: "Use all members when all are down", type: "checkbox", value: pool.fail_open },
+        {
+          name: "close_on_down",
+          label: "Close a member's connections when it goes down",
+          type: "checkbox",
+          value: pool.close_on_down,
+        },
+      ],
+      command: ({ algorithm, fail_open, close_on_down }) =>
+        photon("lb pool update", [subject], { algorithm, "fail-open": `${fail_open}`, "close-on-down": `${close_on_down}` }),
+      run: ({ algorithm, ...spec }) => change({ lb_algorithm: toEnum(algorithm, "LB_ALGORITHM"), ...spec }),
+    },
+    ...[...pool.groups, ...(pool.hosts ?? [])].map(removeSource),
+    deletion(subject, photon("lb pool delete", [subject]), () => lb.call("Pools/DeletePool", { pool: pool.id }), {
+      label: "Delete pool",
+    }),
+  ];
+}
+
+/** @type {(stats: Resource | undefined, member: Resource) => Resource | undefined} */
+const statsOf = (stats, member) => stats?.members.find((/** @type {Resource} */ { member_id }) => member_id === member.id);
+
+/** @type {(member: Resource, task: Task) => Promise<void>} */
+async function untilIdle(member, task) {
+  const cancellation = new AbortController();
+  task.cancel = () => cancellation.abort(new Error("Stopped waiting. The member gets no new requests."));
+  task.detach();
+  for (;;) {
+    const { waiting_for } = await lb.call("Machines/AwaitVersion", { ...UNSCOPED, version: member.version });
+    const stats = await lb.call("Traffic/GetMemberStats", { project: member.project_id, pool: member.pool_id });
+    const active = Number(statsOf(stats, member)?.active ?? 0);
+    if (!waiting_for.length && !stats.warnings.length && !active) return;
+    task.report(stats.warnings[0] ?? `${active} requests in progress`);
+    await new Promise((resolve) => setTimeout(resolve, DRAIN_POLL_INTERVAL_MS));
+    cancellation.signal.throwIfAborted();
+  }
+}
+
+/** @type {(pool: Resource, member: Resource) => Actions} */
+function memberActions(pool, member) {
+  const subject = hostPort(member.address, member.protocol_port);
+  const [operands, target] = [[nameOf(pool), subject], { pool: pool.id, member: member.id }];
+  /** @param {Values} spec */
+  const change = (spec) => lb.call("Members/UpdateMember", { ...target, spec });
+  return [
+    member.weight > 0 && {
+      label: "Drain",
+      subject,
+      text: "The member finishes its requests and gets no new ones until you set a weight.",
+      command: () => photon("lb member drain", operands, { "until-idle": true }),
+      run: async (_, task) => untilIdle(await change({ weight: 0 }), task),
+    },
+    {
+      label: "Set weight",
+      subject,
+      fields: [{ name: "weight", label: "Weight", type: "number", value: member.weight || 1, required: true }],
+      command: (input) => photon("lb member update", operands, input),
+      run: change,
+    },
+    !member.group_id &&
+      !member.host &&
+      deletion(subject, photon("lb member remove", operands), () => lb.call("Members/DeleteMember", target), { label: "Remove" }),
+  ];
+}
+
+/** @type {(status: {pool: Resource, members: Resource[]}) => Content} */
+export function Pool({ pool, members }) {
+  const { data, error } = useLive(() => lb.call("Traffic/GetMemberStats", { pool: pool.id }));
+  const rows = members.map(({ member, findings }) => ({ ...member, findings, stats: statsOf(data, member) }));
+  return [
+    warningBanners(error ? [`No member statistics: ${error.message}`] : data?.warnings),
+    table(rows, {
+      noun: "members",
+      heading: `Pool ${nameOf(pool)}`,
+      empty: "Add a member to receive this pool's traffic.",
+      actions: poolActions(pool),
+      columns: {
+        Member: (row) => html`${hostPort(row.address, row.protocol_port)}<small>${row.name || row.host}</small>`,
+        Health: (row) => (row.weight ? health(row.findings) : badge("draining", "warn")),
+        Weight: (row) => count(row.weight),
+        Active: ({ stats }) => stats && count(stats.active),
+        Requests: ({ stats }) => stats && count(stats.requests),
+        Errors: ({ stats }) => stats && count(stats.errors),
+        "Latency p99": ({ stats }) => stats && `${count(stats.latency_p99_us / 1000)} ms`,
+      },
+      rowActions: (member) => memberActions(pool, member),
+    }),
+  ];
+}

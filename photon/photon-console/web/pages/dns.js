@@ -1,0 +1,130 @@
+// The list of zones, and the page of one.
+
+import { base64, dns } from "../lib/api.js";
+import { photon } from "../lib/command.js";
+import { count, date, words } from "../lib/format.js";
+import { deletion } from "../ui/dialog.js";
+import { NAME } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { liveTable } from "../ui/table.js";
+import { heading, link, saveFile, tabs, warningBanners } from "../ui/widgets.js";
+import { html } from "../vendor/preact.js";
+import { ChangeLog, recordSets } from "./dns/records.js";
+import { dnssec, secondaries, tsigKeys } from "./dns/settings.js";
+
+/** @type {Field} */
+const ZONE = { ...NAME, hint: "Such as example.org." };
+
+/** @type {Action} */
+const createZone = {
+  label: "Create zone",
+  fields: [ZONE, { name: "name_servers", label: "Name servers", hint: "Default: ns1 in the zone." }],
+  command: ({ name, name_servers }) => photon("dns zone create", [name], { "name-server": words(name_servers) }),
+  run: ({ name, name_servers }) => dns.call("Zones/CreateZone", { name, name_servers: words(name_servers) }),
+};
+
+/** @param {Values} input */
+const isTransfer = ({ source }) => source === "axfr";
+
+/** @type {Action} */
+const importZone = {
+  label: "Import zone",
+  text: "If the zone exists, all its records are replaced.",
+  fields: [
+    ZONE,
+    {
+      name: "source",
+      label: "Source",
+      options: [
+        ["upload", "A zone file"],
+        ["axfr", "Another server (AXFR)"],
+      ],
+    },
+    {
+      name: "file",
+      label: "Zone file",
+      type: "file",
+      required: true,
+      errors: /\bline \d|zone.file/,
+      when: (input) => !isTransfer(input),
+    },
+    { name: "primary", label: "Server", required: true, hint: "HOST or HOST:PORT.", when: isTransfer },
+    { name: "key", label: "TSIG key name", when: isTransfer },
+    { name: "secret", label: "TSIG secret", type: "password", required: true, when: ({ key }) => key },
+    { name: "algorithm", label: "TSIG algorithm", value: "hmac-sha256", when: ({ key }) => key },
+  ],
+  command: ({ name, file, primary, key }) =>
+    photon("dns zone import", [name, file?.name], { from: primary, "key-file": key && "tsig.key" }),
+  async run({ name, file, primary, key, secret, algorithm }, task) {
+    const source = file ? { zone_file: await base64(file) } : { primary, key: key && { name: key, secret, algorithm } };
+    const last = await dns.stream(
+      file ? "Zones/ImportZoneFile" : "Zones/ImportZoneTransfer",
+      { name, ...source },
+      ({ stored, record_sets }) => task.report(`${count(stored)} record sets stored`, stored / record_sets),
+    );
+    if (!last.zone) throw new Error("The import was interrupted.");
+    return last;
+  },
+  result: ({ records, notes }) => [html`<p>Imported ${count(records)} records.</p>`, warningBanners(notes)],
+};
+
+/** @type {RowAction} */
+const exportZone = ({ name }) => ({
+  label: "Export",
+  subject: name,
+  role: "viewer",
+  command: () => photon("dns zone export", [name]),
+  async run() {
+    let content = "";
+    await dns.stream("Zones/ExportZone", { name }, ({ text }) => (content += text));
+    const url = URL.createObjectURL(new Blob([content], { type: "text/dns" }));
+    saveFile(url, `${name}zone`);
+    URL.revokeObjectURL(url);
+  },
+});
+
+/** @type {RowAction} */
+const deleteZone = ({ name }) =>
+  deletion(name, photon("dns zone delete", [name]), () => dns.call("Zones/DeleteZone", { name }), {
+    text: "All its records are deleted. This cannot be undone.",
+    next: "dns",
+  });
+
+const Zones = () =>
+  liveTable(() => dns.list("Zones/ListZones", { page_size: 1000 }), {
+    noun: "zones",
+    empty: "Create a zone, or import one from your current provider.",
+    actions: [createZone, importZone],
+    columns: {
+      Name: ({ name }) => link(name, "dns/zone", { id: name }),
+      "Record sets": (row) => count(row.record_sets),
+      Serial: (row) => row.serial,
+      Created: (row) => date(row.created_unix_ms),
+    },
+    rowActions: (row) => [deleteZone(row)],
+  });
+
+/** @type {Page} */
+const Zone = ({ id }) =>
+  live(
+    () => dns.call("Zones/GetZone", { name: id }),
+    (zone) => [
+      heading(zone.name, [exportZone(zone), deleteZone(zone)]),
+      warningBanners(zone.conditions.flatMap((/** @type {Resource} */ { ok, message }) => (ok ? [] : message))),
+      tabs({
+        Records: () => recordSets(id),
+        History: () => html`<${ChangeLog} zone=${id} />`,
+        DNSSEC: () => dnssec(id),
+        Transfers: () => [secondaries(id), tsigKeys(id)],
+      }),
+    ],
+  );
+
+/** @type {Section} */
+export const zones = {
+  title: "DNS",
+  icon: "globe",
+  operatorsOnly: true,
+  tabs: { zones: ["Zones", Zones] },
+  details: { zone: Zone },
+};

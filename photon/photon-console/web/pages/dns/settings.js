@@ -1,0 +1,158 @@
+// A zone's DNSSEC, secondaries and TSIG keys.
+
+import { dns, nameOf } from "../../lib/api.js";
+import { photon } from "../../lib/command.js";
+import { date, words } from "../../lib/format.js";
+import { deletion } from "../../ui/dialog.js";
+import { NAME } from "../../ui/fields.js";
+import { live } from "../../ui/live.js";
+import { liveTable, table } from "../../ui/table.js";
+import { badge, card, copyable, facts, mono, secrets, warningBanners } from "../../ui/widgets.js";
+
+/** @type {(zone: string, status: Resource) => Actions} */
+function dnssecActions(zone, status) {
+  /** @type {(label: string, verb: string, method: string, more: Partial<Action>) => Action} */
+  const action = (label, verb, method, more) => ({
+    label,
+    subject: zone,
+    command: ({ role, now }) => photon(`dns dnssec ${verb}`, [zone, role], { now }),
+    run: (input) => dns.call(`ZoneSettings/${method}`, { zone, ...input }),
+    ...more,
+  });
+  return [
+    status.state !== "signed" &&
+      action("Enable DNSSEC", "enable", "EnableDnssec", { text: "Afterwards, give the DS record to your registrar." }),
+    status.action && action("Confirm DS", "confirm-ds", "ConfirmDs", { text: status.action }),
+    status.state === "signed" &&
+      action("Roll key", "rollover", "RollDnssecKey", {
+        fields: [
+          {
+            name: "role",
+            label: "Key",
+            options: [
+              ["zsk", "Zone-signing key"],
+              ["ksk", "Key-signing key"],
+            ],
+          },
+        ],
+      }),
+    status.state !== "unsigned" &&
+      action("Disable DNSSEC", "disable", "DisableDnssec", {
+        danger: true,
+        fields: [
+          {
+            name: "now",
+            label: "Stop signing at once",
+            type: "checkbox",
+            hint: "Validating resolvers reject the zone while its parent still has a DS record.",
+          },
+        ],
+      }),
+  ];
+}
+
+/** @param {string} zone */
+export const dnssec = (zone) =>
+  live(
+    () => dns.call("ZoneSettings/GetDnssec", { zone }),
+    (status) => [
+      card(
+        "DNSSEC",
+        [
+          facts({
+            State: badge(status.state, status.state === "signed" ? "good" : "neutral"),
+            "Signatures expire": date(status.signatures_expire_unix_ms),
+          }),
+          warningBanners([status.problem, status.action].filter(Boolean)),
+          status.ds && copyable("DS record", status.ds),
+        ],
+        dnssecActions(zone, status),
+      ),
+      table(status.keys, {
+        noun: "signing keys",
+        heading: "Signing keys",
+        empty: "Enable DNSSEC to sign this zone.",
+        columns: {
+          Tag: (key) => key.tag,
+          Role: (key) => key.role,
+          State: (key) => key.state,
+          "Next step": (key) => date(key.next_unix_ms),
+        },
+      }),
+    ],
+  );
+
+/** @param {string} zone */
+export const secondaries = (zone) =>
+  liveTable(() => dns.list("ZoneSettings/ListSecondaries", { zone }), {
+    noun: "secondaries",
+    heading: "Secondaries",
+    empty: "Create a TSIG key for transfers, then add the servers that follow this zone.",
+    actions: [
+      {
+        label: "Add secondary",
+        subject: zone,
+        fields: [
+          { name: "address", label: "Address", required: true },
+          {
+            name: "key",
+            label: "TSIG key",
+            blank: "None",
+            options: dns.names("ZoneSettings/ListTsigKeys", (key) => key.transfer, { zone }),
+          },
+        ],
+        command: ({ address, key }) => photon("dns secondary add", [zone, address], { key }),
+        run: (input) => dns.call("ZoneSettings/AddSecondary", { zone, ...input }),
+      },
+    ],
+    columns: {
+      Address: (row) => mono(row.address),
+      Key: (row) => row.key,
+      "Notified serial": (row) => row.notified_serial,
+      Error: (row) => row.error,
+    },
+    rowActions: ({ address }) => [
+      deletion(
+        address,
+        photon("dns secondary remove", [zone, address]),
+        () => dns.call("ZoneSettings/RemoveSecondary", { zone, address }),
+        { label: "Remove" },
+      ),
+    ],
+  });
+
+/** @type {(zone: string) => Action} */
+const createTsigKey = (zone) => ({
+  label: "Create TSIG key",
+  subject: zone,
+  fields: [
+    NAME,
+    { name: "transfer", label: "Allow zone transfers", type: "checkbox" },
+    { name: "update", label: "Allow dynamic updates", type: "checkbox" },
+    { name: "names", label: "Only these names", hint: "For certbot: _acme-challenge.*", when: (input) => input.update },
+    { name: "types", label: "Only these types", hint: "For certbot: TXT", when: (input) => input.update },
+  ],
+  command: ({ name, names, types, ...flags }) =>
+    photon("dns key create", [zone, name], { ...flags, name: words(names), type: words(types) }),
+  run: ({ names, types, ...key }) =>
+    dns.call("ZoneSettings/CreateTsigKey", { zone, key: { ...key, names: words(names), types: words(types) } }),
+  result: ({ name, algorithm, secret }) => [secrets({ Secret: secret }), facts({ Name: name, Algorithm: algorithm })],
+});
+
+/** @param {string} zone */
+export const tsigKeys = (zone) =>
+  liveTable(() => dns.list("ZoneSettings/ListTsigKeys", { zone }), {
+    noun: "TSIG keys",
+    heading: "TSIG keys",
+    empty: "Create a key for secondaries, nsupdate or certbot.",
+    actions: [createTsigKey(zone)],
+    columns: {
+      Name: nameOf,
+      Algorithm: (key) => key.algorithm,
+      Rights: (key) => ["transfer", "update"].filter((right) => key[right]).join(", "),
+      "Limited to": (key) => mono([...key.names, ...key.types]),
+    },
+    rowActions: ({ name }) => [
+      deletion(name, photon("dns key delete", [zone, name]), () => dns.call("ZoneSettings/DeleteTsigKey", { zone, name })),
+    ],
+  });

@@ -1,0 +1,101 @@
+// Projects, tokens and quotas.
+
+import { cloud, nameLookup, nameOf } from "../lib/api.js";
+import { photon } from "../lib/command.js";
+import { date } from "../lib/format.js";
+import { selectProject, state } from "../lib/state.js";
+import { deletion } from "../ui/dialog.js";
+import { NAME } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { liveTable, table } from "../ui/table.js";
+import { mono, secrets } from "../ui/widgets.js";
+import { Quotas } from "./projects/quotas.js";
+
+/** @type {Action} */
+const createProject = {
+  label: "Create project",
+  fields: [NAME],
+  command: ({ name }) => photon("project create", [name]),
+  run: (input) => cloud.call("Projects/CreateProject", input),
+};
+
+/** @type {(project: Resource) => Actions} */
+const projectActions = ({ id, name: current }) => [
+  {
+    label: "Rename",
+    subject: current,
+    fields: [{ ...NAME, value: current }],
+    command: ({ name }) => photon("project rename", [current, name]),
+    async run({ name }) {
+      await cloud.call("Projects/RenameProject", { project: id, name });
+      if (state.project === current) selectProject(name);
+    },
+  },
+  deletion(
+    current,
+    photon("project delete", [current]),
+    async () => {
+      await cloud.call("Projects/DeleteProject", { project: id });
+      if (state.project === current) selectProject("default");
+    },
+    { text: "The project must be empty. Its tokens are revoked." },
+  ),
+];
+
+const Projects = () =>
+  liveTable(() => cloud.list("Projects/ListProjects"), {
+    noun: "projects",
+    actions: [createProject],
+    columns: { Name: nameOf, ID: (row) => mono(row.id), Account: (row) => mono(row.account) },
+    rowActions: (row) => (row.name === "default" ? [] : projectActions(row)),
+  });
+
+/** @type {() => Action} */
+const createToken = () => ({
+  label: "Create token",
+  fields: [
+    NAME,
+    { name: "role", label: "Role", options: ["viewer", "editor", "admin"] },
+    {
+      name: "project",
+      label: "Project",
+      value: state.project,
+      required: true,
+      options: cloud.names("Projects/ListProjects"),
+      when: ({ role }) => role !== "admin",
+    },
+  ],
+  command: ({ name, ...flags }) => photon("token create", [name], flags),
+  run: (input) => cloud.call("Tokens/CreateToken", input),
+  result: ({ token }) => secrets({ Token: token }),
+});
+
+const Tokens = () =>
+  live(
+    () => Promise.all([cloud.list("Tokens/ListTokens"), cloud.list("Projects/ListProjects").then(nameLookup)]),
+    ([rows, projectName]) =>
+      table(rows, {
+        noun: "tokens",
+        empty: "Create a token for each person or program. It works in the console, the CLI and the APIs.",
+        actions: [createToken()],
+        columns: {
+          Name: nameOf,
+          Role: (row) => row.role,
+          Project: (row) => projectName(row.project_id) || "all",
+          Created: (row) => date(row.created_unix_ms),
+        },
+        rowActions: ({ name }) => [
+          deletion(name, photon("token revoke", [name]), () => cloud.call("Tokens/RevokeToken", { name }), {
+            label: "Revoke",
+            text: "Its sessions end within seconds. Access keys created with it remain valid.",
+          }),
+        ],
+      }),
+  );
+
+/** @type {Section} */
+export const projects = {
+  title: "Projects",
+  icon: "users",
+  tabs: { list: ["Projects", Projects, true], tokens: ["Tokens", Tokens, true], quotas: ["Quotas", Quotas] },
+};

@@ -1,0 +1,168 @@
+// Buckets, access keys and disks.
+
+import { storage } from "../lib/api.js";
+import { photon, unit } from "../lib/command.js";
+import { bytes, count, date, fromEnum } from "../lib/format.js";
+import { ApiError } from "../lib/http.js";
+import { Bucket } from "../lib/s3.js";
+import { state } from "../lib/state.js";
+import { deletion } from "../ui/dialog.js";
+import { NAME } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { liveTable } from "../ui/table.js";
+import { badge, facts, heading, link, meter, mono, secrets, tabs } from "../ui/widgets.js";
+import { html } from "../vendor/preact.js";
+import { ObjectBrowser } from "./storage/objects.js";
+import { bucketSettings, replicationState } from "./storage/settings.js";
+
+/** The comment of the keys that the console's server creates; see s3.rs. */
+const TEMPORARY_KEY = "web console, for one request";
+
+/**
+ * These lists have no project filter, so operators get all projects' rows.
+ * @param {Resource} row
+ */
+const isInProject = (row) => !state.project || [row.project_name, row.project].includes(state.project);
+const listBuckets = async () => (await storage.list("Buckets/ListBuckets")).filter(isInProject);
+
+/** @type {Action} */
+const createBucket = {
+  label: "Create bucket",
+  fields: [{ ...NAME, hint: "3 to 63 lower-case letters, digits, dots and hyphens." }],
+  command: ({ name }) => photon("storage bucket create", [name]),
+  run({ name }) {
+    // S3 would read this as the upload of an empty object.
+    if (name.includes("/")) throw new ApiError({ field: "name", message: "A bucket's name cannot contain a slash." });
+    return new Bucket(name).request("PUT");
+  },
+};
+
+/** @type {RowAction} */
+const deleteBucket = ({ name }) => ({
+  label: "Delete",
+  subject: name,
+  danger: true,
+  text: "This cannot be undone.",
+  fields: [{ name: "recursive", label: "Delete all its objects and versions too", type: "checkbox" }],
+  command: (input) => photon("storage bucket delete", [name], input),
+  async run({ recursive }, task) {
+    const bucket = new Bucket(name);
+    if (recursive) await bucket.deleteAll("", true, task);
+    await bucket.request("DELETE");
+  },
+});
+
+const Buckets = () =>
+  liveTable(listBuckets, {
+    noun: "buckets",
+    empty: "Create a bucket, then upload files here or with any S3 client.",
+    actions: [createBucket],
+    columns: {
+      Name: ({ name }) => link(name, "storage/bucket", { id: name }),
+      Objects: (row) => count(row.objects),
+      Size: (row) => (row.quota?.bytes ? meter("Size", row.bytes, row.quota.bytes, bytes) : bytes(row.bytes)),
+      Replication: replicationState,
+      Created: (row) => date(row.created_unix_ms),
+    },
+    rowActions: (row) => [deleteBucket(row)],
+  });
+
+/** @type {Page} */
+const BucketPage = ({ id, prefix = "" }) => [
+  heading(id),
+  tabs({
+    Objects: () => html`<${ObjectBrowser} key=${prefix} name=${id} prefix=${prefix} />`,
+    Settings: () => live(listBuckets, (rows) => bucketSettings(rows.find(({ name }) => name === id) ?? { name: id })),
+  }),
+];
+
+/** @type {Action} */
+const createKey = {
+  label: "Create access key",
+  fields: [
+    { name: "comment", label: "Comment" },
+    { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", errors: /lifetime/ },
+    { name: "bucket", label: "Bucket", blank: "All", options: storage.names("Buckets/ListBuckets", isInProject) },
+    { name: "prefix", label: "Key prefix", when: ({ bucket }) => bucket },
+    { name: "is_read_only", label: "Read-only", type: "checkbox" },
+  ],
+  command: ({ days, is_read_only, ...flags }) =>
+    photon("storage key create", [], { ...flags, "read-only": is_read_only, "expires-in": unit(days || undefined, "d") }),
+  run: ({ days, ...input }) =>
+    storage.call(days || input.bucket || input.is_read_only ? "AccessKeys/CreateScopedAccessKey" : "AccessKeys/CreateAccessKey", {
+      project: state.project,
+      lifetime_s: days ? days * 86_400 : undefined,
+      ...input,
+    }),
+  result: ({ key, secret_key, endpoint, region }) => [
+    secrets({ "Access key": key.id, "Secret key": secret_key }),
+    facts({ Endpoint: endpoint, Region: region }),
+  ],
+};
+
+/** @param {Resource} key */
+const isInFlight = (key) => key.comment === TEMPORARY_KEY && Date.now() - key.created_unix_ms < 10_000;
+
+const AccessKeys = () =>
+  liveTable(async () => (await storage.list("AccessKeys/ListAccessKeys")).filter((key) => isInProject(key) && !isInFlight(key)), {
+    noun: "access keys",
+    empty: "Create a key for each application that uses S3.",
+    actions: [createKey],
+    columns: {
+      "Access key": ({ id }) => id,
+      Comment: ({ comment }) => mono(comment),
+      Rights: (row) => (row.is_read_only ? "read" : "read, write"),
+      Scope: ({ scope }) => (scope?.bucket ? mono(`${scope.bucket}/${scope.prefix}`) : "all buckets"),
+      Expires: ({ scope }) => date(scope?.expires_unix_ms) || "never",
+    },
+    rowActions: ({ id }) => [
+      deletion(id, photon("storage key delete", [id]), () => storage.call("AccessKeys/DeleteAccessKey", { id }), {
+        text: "Applications and presigned URLs that use it stop working.",
+      }),
+    ],
+  });
+
+/** @type {(disk: Resource) => Actions} */
+function diskActions({ id, state: diskState }) {
+  const cancel = diskState === "DISK_STATE_DRAINING";
+  return [
+    {
+      label: cancel ? "Use again" : "Drain",
+      subject: id,
+      command: () => photon("storage disk drain", [id], { cancel }),
+      run: () => storage.call("Disks/DrainDisk", { id, is_cancelled: cancel }),
+    },
+    deletion(id, photon("storage disk remove", [id]), () => storage.call("Disks/RemoveDisk", { id }), {
+      label: "Remove",
+      text: "Only for a disk that is empty or gone for good.",
+    }),
+  ];
+}
+
+const Disks = () =>
+  liveTable(() => storage.list("Disks/ListDisks"), {
+    noun: "disks",
+    empty: "Start LightningSTOR on a node to add its disk.",
+    columns: {
+      Disk: ({ id }) => mono(id),
+      Address: ({ address }) => address,
+      State: (disk) =>
+        badge(
+          fromEnum(disk.state, "DISK_STATE"),
+          disk.state === "DISK_STATE_USED" ? "good" : "warn",
+          [disk.failure, ...disk.warnings].filter(Boolean).join("; "),
+        ),
+      Usage: (disk) =>
+        disk.used_bytes && meter("Usage", disk.used_bytes, Number(disk.used_bytes) + Number(disk.free_bytes), bytes),
+      "Slots in sync": (disk) => `${count(disk.slots - disk.filling_slots)} of ${count(disk.slots)}`,
+    },
+    rowActions: diskActions,
+  });
+
+/** @type {Section} */
+export const objectStorage = {
+  title: "Storage",
+  icon: "database",
+  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], disks: ["Disks", Disks, true] },
+  details: { bucket: BucketPage },
+};

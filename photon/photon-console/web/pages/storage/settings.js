@@ -1,0 +1,110 @@
+// A bucket's versioning, ACLs and replication.
+
+import { storage } from "../../lib/api.js";
+import { photon } from "../../lib/command.js";
+import { count } from "../../lib/format.js";
+import { xmlText } from "../../lib/http.js";
+import { Bucket } from "../../lib/s3.js";
+import { deletion } from "../../ui/dialog.js";
+import { live } from "../../ui/live.js";
+import { badge, card, facts } from "../../ui/widgets.js";
+
+/** @type {(name: string, isOn: boolean) => Action} */
+const toggleVersioning = (name, isOn) => ({
+  label: isOn ? "Suspend versioning" : "Enable versioning",
+  subject: name,
+  text: "Existing versions are kept.",
+  command: () => photon("storage bucket versioning", [name, isOn ? "off" : "on"]),
+  run: () =>
+    new Bucket(name).request(
+      "PUT",
+      "",
+      { versioning: "" },
+      { body: `<VersioningConfiguration><Status>${isOn ? "Suspended" : "Enabled"}</Status></VersioningConfiguration>` },
+    ),
+});
+
+/** @type {Record<string, string>} */
+const ACL_MODES = { off: "Off", private: "On, without public grants", public: "On: uploads may make objects public" };
+
+/** @type {RowAction} */
+const setAcls = ({ name, acls: value }) => ({
+  label: "Set ACLs",
+  subject: name,
+  fields: [{ name: "acls", label: "ACLs", value, options: Object.entries(ACL_MODES) }],
+  command: ({ acls }) => photon("storage policy acls", [name, acls]),
+  run: ({ acls }) => storage.call("Buckets/SetBucketAcls", { bucket: name, acls }),
+});
+
+/** @type {RowAction} */
+function replicate({ name, replication }) {
+  /** @type {Field[]} */
+  const fields = [
+    { name: "endpoint", label: "Endpoint", required: true, hint: "Such as https://s3.example.org." },
+    { name: "region", label: "Region" },
+    { name: "bucket", label: "Target bucket", required: true },
+    { name: "prefix", label: "Target prefix" },
+    { name: "access_key", label: "Access key", required: true },
+    { name: "secret_key", label: "Secret key", type: "password", required: true },
+    { name: "keeps_deleted", label: "Keep deleted objects at the target", type: "checkbox" },
+    { name: "ca_pem", label: "CA certificate (PEM)", type: "textarea", advanced: true },
+  ];
+  return {
+    label: "Set replication",
+    subject: name,
+    role: "admin",
+    fields: fields.map((field) => ({ ...field, value: replication?.target?.[field.name] })),
+    command: ({ bucket, prefix = "", endpoint, region, ...input }) =>
+      photon("storage replication set", [name, `s3://${bucket}/${prefix}`], {
+        endpoint,
+        region,
+        "access-key": input.access_key,
+        "secret-key-file": "secret.txt",
+        ca: input.ca_pem && "ca.pem",
+        "keep-deleted": input.keeps_deleted,
+      }),
+    run: ({ secret_key, prefix, ...target }) =>
+      storage.call("Buckets/SetBucketReplication", {
+        bucket: name,
+        secret_key,
+        target: { ...target, prefix: prefix?.replace(/\/?$/, "/") },
+      }),
+  };
+}
+
+/** @param {Resource} bucket */
+export function replicationState({ replication }) {
+  if (!replication) return undefined;
+  const { error, is_scanning, pending_objects, failed_objects, lag_ms } = replication;
+  if (error || failed_objects > 0) return badge("failing", "bad", error || `${failed_objects} objects failed`);
+  if (is_scanning) return badge("initial copy", "warn");
+  return pending_objects > 0
+    ? badge("behind", "warn", `${pending_objects} objects, ${count(lag_ms / 1000)} s`)
+    : badge("in sync", "good");
+}
+
+/** @param {Resource} bucket */
+export function bucketSettings(bucket) {
+  const { name, acls, replication } = bucket;
+  const target = replication?.target;
+  const stop = deletion(
+    name,
+    photon("storage replication remove", [name]),
+    () => storage.call("Buckets/DeleteBucketReplication", { bucket: name }),
+    { label: "Stop replication", role: "admin", text: "The copies at the target stay." },
+  );
+  return [
+    live(
+      async () => xmlText(await new Bucket(name).request("GET", "", { versioning: "" }), "Status") || "Off",
+      (versioning) => card("Versioning", versioning, [toggleVersioning(name, versioning === "Enabled")]),
+    ),
+    card("ACLs", ACL_MODES[acls], [setAcls(bucket)]),
+    card(
+      "Replication",
+      replication
+        ? facts({ State: replicationState(bucket), Target: target && `${target.endpoint}/${target.bucket}/${target.prefix}` })
+        : "Off. An admin can keep a copy of this bucket in any other S3.",
+      [replicate(bucket), replication && stop],
+    ),
+  ];
+}

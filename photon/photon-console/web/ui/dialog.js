@@ -1,0 +1,94 @@
+// The dialog of an action: its fields, its equivalent command, its progress and its result.
+
+import { asApiError } from "../lib/http.js";
+import { href, state, update } from "../lib/state.js";
+import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
+import { blamedField, firstInvalid, FormField, readValues } from "./fields.js";
+import { progress, runTask } from "./tasks.js";
+import { copyable } from "./widgets.js";
+
+/** @typedef {Event & {currentTarget: HTMLFormElement}} FormEvent */
+
+/** @type {(props: {action: Action}) => Content} */
+export function Dialog({ action }) {
+  const { fields = [], label } = action;
+  const title = [label, action.subject].filter(Boolean).join(": ");
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  const [values, setValues] = useState({});
+  const [{ task, error, result }, setStatus] = useState(
+    /** @type {{task?: Task, error?: import("../lib/http.js").ApiError, result?: Content}} */ ({}),
+  );
+  const close = () => dialog.current?.close();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+
+  /** @param {FormEvent} event */
+  async function submit(event) {
+    event.preventDefault();
+    if (task) return;
+    const [input, invalid] = [readValues(event.currentTarget, fields), firstInvalid(event.currentTarget, fields)];
+    if (invalid) return setStatus({ error: invalid });
+    const origin = location.hash;
+    try {
+      const returned = await runTask(title, close, (started) => {
+        setStatus({ task: started });
+        return action.run(input, started);
+      });
+      const content = action.result?.(returned);
+      if (content) return setStatus({ result: content });
+      if (action.next && location.hash === origin) location.hash = href(action.next);
+      close();
+    } catch (thrown) {
+      const failure = asApiError(thrown);
+      failure.field = blamedField(failure, fields, input);
+      setStatus({ error: failure });
+    }
+  }
+
+  const shown = fields.filter((field) => !field.when || field.when(values));
+  /** @param {boolean} advanced */
+  const group = (advanced) => html`<div class="fields">
+    ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} error=${error} />`)}
+  </div>`;
+  const form = html`<form noValidate onSubmit=${submit}
+    onInput=${(/** @type {FormEvent} */ event) => setValues(readValues(event.currentTarget, fields))}>
+    ${action.text && html`<p>${action.text}</p>`}
+    ${group(false)}
+    ${shown.some((field) => field.advanced) && html`<details><summary>More options</summary>${group(true)}</details>`}
+    ${copyable("Equivalent command", action.command({ ...placeholders(shown), ...values }))}
+    ${error && !error.field && html`<p class="banner bad" role="alert">${error.message}</p>`}
+    ${task && progress(task)}
+    <footer>
+      <button type="button" autofocus=${!fields.length} onClick=${close}>${task ? "Run in background" : "Cancel"}</button>
+      <button type="submit" class="primary ${action.danger && "danger"}" aria-disabled=${Boolean(task)}>${label}</button>
+    </footer>
+  </form>`;
+  return html`<dialog ref=${dialog} aria-labelledby="dialog-title" onClose=${() => state.action === action && update({ action: undefined })}>
+    <h2 id="dialog-title">${title}</h2>
+    ${result ? html`<div class="stack" role="status">${result}<footer><button onClick=${close}>Close</button></footer></div>` : form}
+  </dialog>`;
+}
+
+/**
+ * What the command shows for required fields that are still empty.
+ * @type {(fields: Field[]) => Values}
+ */
+function placeholders(fields) {
+  const entries = fields
+    .filter((field) => field.required)
+    .map(({ name, type }) => {
+      const word = name.toUpperCase();
+      return [name, type === "file" ? { name: word } : type === "files" ? [{ name: word }] : word];
+    });
+  return Object.fromEntries(entries);
+}
+
+/** @type {(subject: string, command: string, run: Action["run"], more?: Partial<Action>) => Action} */
+export const deletion = (subject, command, run, more) => ({
+  label: "Delete",
+  subject,
+  danger: true,
+  text: "This cannot be undone.",
+  command: () => command,
+  run,
+  ...more,
+});
