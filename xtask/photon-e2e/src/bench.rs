@@ -42,7 +42,7 @@ pub(crate) enum Bench {
     Chainfire(Options),
     /// FlashDNS beside an echo responder, NSD, Knot and BIND on a zone of 100,000 records.
     Dns(Options),
-    /// LightningSTOR beside radosgw: durable puts, and gets, of 4 KiB and of 1 MiB. Needs Ceph, and says how to install it.
+    /// LightningSTOR beside MinIO, SeaweedFS and, if installed, radosgw: puts and gets of 4 KiB and of 1 MiB. Needs micromamba.
     #[command(
         mut_arg("nodes", |nodes| nodes.default_value("1")),
         mut_arg("clients", |clients| clients.default_value("8"))

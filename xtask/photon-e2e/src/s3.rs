@@ -5,6 +5,8 @@
 mod connection;
 mod written;
 
+use std::{path::PathBuf, process::Command};
+
 use anyhow::{Context as _, Result};
 use lightningstor_sigv4::{Endpoint, Request, Signer};
 use serde::Deserialize;
@@ -14,7 +16,10 @@ pub(crate) use self::{
     connection::{Answer, Connection},
     written::{WRITTEN, data, listed, written},
 };
-use crate::cloud::Cloud;
+use crate::{
+    cloud::Cloud,
+    scenarios::suites::{done, kept},
+};
 
 /// What is signed in place of the data's hash by those who do not know it yet.
 pub(crate) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
@@ -110,6 +115,15 @@ impl Key {
     fn host(&self) -> &str {
         self.endpoint.trim_start_matches("http://")
     }
+}
+
+/// A folder whose `bin` has MinIO and SeaweedFS. They are fetched from conda-forge once.
+pub(crate) fn other_stores() -> Result<PathBuf> {
+    let create = "create --yes --quiet --prefix ./env --channel conda-forge minio-server=2025.01.20.14.49.07 seaweedfs=4.18";
+    let fetched = kept("minio-2025.01.20-seaweedfs-4.18", |folder| {
+        done(folder, Command::new("micromamba").args(create.split(' '))).map(drop)
+    });
+    Ok(fetched?.join("env"))
 }
 
 #[cfg(test)]

@@ -252,7 +252,10 @@ async fn project_has_so_many_keys_as_an_operator_lets_it_have() {
     node.create(editor, "").await.unwrap();
     let refused = node.create(editor, "").await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().starts_with("the project may have 1 access key, and has 1;"), "{refused}");
+    assert!(
+        refused.message().starts_with("quota exceeded: the project may have 1 access key, and has 1;"),
+        "{refused}"
+    );
     let shown = node.projects().get_project(by(viewer, GetProjectRequest::default())).await.unwrap();
     let shown = shown.into_inner().project.unwrap();
     assert_eq!((shown.name.as_str(), shown.buckets, shown.buckets_max), ("default", 0, 1_000));

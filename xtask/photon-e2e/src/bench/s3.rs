@@ -1,12 +1,13 @@
-//! LightningSTOR beside radosgw: objects written and read, each side a whole store on one machine with one disk.
+//! LightningSTOR beside MinIO, SeaweedFS and radosgw: objects written and read, each side a whole store on one machine with one disk.
 //!
-//! Whatever a side needs counts as its own: for ours LightningSTOR and the FlareDB that has its metadata, for the peer a
-//! gateway, an OSD, a monitor and a manager; their memory is added up, since each does another part of the work. Both have
-//! an object on the disk before they answer, and speak plaintext with clients, who keep their connections.
+//! Whatever a side needs counts as its own: for ours LightningSTOR and the FlareDB that has its metadata, for radosgw a
+//! gateway, an OSD, a monitor and a manager; their memory is added up, since each does another part of the work. All but
+//! SeaweedFS have an object on the disk before they answer. All speak plaintext with clients, who keep their connections.
 
 mod clients;
 mod radosgw;
 mod requests;
+mod standalone;
 
 use std::{
     path::{Path, PathBuf},
@@ -37,20 +38,22 @@ const OPERATIONS: [(Operation, usize, &str); 4] = [
 
 /// One side.
 struct Store {
+    /// With its durability, as results show it.
+    name: &'static str,
     key: Arc<Key>,
     pids: Vec<u32>,
 }
 
-/// Both sides, which run as long as this value.
+/// All sides, which run as long as this value.
 struct Sides {
     ours: Store,
-    theirs: Store,
-    /// Where both keep their data.
+    peers: Vec<Store>,
+    /// Where they keep their data.
     disk: PathBuf,
-    _servers: (Cloud, Radosgw),
+    _servers: (Cloud, Option<Radosgw>, [Process; 2]),
 }
 
-/// Measures everything that is asked for, the two sides in turn.
+/// Measures everything that is asked for, the sides in turn.
 ///
 /// # Errors
 /// When a server does not start, or any request does not succeed.
@@ -66,41 +69,69 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     for (operation, bytes, name) in wanted {
         let objects = Arc::new(Objects::of(bytes));
         // Also before writes: what a store makes for its first objects is then there, such as radosgw's pools.
-        keep(&sides.theirs.key, &objects).await.context("radosgw")?;
-        keep(&sides.ours.key, &objects).await.context("LightningSTOR")?;
+        for store in sides.peers.iter().chain([&sides.ours]) {
+            keep(&store.key, &objects).await.context(store.name)?;
+        }
         for &clients in &options.clients {
             let round = Round { operation, objects: &objects, clients, number: 0, seconds: options.seconds };
-            rows.push(sides.row(name, round, options.rounds).await?);
+            rows.extend(sides.rows(name, round, options.rounds).await?);
         }
     }
     Ok(rows)
 }
 
 impl Sides {
-    /// Two stores, each with an empty bucket.
+    /// The stores, each with an empty bucket.
     async fn start(folder: &Path, nodes: usize) -> Result<Self> {
-        let radosgw = Radosgw::start(&folder.join("radosgw")).await?;
-        let theirs = Store { key: Arc::new(radosgw.key()), pids: radosgw.pids() };
+        let (minio, minio_key) = standalone::minio(&folder.join("minio")).await?;
+        let (seaweedfs, seaweedfs_key) = standalone::seaweedfs(&folder.join("seaweedfs")).await?;
+        let mut peers = vec![
+            Store { name: "MinIO (synced)", key: Arc::new(minio_key), pids: vec![minio.pid()] },
+            Store {
+                name: "SeaweedFS (not synced)",
+                key: Arc::new(seaweedfs_key),
+                pids: vec![seaweedfs.pid()],
+            },
+        ];
+        let radosgw = match radosgw::installed() {
+            Ok(()) => Some(Radosgw::start(&folder.join("radosgw")).await?),
+            Err(error) => {
+                tracing::warn!(%error, "radosgw is left out");
+                None
+            }
+        };
+        peers.extend(radosgw.iter().map(|ceph| Store {
+            name: "radosgw (synced)",
+            key: Arc::new(ceph.key()),
+            pids: ceph.pids(),
+        }));
         let layout = Layout { nodes, dns: false, objects: 1, ..Layout::default() };
         let cloud = Cloud::start(&folder.join("lightningstor"), layout).await?;
         let pids = cloud.processes().map(Process::pid).collect();
-        let ours = Store { key: Arc::new(Key::create(&cloud)?), pids };
-        for Store { key, .. } in [&theirs, &ours] {
+        let ours = Store { name: "LightningSTOR", key: Arc::new(Key::create(&cloud)?), pids };
+        for Store { key, .. } in peers.iter().chain([&ours]) {
             key.ask(key.connect().await?, &Asked::new("PUT", BUCKET)).await?.must_be(200)?;
         }
-        Ok(Self { ours, theirs, disk: folder.to_owned(), _servers: (cloud, radosgw) })
+        Ok(Self { ours, peers, disk: folder.to_owned(), _servers: (cloud, radosgw, [minio, seaweedfs]) })
     }
 
     /// The medians of some rounds like this one.
-    async fn row(&self, name: &str, first: Round<'_>, rounds: u32) -> Result<Row> {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    async fn rows(&self, name: &str, first: Round<'_>, rounds: u32) -> Result<Vec<Row>> {
+        let (mut ours, mut theirs) = (Vec::new(), vec![Vec::new(); self.peers.len()]);
         for number in 0..rounds {
             tracing::info!(op = name, clients = first.clients, round = number, "measuring");
             let round = Round { number, ..first };
-            theirs.push(self.once(&self.theirs, round).await.context("radosgw")?);
+            for (peer, measured) in self.peers.iter().zip(&mut theirs) {
+                measured.push(self.once(peer, round).await.context(peer.name)?);
+            }
             ours.push(self.once(&self.ours, round).await.context("LightningSTOR")?);
         }
-        Ok(Row::of(name, "radosgw", first.clients, &ours, &theirs))
+        Ok(self
+            .peers
+            .iter()
+            .zip(&theirs)
+            .map(|(peer, theirs)| Row::of(name, peer.name, first.clients, &ours, theirs))
+            .collect())
     }
 
     async fn once(&self, store: &Store, round: Round<'_>) -> Result<Side> {

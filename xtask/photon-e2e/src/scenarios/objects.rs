@@ -1,5 +1,6 @@
 //! Object storage as its users have it: by an unchanged client of S3's, and with a server that dies.
 
+mod applications;
 mod delta;
 mod generated;
 mod import;
@@ -24,6 +25,9 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 pub(super) use self::{
+    applications::{
+        applications_work_with_scoped_keys_acls_and_proxies, replication_to_minio_converges_after_kills,
+    },
     delta::no_commit_to_a_table_of_delta_lake_is_lost,
     import::buckets_are_imported_and_go_on_after_an_interruption,
     lists::{

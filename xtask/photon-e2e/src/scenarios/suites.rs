@@ -64,7 +64,7 @@ async fn pass(
 }
 
 /// Where a suite of this name and version is kept; made by `make` when it is not there yet.
-pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+pub(crate) fn kept(name: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let suites = cache::folder()?.join("suites");
     fs::create_dir_all(&suites)?;
     // Another scenario may be fetching the same one.
@@ -85,7 +85,7 @@ pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result
 }
 
 /// Runs a command in a folder to its end; returns what it printed.
-pub(super) fn done(folder: &Path, command: &mut Command) -> Result<String> {
+pub(crate) fn done(folder: &Path, command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let ran = command.current_dir(folder).output();
     let ran = ran.with_context(|| format!("{program} cannot be run{}", where_it_is_from(&program)))?;

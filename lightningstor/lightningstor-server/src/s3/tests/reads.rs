@@ -13,10 +13,10 @@ async fn part_of_an_object_is_told_as_one_by_get_and_head() {
         ("/a", "bytes=-20", 206, "bytes 0-9/10", "0123456789"),
         ("/a?partNumber=1", "", 206, "bytes 0-9/10", "0123456789"),
         ("/a?partNumber=2", "", 416, "", ""),
-        ("/a", "bytes=10-", 416, "", ""),
+        ("/a", "bytes=10-", 416, "bytes */10", ""),
         ("/empty", "", 200, "", ""),
         ("/empty?partNumber=1", "", 200, "", ""),
-        ("/empty", "bytes=-5", 416, "", ""),
+        ("/empty", "bytes=-5", 416, "bytes */0", ""),
     ] {
         for method in ["GET", "HEAD"] {
             let headers = [("range", range)];

@@ -48,9 +48,8 @@ impl Radosgw {
     /// Starts everything below `folder`, and waits until the gateway listens.
     ///
     /// # Errors
-    /// When Ceph is not installed, with the line that installs it; or when a part of it does not start.
+    /// When a part of it does not start.
     pub(super) async fn start(folder: &Path) -> Result<Self> {
-        installed()?;
         let ports = ports::free(2)?;
         let (monitor_port, port) = (ports[0], ports[1]);
         for part in ["mon", "mgr", "osd"] {
@@ -122,7 +121,7 @@ impl Radosgw {
 }
 
 /// Looks for Ceph before anything is started. `cargo xtask setup` leaves it out: it is large, and only this needs it.
-fn installed() -> Result<()> {
+pub(super) fn installed() -> Result<()> {
     for program in PROGRAMS {
         output(Command::new(program).arg("--version")).with_context(|| {
             format!("Ceph is missing; type: sudo apt-get install --no-install-recommends {PACKAGES}")
