@@ -191,7 +191,11 @@ impl ZoneSettings for Api {
         let remove = |settings: &mut Settings| {
             let removed =
                 settings.secondaries.extract_if(.., |secondary| secondary.address == address).next();
-            removed.map(drop).ok_or_else(|| Status::not_found(format!("the zone has no secondary {address}")))
+            removed.map(drop).ok_or_else(|| {
+                Status::not_found(format!(
+                    "the zone has no secondary {address}; see: photon dns secondary list"
+                ))
+            })
         };
         self.change_settings(
             zone,

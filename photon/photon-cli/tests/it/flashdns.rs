@@ -68,6 +68,7 @@ fn unused<T>() -> Answer<T> {
 
 #[tonic::async_trait]
 impl Zones for StandIn {
+    type ImportZoneTransferStream = Self::ImportZoneFileStream;
     type ImportZoneFileStream = Empty<Result<v1::ImportZoneFileResponse, Status>>;
     type ExportZoneStream = Empty<Result<v1::ExportZoneResponse, Status>>;
 
@@ -100,6 +101,13 @@ impl Zones for StandIn {
         &self,
         _request: Request<v1::ImportZoneFileRequest>,
     ) -> Answer<Self::ImportZoneFileStream> {
+        unused()
+    }
+
+    async fn import_zone_transfer(
+        &self,
+        _request: Request<v1::ImportZoneTransferRequest>,
+    ) -> Answer<Self::ImportZoneTransferStream> {
         unused()
     }
 

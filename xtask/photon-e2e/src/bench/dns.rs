@@ -17,7 +17,7 @@ const CHANGES_AT_MOST: Duration = Duration::from_secs(90);
 /// Queries in flight: the generator's sockets times their window.
 const IN_FLIGHT: u32 = 512;
 
-/// Measures every server on every query set, then ours again while changes are committed.
+/// Measures every server on every query set, then ours again while changes are committed, then ours and Knot signed.
 ///
 /// # Errors
 /// When a server does not start or gives a wrong share of answers.
@@ -28,18 +28,29 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let servers = peers::start_all(folder.path()).await?;
     let mut rows = Vec::new();
     for set in ["mix", "nx"] {
-        let mut sides: Vec<Vec<Side>> = vec![Vec::new(); servers.len()];
-        for round in 0..options.rounds {
-            for (server, side) in servers.iter().zip(&mut sides) {
-                tracing::info!(set, round, server = server.name, "measuring");
-                side.push(load(server, folder.path(), set, options.seconds).await?);
-            }
-        }
-        let (ours, theirs) = sides.split_first().context("no server was started")?;
-        for (server, side) in servers.iter().skip(1).zip(theirs) {
-            rows.push(Row::of(set, server.name, IN_FLIGHT, ours, side));
-        }
+        rows.extend(compare(&servers, folder.path(), set, options).await?);
         rows.push(under_changes(&servers, folder.path(), set, options).await?);
+    }
+    let servers = peers::sign(servers, folder.path()).await?;
+    for set in ["mix-signed", "nx-signed"] {
+        rows.extend(compare(&servers, folder.path(), set, options).await?);
+    }
+    Ok(rows)
+}
+
+/// Loads the servers in turn with one query set, and compares ours with each of the others.
+async fn compare(servers: &[peers::Server], folder: &Path, set: &str, options: &Options) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    let mut sides: Vec<Vec<Side>> = vec![Vec::new(); servers.len()];
+    for round in 0..options.rounds {
+        for (server, side) in servers.iter().zip(&mut sides) {
+            tracing::info!(set, round, server = server.name, "measuring");
+            side.push(load(server, folder, set, options.seconds).await?);
+        }
+    }
+    let (ours, theirs) = sides.split_first().context("no server was started")?;
+    for (server, side) in servers.iter().skip(1).zip(theirs) {
+        rows.push(Row::of(set, server.name, IN_FLIGHT, ours, side));
     }
     Ok(rows)
 }
@@ -73,7 +84,8 @@ fn check(server: &peers::Server, set: &str, seen: &Blasted) -> Result<()> {
     if server.name == "echo" {
         return Ok(());
     }
-    let (kind, of_kind) = if set == "nx" { ("NXDOMAIN", seen.nxdomain) } else { ("NOERROR", seen.noerror) };
+    let (kind, of_kind) =
+        if set.starts_with("nx") { ("NXDOMAIN", seen.nxdomain) } else { ("NOERROR", seen.noerror) };
     ensure!(
         seen.answers > 0 && of_kind >= seen.answers / 10 * 9,
         "{} answered {kind} to only {of_kind} of {} queries of the set {set}",

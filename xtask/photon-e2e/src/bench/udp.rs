@@ -240,8 +240,15 @@ fn read_queries(path: &Path) -> Result<Vec<Vec<u8>>> {
     Ok(queries)
 }
 
-/// The packet that asks for a line `name TYPE`.
-fn query(line: &str) -> Result<Vec<u8>> {
+/// The packet that asks for a line `name TYPE`, with the DO bit if ` +dnssec` follows.
+pub(super) fn query(line: &str) -> Result<Vec<u8>> {
+    if let Some(question) = line.strip_suffix(" +dnssec") {
+        const OPT_WITH_DO: [u8; 11] = [0, 0, 41, 4, 208, 0, 0, 0x80, 0, 0, 0];
+        let mut packet = query(question)?;
+        packet[11] = 1;
+        packet.extend(OPT_WITH_DO);
+        return Ok(packet);
+    }
     let (name, rtype) = line.split_once(' ').with_context(|| format!("{line:?} is no query"))?;
     let rtype: u16 = match rtype.trim() {
         "A" => 1,

@@ -6,8 +6,8 @@ use anyhow::{Context as _, Result};
 
 use super::zone;
 use crate::{
+    bench::udp,
     cloud::{Backend, Cloud, Layout},
-    dns::Query,
     ports,
     process::{self, Process},
     wait::wait_for,
@@ -15,6 +15,7 @@ use crate::{
 
 /// How long a server may take to load the zone.
 const LOAD_AT_MOST: Duration = Duration::from_secs(90);
+const SIGN_AT_MOST: Duration = Duration::from_secs(300);
 /// The server's own core, at the highest weight; the generator has the other.
 const PINNED: [&str; 6] = ["taskset", "-c", "0", "nice", "-n", "-20"];
 
@@ -63,19 +64,37 @@ impl Server {
 pub(super) async fn start_all(folder: &Path) -> Result<Vec<Server>> {
     let mut servers = vec![ours(folder).await?];
     for name in ["echo", "knot", "nsd", "bind"] {
-        let port = ports::free(1)?[0];
-        let home = folder.join(name);
-        fs::create_dir(&home)?;
-        let command = command(name, port, &home, &folder.join("bench.test.zone"))?;
-        let arguments: Vec<&str> =
-            PINNED[1..].iter().copied().chain(command.iter().map(String::as_str)).collect();
-        let process = Process::start(PINNED[0], &arguments, &home.join("log"))?;
-        servers.push(Server { name, port, kind: Kind::Peer(process) });
+        servers.push(peer(name, folder, false)?);
     }
     for server in &servers {
-        wait_for(server.name, LOAD_AT_MOST, async || answers(server.port)).await?;
+        wait_for(server.name, LOAD_AT_MOST, async || answers(server.port, 1)).await?;
     }
     Ok(servers)
+}
+
+/// Keeps ours and signs its zone, and starts a Knot that signs the same zone. Both use ECDSA P-256 and NSEC.
+///
+/// # Errors
+/// When one does not answer with a signature in time.
+pub(super) async fn sign(mut servers: Vec<Server>, folder: &Path) -> Result<Vec<Server>> {
+    servers.truncate(1);
+    servers[0].cloud()?.photon(&["dns", "dnssec", "enable", zone::NAME])?;
+    servers.push(peer("knot", folder, true)?);
+    for server in &servers {
+        wait_for(server.name, SIGN_AT_MOST, async || answers(server.port, 2)).await?;
+    }
+    Ok(servers)
+}
+
+fn peer(name: &'static str, folder: &Path, is_signed: bool) -> Result<Server> {
+    let port = ports::free(1)?[0];
+    let home = folder.join(if is_signed { "signed" } else { name });
+    fs::create_dir(&home)?;
+    let command = command(name, port, &home, &folder.join("bench.test.zone"), is_signed)?;
+    let arguments: Vec<&str> =
+        PINNED[1..].iter().copied().chain(command.iter().map(String::as_str)).collect();
+    let process = Process::start(PINNED[0], &arguments, &home.join("log"))?;
+    Ok(Server { name, port, kind: Kind::Peer(process) })
 }
 
 async fn ours(folder: &Path) -> Result<Server> {
@@ -86,24 +105,26 @@ async fn ours(folder: &Path) -> Result<Server> {
     Ok(Server { name: "flashdns", port: cloud.dns_port(), kind: Kind::Ours(Box::new(cloud)) })
 }
 
-fn answers(port: u16) -> Option<()> {
+/// Whether an address is answered with this many records: 2 with its signature.
+fn answers(port: u16, records: u8) -> Option<()> {
     let socket = UdpSocket::bind("127.0.0.1:0").ok()?;
     socket.set_read_timeout(Some(Duration::from_millis(200))).ok()?;
     socket.connect(("127.0.0.1", port)).ok()?;
-    socket.send(&Query::new(&format!("ns1.{}", zone::NAME), 1).packet(1)).ok()?;
+    let dnssec = if records > 1 { " +dnssec" } else { "" };
+    socket.send(&udp::query(&format!("ns1.{} A{dnssec}", zone::NAME)).ok()?).ok()?;
     let mut answer = [0; 512];
     let bytes = socket.recv(&mut answer).ok()?;
-    (bytes > 12 && answer[7] > 0).then_some(())
+    (bytes > 12 && answer[7] >= records).then_some(())
 }
 
-fn command(name: &str, port: u16, home: &Path, zone: &Path) -> Result<Vec<String>> {
+fn command(name: &str, port: u16, home: &Path, zone: &Path, is_signed: bool) -> Result<Vec<String>> {
     let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
     let (file, text) = match name {
         "echo" => {
             let own = std::env::current_exe()?.display().to_string();
             return Ok(words(&[&own, "dns-echo", &port.to_string()]));
         }
-        "knot" => ("knot.conf", knot(port, home, zone)),
+        "knot" => ("knot.conf", knot(port, home, zone) + &format!("    dnssec-signing: {is_signed}\n")),
         "nsd" => ("nsd.conf", nsd(port, home, zone)),
         _ => ("named.conf", bind(port, home, zone)),
     };

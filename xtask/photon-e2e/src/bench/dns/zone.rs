@@ -39,7 +39,7 @@ struct Owners {
     service: Vec<String>,
 }
 
-/// Writes `bench.test.zone`, `mix.txt` and `nx.txt` into `folder`; returns the number of records.
+/// Writes `bench.test.zone`, the query sets and their signed variants into `folder`; returns the number of records.
 ///
 /// # Errors
 /// When the folder cannot be written.
@@ -48,9 +48,12 @@ pub(super) fn write(folder: &Path) -> Result<usize> {
     let (zone, owners) = zone(&mut random)?;
     fs::write(folder.join("bench.test.zone"), &zone)?;
     let mix: Vec<_> = (0..QUERIES).map(|_| query(&mut random, &owners)).collect();
-    fs::write(folder.join("mix.txt"), mix.join("\n"))?;
+
     let missing: Vec<_> = (0..QUERIES).map(|_| format!("{}.{NAME} A", absent(&mut random))).collect();
-    fs::write(folder.join("nx.txt"), missing.join("\n"))?;
+    for (set, queries) in [("mix", mix), ("nx", missing)] {
+        fs::write(folder.join(format!("{set}.txt")), queries.join("\n"))?;
+        fs::write(folder.join(format!("{set}-signed.txt")), queries.join(" +dnssec\n") + " +dnssec")?;
+    }
     Ok(zone.lines().count() - 2)
 }
 

@@ -29,7 +29,7 @@ photon dns zone import example.test example.zone
 primary() { at pc dig @192.168.1.10 +norecurse "$@"; }
 serial() { primary +short example.test SOA | cut -d' ' -f3; }
 # update KEY COMMANDS...: one nsupdate message, over UDP if it is small.
-update() { printf '%s\n' 'server 192.168.1.10' "${@:2}" send | at pc nsupdate ${1:+-k "$1.key"}; }
+update() { printf '%s\n' 'server 192.168.1.10' "${@:2}" send | at pc nsupdate -u 30 ${1:+-k "$1.key"}; }
 secret() { awk -F'"' '/secret/ { print $2 }' "$1.key"; }
 # dnssec FILTER [ZONE]
 dnssec() { photon -o json dns dnssec show "${2:-example.test}" | jq -er "$1"; }

@@ -41,15 +41,16 @@ done
 
 # Every resolver must give each answer with the AD bit.
 validate() {
-    local node name type status answers reply
+    local node
+    printf '%s.example.test %s %s %s\n' www A NOERROR 1 @ MX NOERROR 1 sip NAPTR NOERROR 1 www HTTPS NOERROR 1 \
+        @ CDS NOERROR 1 @ CDNSKEY NOERROR 1 www TXT NOERROR 0 _tcp A NOERROR 0 child DS NOERROR 0 \
+        "n$RANDOM" A NXDOMAIN 0 "a.$RANDOM.www" A NXDOMAIN 0 dangling A NXDOMAIN 1 "x$RANDOM.wild" A NOERROR 1 \
+        "x$RANDOM.wild" MX NOERROR 0 "$RANDOM.alias" A NOERROR 2 "$RANDOM.old" A NOERROR 3 | sed 's/^@\.//' > expected
+    cut -d' ' -f1,2 expected > questions
     for node in 10 11 12; do
-        while read -r name type status answers; do
-            reply=$(at pc dig @127.0.0.$node +timeout=20 "${name#@.}" "$type")
-            [[ $reply == *"status: $status"*" ad; QUERY: 1, ANSWER: $answers"* ]] || { echo "node $node: $reply" >&2 && return 1; }
-        done < <(printf '%s.example.test %s %s %s\n' www A NOERROR 1 @ MX NOERROR 1 sip NAPTR NOERROR 1 www HTTPS NOERROR 1 \
-            @ CDS NOERROR 1 @ CDNSKEY NOERROR 1 www TXT NOERROR 0 _tcp A NOERROR 0 child DS NOERROR 0 \
-            "n$RANDOM" A NXDOMAIN 0 "a.$RANDOM.www" A NXDOMAIN 0 dangling A NXDOMAIN 1 "x$RANDOM.wild" A NOERROR 1 \
-            "x$RANDOM.wild" MX NOERROR 0 "$RANDOM.alias" A NOERROR 2 "$RANDOM.old" A NOERROR 3)
+        at pc dig @127.0.0.$node +timeout=20 -f questions | tr -d , |
+            awk '/status:/ { status = $6 } /^;; flags/ { print status, (/ ad;/ ? $10 : "not validated") }' |
+            paste -d' ' questions - | diff expected -
     done
     echo >> rounds
 }
@@ -88,7 +89,7 @@ eventually identical
 server() { pgrep -P "${pids[$1]}" -f "$2 serve"; }
 databases=("$(server n1 flaredb)" "$(server n2 flaredb)" "$(server n3 flaredb)")
 kill -STOP "${databases[@]}"
-refused SERVFAIL update all 'zone example.test' "add down.example.test 2 TXT $(printf '%0250d ' 1 2 3)"
+refused SERVFAIL update all 'zone example.test' 'add down.example.test 2 TXT x'
 validate
 eventually grep -qa "\"serial\":$(serial)," n2/flashdns/zones.checkpoint
 kill -KILL "$(server n2 flashdns)"

@@ -18,7 +18,7 @@ prints 'TSIG key dhcp' photon dns zone history example.test
 contents() { photon dns zone export example.test | grep -v '^;'; }
 contents > before
 allowed='add _acme-challenge.example.test 60 TXT token'
-for forbidden in 'add www.example.test 60 TXT x' 'add _acme-challenge.example.test 60 A 192.0.2.9' \
+for forbidden in 'add www.example.test 60 TXT x' 'add _acme-challenge.example.test 60 NS ns.example.test' \
     'add x._acme-challenge.example.test 60 TXT x' 'delete www.example.test'; do
     refused REFUSED update certbot "$allowed" "$forbidden"
 done
@@ -55,8 +55,14 @@ prints 'DNS:*.example.test' openssl x509 -noout -text -in certbot/live/example.t
 fails grep _acme-challenge <(contents)
 fails grep -rqF -D skip -- "$(secret certbot)" n1/flashdns* n1/flaredb* n1.log
 
+# On a wildcard socket, the response must come from the address that was asked.
 stop n1 TERM
+ip address add 192.168.1.53/24 dev eth0
+export FLASHDNS__DNS__LISTEN='["0.0.0.0:53", "[::]:53"]'
 FLASHDNS__DNS__RATE_LIMIT=1 FLASHDNS__DNS__RATE_LIMIT_SLIP=1 start n1 "$PHOTON" up --data n1
+update all 'server 192.168.1.53' 'add second.example.test 60 TXT x'
+eventually prints '"x"' dig @::1 -k all.key +short second.example.test TXT
+
 printf 'www.example.test A\n%.0s' {1..20} > queries
 eventually prints ' tc' primary +nocookie +ignore -f queries
 cookie=$(primary +tcp www.example.test | awk '/COOKIE/ { print $3 }')
