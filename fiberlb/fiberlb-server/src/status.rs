@@ -226,6 +226,6 @@ mod tests {
         assert_eq!(why(|tree| tree.pools[0].members[0].2.is_enabled = false), "disabled");
         assert_eq!(why(|tree| tree.pools[0].pool.record.is_enabled = false), "the pool is disabled");
         assert_eq!(why(|tree| tree.balancer.record.is_enabled = false), "the load balancer is disabled");
-        assert!(why(|tree| tree.listeners[0].record.pool = None).starts_with("no listener"));
+        assert!(why(|tree| tree.listeners[0].record.pool = None).starts_with("no enabled listener"));
     }
 }

@@ -13,6 +13,7 @@ use fiberlb_proto::v1::AccessLogEntry;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::Value;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
 
 use super::Batch;
@@ -22,6 +23,8 @@ const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Far more than the longest line.
 const READ_BYTES: u64 = 256 << 10;
+/// Workers flush once a second, so lines are out of order by less than this.
+const DISORDER: Duration = Duration::from_secs(2);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
 #[derive(Debug, Clone)]
@@ -95,39 +98,62 @@ impl LogFiles {
         listeners: &BTreeSet<String>,
         limit: usize,
     ) -> io::Result<Vec<AccessLogEntry>> {
-        let mut entries = Vec::new();
-        for opened in self.paths(project).map(File::open) {
+        // Lines begin with their time, so they sort by it.
+        let mut newest = BTreeSet::<String>::new();
+        'files: for opened in self.paths(project).map(File::open) {
             let file = match opened {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened?,
             };
             let mut end = file.metadata()?.len();
-            while end > 0 && entries.len() < limit {
+            while end > 0 {
                 let start = end.saturating_sub(READ_BYTES);
                 let mut block = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
                 file.read_exact_at(&mut block, start)?;
                 // The first line may begin before the block, and is read with the next one.
                 let partial = memchr::memchr(b'\n', &block).filter(|_| start > 0).unwrap_or_default();
                 let text = String::from_utf8_lossy(&block[partial..]);
-                entries.extend(
-                    text.lines().rev().filter_map(|line| parse(line, listeners)).take(limit - entries.len()),
-                );
+                for line in text
+                    .lines()
+                    .rev()
+                    .filter(|line| line.ends_with('}') && listeners.contains(leading_field(line, 1)))
+                {
+                    newest.insert(line.to_owned());
+                    if newest.len() > limit {
+                        newest.pop_first();
+                    }
+                }
+                let oldest_kept =
+                    newest.first().filter(|_| newest.len() == limit).and_then(|line| time_of(line));
+                if oldest_kept
+                    .zip(text.lines().find_map(time_of))
+                    .is_some_and(|(kept, reached)| kept - reached > DISORDER)
+                {
+                    break 'files;
+                }
                 end = start + partial as u64;
             }
         }
-        Ok(entries)
+        Ok(newest.iter().rev().filter_map(|line| parse(line)).collect())
     }
 }
 
-fn parse(line: &str, listeners: &BTreeSet<String>) -> Option<AccessLogEntry> {
-    // The listener is the second field, before any text from the client.
-    let listener_id = listeners.get(line.split('"').nth(7)?)?.clone();
+/// The time (0) or the listener (1), which precede any text from the client.
+fn leading_field(line: &str, index: usize) -> &str {
+    line.split('"').nth(4 * index + 3).unwrap_or_default()
+}
+
+fn time_of(line: &str) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(leading_field(line, 0), &Rfc3339).ok()
+}
+
+fn parse(line: &str) -> Option<AccessLogEntry> {
     let fields: Value = serde_json::from_str(line).ok()?;
     let text = |name: &str| fields[name].as_str().unwrap_or_default().to_owned();
     Some(AccessLogEntry {
         time: text("time"),
         node: String::new(),
-        listener_id,
+        listener_id: text("listener_id"),
         client: text("client"),
         method: text("method"),
         host: text("host"),
@@ -151,19 +177,24 @@ mod tests {
     fn tail_has_no_gaps_across_blocks_rotation_and_torn_lines() {
         let folder = tempfile::tempdir().unwrap();
         let files = LogFiles::new(folder.path(), 2 * READ_BYTES);
-        for number in 0..20_000 {
+        // Out of order, as several workers write them.
+        for number in (0..20_000).map(|number| number ^ 15) {
+            let time = format!("2026-01-01T00:00:{:02}.{:03}Z", number / 1_000, number % 1_000);
             let rest = r#""status":200,"bytes_in":0,"bytes_out":0"#;
             let lines = format!(
-                "{{\"time\":\"\",\"listener_id\":\"{}\",{rest},\"duration_us\":{number}}}\n{{\"ti",
+                "{{\"time\":\"{time}\",\"listener_id\":\"{}\",{rest},\"duration_us\":{number}}}\n{{\"ti",
                 number % 2
             );
             files.append(&Batch { project: "shop".to_owned(), lines: lines.into() }).unwrap();
         }
         let tail = |project, limit| files.tail(project, &["1".to_owned()].into(), limit).unwrap();
         let kept = tail("shop", usize::MAX);
-        assert!((3_000..6_000).contains(&kept.len()), "{}", kept.len());
+        assert!((2_100..4_600).contains(&kept.len()), "{}", kept.len());
         assert!(
-            kept.iter().zip((0..20_000).rev().step_by(2)).all(|(entry, number)| entry.duration_us == number)
+            kept[..kept.len() - 8]
+                .iter()
+                .zip((0..20_000).rev().step_by(2))
+                .all(|(entry, number)| entry.duration_us == number)
         );
         assert_eq!(tail("shop", 3), kept[..3]);
         assert_eq!(tail("../access-logs/shop", 3), []);

@@ -184,7 +184,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 42, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 45, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -197,6 +197,8 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
             | "GetLoadBalancerStats"
+            | "GetAccessLog"
+            | "GetMemberStats"
             | "GetListener"
             | "GetPool"
             | "GetCertificate"
@@ -220,7 +222,7 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
-            | "UpdateAddressPool" | "DeleteAddressPool" => Code::PermissionDenied,
+            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" => Code::PermissionDenied,
             // They know no projects.
             "AwaitVersion" | "ListAddressPools" => continue,
             _ => Code::NotFound,

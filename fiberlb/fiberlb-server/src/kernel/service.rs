@@ -102,7 +102,7 @@ mod tests {
         assert!(refused(None, |_| {}).ends_with("no address of its own"));
         assert!(refused(Some("fd00::9"), |_| {}).ends_with("different families"));
         let own = Some("10.0.0.100");
-        assert!(refused(own, |listener| listener.connections_max = 5).ends_with("limited"));
+        assert!(refused(own, |listener| listener.connections_max = 5).contains("client limits"));
         assert!(
             refused(own, |listener| listener.kernel_path = Some(KernelPath::Direct))
                 .ends_with("the listener's port")

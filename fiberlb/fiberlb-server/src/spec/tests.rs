@@ -36,7 +36,9 @@ fn update_changes_what_it_names_and_refuses_what_cannot_change() {
     let after = listener(&spec, Some(before.clone()), reach(false)).unwrap();
     assert_eq!(after, ListenerRecord { connections_max: 5, ..before.clone() });
     let moved = ListenerSpec { protocol_port: Some(81), ..ListenerSpec::default() };
-    assert!(refusal(listener(&moved, Some(before), reach(false))).contains("accepted: 80, with which"));
+    assert!(
+        refusal(listener(&moved, Some(before), reach(false))).contains("accepted: 80; it cannot be changed")
+    );
     let spec = LoadBalancerSpec { pools: vec![PoolSpec::default()], ..LoadBalancerSpec::default() };
     assert!(
         refusal(balancer(&spec, Some(examples::balancer()), reach(true))).starts_with("pools: a list of 1")
@@ -51,7 +53,7 @@ fn update_changes_what_it_names_and_refuses_what_cannot_change() {
 #[test]
 fn projects_do_not_reach_what_is_the_machines_own() {
     let port = ListenerSpec { protocol_port: Some(7203), ..ListenerSpec::default() };
-    assert!(refusal(listener(&port, None, reach(false))).ends_with("the machines' own: 7000-7999"));
+    assert!(refusal(listener(&port, None, reach(false))).ends_with("the reserved ports 7000-7999"));
     listener(&port, None, reach(true)).unwrap();
     for address in ["127.0.0.1", "169.254.169.254", "::1", "::ffff:127.0.0.1", "fe80::1"] {
         let spec = MemberSpec {

@@ -97,7 +97,7 @@ async fn refused_request_says_where_and_changes_nothing() {
     assert!(why.starts_with("listeners[0].default_pool: \"other\""), "{why}");
     let mut spec = web("web", 80, 0);
     (spec.listeners, spec.pools) = (Vec::new(), vec![PoolSpec::default(); 400]);
-    assert!(refused(node.create(eve, spec).await).1.starts_with("there are too many"));
+    assert!(refused(node.create(eve, spec).await).1.starts_with("too many listeners"));
     assert_eq!(node.held().await, [0; 4]);
 
     let limits = v1::LimitProjectRequest { pools_max: Some(1), ..Default::default() };

@@ -75,7 +75,7 @@ fn refusal_says_what_is_wrong() {
     let key = KeyPair::generate().unwrap();
     params.not_after = rcgen::date_time_ymd(2021, 2, 3);
     let old = params.self_signed(&key).unwrap().pem();
-    assert!(refusal(&old, &key.serialize_pem()).contains("has expired on 2021-02-03"));
+    assert!(refusal(&old, &key.serialize_pem()).contains("expired on 2021-02-03"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 fn told(seen: &Seen, listener: Uuid) -> Option<bool> {
     let said = seen.record().listeners;
     let remark = said.iter().find(|remark| remark.ids.contains(&listener))?;
-    remark.message.starts_with("runs an older version").then_some(remark.gets_traffic)
+    remark.message.starts_with("this node runs an older version").then_some(remark.gets_traffic)
 }
 
 #[test]

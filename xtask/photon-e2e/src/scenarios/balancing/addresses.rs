@@ -39,7 +39,7 @@ const ANSWERED_AT_MOST: Duration = Duration::from_secs(10);
 /// How long an address is watched that is not to move.
 const WATCHED: Duration = Duration::from_secs(2);
 /// What a machine says when it goes on without the database.
-const ON_ITS_OWN: &str = "load is balanced by the checkpoint";
+const ON_ITS_OWN: &str = "load is balanced from the checkpoint";
 
 /// A process of FiberLB on a machine of its own.
 struct Machine {
