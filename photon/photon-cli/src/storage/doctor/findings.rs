@@ -85,7 +85,7 @@ fn finding(place: impl Into<String>, found: impl Into<String>, advice: impl Into
 }
 
 fn unreadable(place: String) -> Finding {
-    let advice = "bring the unreachable disks back; without them, it is lost";
+    let advice = "bring back any unreachable disks; after a restore, see: photon storage orphan list";
     finding(place, "cannot be read: too few shards or replicas are available", advice)
 }
 
