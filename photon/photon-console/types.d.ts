@@ -80,6 +80,7 @@ declare module "@novnc/novnc" {
   export default class RFB extends EventTarget {
     constructor(target: Element, socket: WebSocket);
     scaleViewport: boolean;
+    background: string;
     focus(): void;
     sendCtrlAltDel(): void;
   }

@@ -57,3 +57,14 @@ test("with one service down, its page says so and the others work", async () => 
   repair();
   await user.sees("No load balancers");
 });
+
+test("a hung service is reported too", async (context) => {
+  const user = await User.admin();
+  process.kill(pidOf("prismnet"), "SIGSTOP");
+  context.after(() => process.kill(pidOf("prismnet"), "SIGCONT"));
+  await user.go("Networks", "Ports");
+  await user.go("DNS");
+  await user.act("Create zone", { Name: "hung.test" });
+  await user.go("Networks");
+  await user.sees("This service is unavailable");
+});

@@ -144,6 +144,9 @@ test("a load balancer logs, rewrites, splits and drains", async () => {
   await user.sees("/?<b>");
   await user.follow("Members");
   await user.act("Set weight", {}, "draining");
+  await user.sees(/^requests [\d.]+$/);
+  await user.go("Load balancers", "Certificates");
+  await user.act("Replace", { Certificate: "cert.pem", "Private key": "key.pem" });
 });
 
 test("every page passes axe in both themes and fits a phone", async () => {

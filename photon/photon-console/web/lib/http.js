@@ -2,7 +2,23 @@
 
 import { state, update } from "./state.js";
 
-export const TIMEOUT_MS = 40_000;
+const TIMEOUT_MS = 40_000;
+
+/** @type {AbortSignal | undefined} */
+let scopeSignal;
+
+/**
+ * Applies a signal to the requests that `start` sends before its first await.
+ * @type {<T>(signal: AbortSignal, start: () => T) => T}
+ */
+export function withSignal(signal, start) {
+  scopeSignal = signal;
+  try {
+    return start();
+  } finally {
+    scopeSignal = undefined;
+  }
+}
 
 export class ApiError extends Error {
   /** @param {{code?: string, message: string, field?: string}} details */
@@ -20,8 +36,7 @@ export const asApiError = (error) =>
     : new ApiError({ code: "unknown", message: error instanceof Error ? error.message : String(error) });
 
 export const sessionId = () => localStorage.getItem("session") ?? "";
-const unreachable = () =>
-  new ApiError({ code: "unavailable", message: "The server did not answer. A change may have been made." });
+const unreachable = () => new ApiError({ code: "unavailable", message: "The request got no answer, so its outcome is unknown." });
 
 /** @type {(text: string) => Element} */
 export const parseXml = (text) => new DOMParser().parseFromString(text, "text/xml").documentElement;
@@ -41,11 +56,10 @@ export function parseError(status, body) {
 /** @type {(url: string, options?: RequestInit) => Promise<Response>} */
 export async function send(url, options = {}) {
   const headers = { authorization: `Bearer ${sessionId()}`, ...options.headers };
-  const response = await fetch(url, { method: "POST", signal: AbortSignal.timeout(TIMEOUT_MS), ...options, headers }).catch(
-    () => {
-      throw unreachable();
-    },
-  );
+  const signal = scopeSignal ?? AbortSignal.timeout(TIMEOUT_MS);
+  const response = await fetch(url, { method: "POST", signal, ...options, headers }).catch(() => {
+    throw unreachable();
+  });
   if (response.ok) return response;
   // One service may not know a new token yet, so the console's server decides whether the session is over.
   if (response.status === 401 && url !== "/session") await loadSession();

@@ -17,6 +17,7 @@ import { bucketSettings, replicationState } from "./storage/settings.js";
 
 /** The comment of the keys that the console's server creates; see s3.rs. */
 const TEMPORARY_KEY = "web console, for one request";
+const IMAGE_BUCKET = "plasmavmc";
 
 /**
  * These lists have no project filter, so operators get all projects' rows.
@@ -42,7 +43,7 @@ const deleteBucket = ({ name }) => ({
   label: "Delete",
   subject: name,
   danger: true,
-  text: "This cannot be undone.",
+  text: name === IMAGE_BUCKET ? "The images and local backups of all projects are stored here." : "This cannot be undone.",
   fields: [{ name: "recursive", label: "Delete all its objects and versions too", type: "checkbox" }],
   command: (input) => photon("storage bucket delete", [name], input),
   async run({ recursive }, task) {

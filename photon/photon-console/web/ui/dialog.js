@@ -55,9 +55,9 @@ export function Dialog({ action }) {
     ${group(false)}
     ${shown.some((field) => field.advanced) && html`<details><summary>More options</summary>${group(true)}</details>`}
     ${copyable("Equivalent command", action.command({ ...placeholders(shown), ...values }))}
-    ${error && !error.field && html`<p class="banner bad" role="alert">${error.message}</p>`}
-    ${task && progress(task)}
     <footer>
+      ${error && !error.field && html`<p class="banner bad" role="alert">${error.message}</p>`}
+      ${task && progress(task)}
       <button type="button" autofocus=${!fields.length} onClick=${close}>${task ? "Run in background" : "Cancel"}</button>
       <button type="submit" class="primary ${action.danger && "danger"}" aria-disabled=${Boolean(task)}>${label}</button>
     </footer>

@@ -1,11 +1,14 @@
 // Data that keeps itself up to date, and what is shown while it is missing.
 
-import { asApiError } from "../lib/http.js";
+import { asApiError, withSignal } from "../lib/http.js";
 import { events } from "../lib/state.js";
 import { html, useLayoutEffect, useState } from "../vendor/preact.js";
 
 const INTERVAL_MS = 3000;
 const INTERVAL_MS_MAX = 20_000;
+const TIMEOUT_MS = 20_000;
+/** Requests of a page that was left get this long. Those to a hung service would use up the browser's six connections. */
+const GRACE_MS = 1000;
 
 /**
  * Loads now, after every action, and periodically while the tab is visible. Slow loads repeat less often.
@@ -18,11 +21,13 @@ export function useLive(load, inputs = []) {
   const [result, setResult] = useState({});
   useLayoutEffect(() => {
     let [latest, timer] = [0, 0];
+    const leaving = new AbortController();
     async function poll() {
       clearTimeout(timer);
       if (document.hidden) return;
       const [attempt, started] = [++latest, performance.now()];
-      const outcome = await load().then(
+      const signal = AbortSignal.any([leaving.signal, AbortSignal.timeout(TIMEOUT_MS)]);
+      const outcome = await withSignal(signal, load).then(
         (data) => ({ data, error: undefined }),
         (error) => ({ error: asApiError(error) }),
       );
@@ -34,6 +39,7 @@ export function useLive(load, inputs = []) {
     events.addEventListener("refresh", poll);
     return () => {
       latest++;
+      setTimeout(() => leaving.abort(), GRACE_MS);
       clearTimeout(timer);
       events.removeEventListener("refresh", poll);
     };

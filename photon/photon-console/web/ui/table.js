@@ -64,7 +64,7 @@ function DataTable({ rows, spec }) {
   }, [rows, view.search]);
   const page = Math.max(0, Math.min(view.page, Math.ceil(matches.length / PAGE_SIZE) - 1));
   const [start, end] = [page * PAGE_SIZE, Math.min((page + 1) * PAGE_SIZE, matches.length)];
-  const isSearchable = !spec.heading || rows.length > 10 || view.search;
+  const isSearchable = !spec.heading || rows.length > PAGE_SIZE / 2 || view.search;
   return html`<section class="card">
     <header>
       ${spec.heading && html`<h2>${spec.heading}</h2>`}

@@ -66,6 +66,7 @@ async function openScreen(connection) {
   const { default: RFB } = await import("../../vendor/novnc.js");
   const client = new RFB(connection.host, connect(connection, true));
   client.scaleViewport = true;
+  client.background = "black";
   client.addEventListener("connect", () => client.focus());
   return client;
 }
