@@ -3,6 +3,7 @@
 mod balancing;
 pub(crate) mod catalog;
 mod conformance;
+mod console;
 pub(crate) mod containers;
 mod day_two;
 mod dead_voter;

@@ -9,6 +9,7 @@ use std::{
     ffi::OsString,
     fs,
     hash::{BuildHasher as _, RandomState},
+    process::Command,
     sync::LazyLock,
     time::Instant,
 };
@@ -33,7 +34,7 @@ pub(crate) struct Options {
     /// Only the tests and scenarios of this service.
     #[arg(long, value_enum)]
     service: Option<Service>,
-    /// Only this stage, or those whose name contains this: format, scripts, clippy, build, tidy, ebpf, tests, doc tests, docs,
+    /// Only this stage, or those whose name contains this: format, scripts, web, clippy, build, tidy, ebpf, tests, doc tests, docs,
     /// simulation, e2e; planted in the full tier; gossip in the perf tier.
     #[arg(long, default_value = "", hide_default_value = true)]
     stage: String,
@@ -92,6 +93,7 @@ fn stages(options: &Options) -> Vec<Stage> {
     let mut stages = vec![
         stage("format", is_whole, &["cargo-fmt"], Required(|_| cargo::format())),
         stage("scripts", is_whole, &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
+        stage("web", is_whole, &["node", "npm"], Check(|_| web())),
         stage("clippy", is_whole, &["cargo-clippy"], Required(|_| cargo::clippy())),
         stage("build", true, &[], Required(|options| crates::build(options).map(drop))),
         stage("tidy", is_whole, &[], Check(|_| tidy::workspace_rules())),
@@ -190,6 +192,14 @@ impl Stage {
             parts,
         ))
     }
+}
+
+/// Checks the format, lints and types of the console's JavaScript.
+fn web() -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let console = scratch.path().join("console");
+    xtask::web::stage(workspace::root(), &console)?;
+    workspace::run(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(console))
 }
 
 fn words(line: &str) -> Vec<OsString> {

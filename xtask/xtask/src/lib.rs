@@ -10,3 +10,4 @@ pub mod process;
 pub mod runner;
 pub mod selection;
 pub mod summary;
+pub mod web;

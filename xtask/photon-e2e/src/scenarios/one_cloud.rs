@@ -29,7 +29,7 @@ pub(super) async fn guests_share_a_lan_with_other_devices(run: Run) -> Result<()
 }
 
 /// The small guest stands in for Debian's image.
-fn build_image(run: &Run) -> Result<()> {
+pub(super) fn build_image(run: &Run) -> Result<()> {
     let programs = ["/usr/bin/curl", "/usr/sbin/dropbear"].map(Path::new);
     Files::with(run.folder.join("guest"), &programs)?.disk().map(drop)
 }

@@ -46,7 +46,7 @@ pub(super) fn sources(folder: &Path, wanted: &str) -> Result<Vec<PathBuf>> {
     for entry in fs::read_dir(folder).with_context(|| format!("{} cannot be read", folder.display()))? {
         let path = entry?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
+        if path.is_dir() && name != "target" && name != "node_modules" && !name.starts_with('.') {
             found.extend(sources(&path, wanted)?);
         } else if path.extension().is_some_and(|extension| extension == wanted) {
             found.push(path);
