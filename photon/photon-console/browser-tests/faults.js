@@ -43,7 +43,8 @@ test("uploads are streamed, and half an upload creates nothing", async () => {
 
 test("with one service down, its page says so and the others work", async () => {
   const user = await User.admin();
-  const repair = reconfigure("fiberlb", () => "broken");
+  // With a port that is taken, the supervisor keeps trying to restart it.
+  const repair = reconfigure("fiberlb", (config) => config.replace(":7303", ":7306"));
   await user.go("Load balancers");
   await user.sees("fiberlb does not answer");
   await user.go("Overview");
