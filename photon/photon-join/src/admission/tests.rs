@@ -95,7 +95,7 @@ fn machine_whose_clock_is_a_day_off_is_told_so() {
     assert!(check_clock(now_ms + 60_000, now_ms).is_ok() && check_clock(now_ms - 60_000, now_ms).is_ok());
     for (theirs_ms, side) in [(now_ms + DAY_MS, "ahead of"), (now_ms - DAY_MS, "behind")] {
         let refused = check_clock(theirs_ms, now_ms).unwrap_err();
-        let words = format!("the clock of this machine is 1440 minutes {side} the cloud's");
+        let words = format!("the clock of this node is 1440 minutes {side} the cloud's");
         assert!(refused.message().starts_with(&words), "{refused}");
     }
 }
