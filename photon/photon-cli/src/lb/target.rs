@@ -115,6 +115,7 @@ mod tests {
             "10.0.0.5:80",
             "[fd00::5]:80",
             "10.0.0.5:80@shop",
+            "app.example:80",
             "instance:web:80",
             "port:a:b@c:1",
             "group:web:65535",
@@ -128,7 +129,8 @@ mod tests {
     fn missing_parts_are_refused() {
         for text in [
             "",
-            "web:80",
+            "web",
+            "web:0",
             "group:web",
             "group::80",
             "port:web:0",

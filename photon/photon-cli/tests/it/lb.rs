@@ -18,7 +18,7 @@ fn load_balancer_needs_ports_and_addresses() {
     refused(
         "create web --listen 443/sctp --member 10.0.0.5:8080",
         expect![[r#"
-            error: invalid value '443/sctp' for '--listen <PORT[/http|/https|/tcp|/udp]>': expected PORT/http, PORT/https, PORT/tcp or PORT/udp; "sctp" is not spoken
+            error: invalid value '443/sctp' for '--listen <PORT[/http|/https|/tcp|/udp]>': expected PORT/http, PORT/https, PORT/tcp or PORT/udp; "sctp" is not supported
 
             For more information, try '--help'.
         "#]],
