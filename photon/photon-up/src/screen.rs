@@ -180,8 +180,8 @@ mod tests {
             "http://127.0.0.1:9696",
             "https://127.0.0.1:7205",
             "http://127.0.0.1:8773",
-            "plugged into them on this machine: that takes root",
-            "do not run on this machine: that takes root",
+            "nothing is plugged into them on this node: that needs root",
+            "do not run on this node: that needs root",
             "Data: /cloud. Ctrl-C stops everything.",
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
