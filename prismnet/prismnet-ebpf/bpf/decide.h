@@ -165,6 +165,17 @@ static __noinline enum reason ask_about(struct __sk_buff *ctx, struct packet *pa
 	return flow && may_pass(packet, port, &key, flow, is_sent) ? PASSES : UNRELATED_ERROR;
 }
 
+/* The translated port of the flow that an outgoing ICMP error quotes (RFC 5508, REQ-5); 0 if there is no such flow. */
+static __noinline __be16 quoted_nat_port(struct __sk_buff *ctx, const struct packet *packet)
+{
+	struct flow_key key = {};
+	if (!read_quoted(ctx, packet, &packet->key.remote, &key))
+		return 0;
+	turn(&key, packet->key.interface);
+	const struct flow *flow = bpf_map_lookup_elem(&flows, &key);
+	return flow && flow->way.shared_in ? flow->way.port : 0;
+}
+
 /*
  * Whether a port lets a packet pass, whose flow is that of the port. What passes is remembered. A flow that no rule allows any more is refused in both
  * directions, so that its answers do not begin it anew.
@@ -288,6 +299,8 @@ static __noinline int decide(struct __sk_buff *ctx, struct packet *packet, struc
 		way->port = flow ? flow->way.port : 0;
 		if (!take_port(packet, way))
 			return drop(ctx, TOO_MANY_FLOWS);
+	} else if (packet->content == ERROR && way->shared_in) {
+		way->port = quoted_nat_port(ctx, packet);
 	}
 	way->is_translated = is_translated(packet, way);
 	if (!flow || packet->is_trial || way->is_next_hop)

@@ -1,6 +1,6 @@
 //! The program and the model decide alike: 100,000 packets in 500 random clouds of three machines.
 
-use std::net::IpAddr;
+use std::{env, net::IpAddr};
 
 use prismnet_fabric::{
     Content, Fabric, Flows, Ip, Mac, Packet, Payload, Reason, Verdict,
@@ -16,6 +16,8 @@ use super::{
 
 const CLOUDS: u64 = 500;
 const PACKETS: usize = 200;
+/// In this cloud, 10.0.1.10 and 10.0.2.12 reach 10.0.9.10 from one shared address, and one sends an error about the other's flow.
+const SHARED_NAT_SEED: u64 = 176_065_004;
 /// Ports that a machine has at most.
 const INTERFACES: u32 = 24;
 
@@ -90,6 +92,11 @@ fn is_excused(fabric: &Fabric, packet: &Packet, verdict: Verdict, journey: &Jour
         Fate::Dropped(Reason::TooManyFlows) => {
             matches!(ip.payload, Payload::Other(_) | Payload::Ports { .. })
         }
+        // The model does not translate ports, so it cannot tell apart the flows of guests that share an address.
+        Fate::Dropped(Reason::UnrelatedError) if matches!(verdict, Verdict::Delivered { .. }) => {
+            let source = frames::read(&journey.frame).0;
+            source != ip.from && fabric.networks[&OUTSIDE].gateways.contains(&source)
+        }
         _ => {
             verdict == Verdict::Dropped(Reason::NoReceiver)
                 && fabric.networks[&OUTSIDE].gateways.contains(&ip.to)
@@ -100,9 +107,10 @@ fn is_excused(fabric: &Fabric, packet: &Packet, verdict: Verdict, journey: &Jour
 #[test]
 fn program_and_model_agree() {
     let mut machines: Vec<Machine> = MACHINES.iter().map(|_| load()).collect();
-    let first: u64 = rand::random::<u32>().into();
+    // The test runner's seed: fixed in the gate, and fresh in the full tier.
+    let first: u64 = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let (mut delivered, mut excused) = (0, 0);
-    for (cloud, seed) in (0_u32..).zip(first..first + CLOUDS) {
+    for (cloud, seed) in (0_u32..).zip((first..first + CLOUDS).chain([SHARED_NAT_SEED])) {
         let mut dice = StdRng::seed_from_u64(seed);
         let fabric = examples::fabric(&mut dice);
         settle(&mut machines, &fabric, cloud);
@@ -127,4 +135,32 @@ fn program_and_model_agree() {
         }
     }
     assert!(delivered > 1_000 && excused < 1_000, "{delivered} delivered, {excused} excused");
+}
+
+#[test]
+fn outgoing_icmp_error_quotes_the_translated_port() {
+    let mut machines: Vec<Machine> = MACHINES.iter().map(|_| load()).collect();
+    let fabric = examples::fabric(&mut StdRng::seed_from_u64(SHARED_NAT_SEED));
+    settle(&mut machines, &fabric, 0);
+    let server = IpAddr::from([10, 0, 9, 10]);
+    let ip = |from, to, payload| Ip { from, to, hops: 64, bytes: 128, fragment: None, payload };
+    let nat_ports = [[10, 0, 1, 10], [10, 0, 2, 12]].map(IpAddr::from).map(|guest| {
+        let mut ports = fabric.networks.values().flat_map(|network| network.ports.iter());
+        let (id, port) = ports.find(|(_, port)| port.addresses.contains(&guest)).unwrap();
+        let deliver = |payload| {
+            let content = Content::Ip(ip(guest, server, payload));
+            let packet = Packet { from: port.mac, to: Mac::NETWORK, vlan: None, content };
+            let journey = travel(&machines, &fabric, *id, &packet);
+            assert!(matches!(journey.fate, Fate::Delivered(..)), "{packet:?}: {:?}", journey.fate);
+            frames::read(&journey.frame);
+            journey.frame
+        };
+        let query = deliver(Payload::Udp { from: 1024, to: 53 });
+        let about = Box::new(ip(server, guest, Payload::Udp { from: 53, to: 1024 }));
+        let error = deliver(Payload::Error { kind: 3, code: 3, about });
+        let (source_port, quoted_destination_port) = (&query[34..36], &error[64..66]);
+        assert_eq!(quoted_destination_port, source_port);
+        source_port.to_vec()
+    });
+    assert_ne!(nat_ports[0], nat_ports[1]);
 }
