@@ -9,6 +9,7 @@ use std::{
 };
 
 use lightningstor_proto::v1::{
+    CreateScopedAccessKeyRequest,
     access_keys_server::{AccessKeys, AccessKeysServer},
     *,
 };
@@ -90,6 +91,13 @@ impl AccessKeys for Known {
     }
 
     async fn create_access_key(&self, _: Request<CreateAccessKeyRequest>) -> Answer<CreateAccessKeyResponse> {
+        unknown()
+    }
+
+    async fn create_scoped_access_key(
+        &self,
+        _: Request<CreateScopedAccessKeyRequest>,
+    ) -> Answer<CreateAccessKeyResponse> {
         unknown()
     }
 
