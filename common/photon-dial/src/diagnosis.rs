@@ -142,11 +142,11 @@ mod tests {
         let tls = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let invalid = rustls::InvalidMessage::InvalidContentType;
         for (error, expected) in [
-            (io::ErrorKind::ConnectionRefused.into(), "nobody listens there"),
+            (io::ErrorKind::ConnectionRefused.into(), "nothing is listening there"),
             (tls(TlsError::InvalidCertificate(CertificateError::UnknownIssuer)), "not signed by the CA"),
             (tls(TlsError::InvalidCertificate(CertificateError::NotValidForName)), "not for this address"),
             (tls(TlsError::AlertReceived(AlertDescription::CertificateRequired)), "asks for a certificate"),
-            (tls(TlsError::AlertReceived(AlertDescription::UnknownCA)), "not of its CA"),
+            (tls(TlsError::AlertReceived(AlertDescription::UnknownCA)), "its CA has not signed"),
             (tls(TlsError::InvalidMessage(invalid)), "does not speak TLS"),
             (io::Error::other("received fatal alert: CertificateRequired"), "asks for a certificate"),
             (io::Error::other("frame with invalid size"), "does not speak gRPC in plaintext"),

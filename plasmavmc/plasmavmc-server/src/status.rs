@@ -52,7 +52,7 @@ impl InstanceStatus {
             (true, false) => Self { state: State::Deleting, reason: undeleted(machine), ..known },
             (false, true) => known,
             (false, false) => {
-                let reason = format!("machine {machine} is away; {}", last(state));
+                let reason = format!("node {machine} is down; {}", last(state));
                 Self { state: State::Unknown, reason, since_unix_ms: 0, ..known }
             }
         }

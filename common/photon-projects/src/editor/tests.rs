@@ -39,7 +39,7 @@ async fn there_is_one_project_from_the_start_and_it_stays_as_it_is() {
     let words = [&first.id, &first.name, &first.account].map(String::as_str);
     assert_eq!(words, [DEFAULT_PROJECT, DEFAULT_PROJECT, DEFAULT_ACCOUNT]);
     let taken = editor.create_project(DEFAULT_PROJECT).await.unwrap_err();
-    assert_eq!(taken.to_string(), "there is a project \"default\" already");
+    assert_eq!(taken.to_string(), "project \"default\" already exists");
     let kept = editor.rename_project(DEFAULT_PROJECT, "other").await.err();
     for kept in [kept, editor.delete_project(DEFAULT_PROJECT).await.err()] {
         assert!(matches!(kept, Some(EditError::Invalid { field: "project", .. })), "{kept:?}");

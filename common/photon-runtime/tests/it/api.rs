@@ -50,7 +50,7 @@ async fn every_call_is_there_in_json() {
         ("POST", WHO, "", "", 200, r#"{"value":"admin ada"}"#),
         ("POST", WAIT, JSON, r#"{"value":"echo"}"#, 200, r#"{"value":"echo"}"#),
         ("POST", WHO, JSON, r#"{"valeu":"a"}"#, 400, "unrecognized field name 'valeu'"),
-        ("POST", WHO, JSON, "{}{}", 400, "there is something behind"),
+        ("POST", WHO, JSON, "{}{}", 400, "trailing data after"),
         ("POST", WHO, "text/plain", "{}", 415, "must be application/json"),
         ("GET", WHO, "", "", 405, "this path takes POST"),
         ("POST", COUNT, JSON, "{}", 200, ENDLESS),

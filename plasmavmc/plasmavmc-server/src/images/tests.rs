@@ -117,9 +117,9 @@ async fn images_that_lie_leave_nothing() {
     let short = ImageSpec { sha256: "abc".to_owned(), ..spec(ImageFormat::Raw) };
     let unnamed = spec(ImageFormat::Unspecified);
     for (spec, data, why) in [
-        (&unnamed, machine.read("backed"), "goes on from another file, \"other.raw\""),
+        (&unnamed, machine.read("backed"), "has a backing file, \"other.raw\""),
         (&unnamed, machine.read("split"), "only names the files"),
-        (&unnamed, machine.read("parent"), "goes on from another file, \"other.vmdk\""),
+        (&unnamed, machine.read("parent"), "has a backing file, \"other.vmdk\""),
         (&unnamed, machine.read("flat.vmdk"), "only names the files"),
         (&unnamed, broken, "is damaged"),
         (&unnamed, Vec::new(), "is empty"),

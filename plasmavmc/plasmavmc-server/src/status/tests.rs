@@ -67,7 +67,7 @@ fn machine_that_is_away_says_nothing_any_more() {
     assert_eq!((running.state, running.reason.as_str(), running.since_unix_ms), (State::Running, "so", 5));
     let lost = InstanceStatus::new(&record, guest(1, GuestState::Running), false);
     assert_eq!((lost.state, lost.since_unix_ms, lost.generation), (State::Unknown, 0, 1));
-    assert_eq!(lost.reason, "machine host-1 is away; the instance was running");
+    assert_eq!(lost.reason, "node host-1 is down; the instance was running");
     let new = InstanceStatus::new(&record, None, true);
     assert_eq!((new.state, new.since_unix_ms, new.generation), (State::Preparing, BEGAN, 0));
     let going = InstanceRecord { is_going: true, ..record };

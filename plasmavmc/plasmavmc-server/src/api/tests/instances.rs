@@ -129,7 +129,7 @@ async fn nobody_knows_what_instances_do_whose_machine_is_away() {
     let gone = vec![Write::Delete { key: keys::machine(MACHINE) }];
     node.store.commit(Commit { writes: gone, ..Commit::default() }).await.unwrap();
     let found = state(State::Unknown).await;
-    assert_eq!(found.reason, "machine host-1 is away; the instance was running");
+    assert_eq!(found.reason, "node host-1 is down; the instance was running");
     assert_eq!(found.realized_generation, 1);
     node.stop().await;
 }

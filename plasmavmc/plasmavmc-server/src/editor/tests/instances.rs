@@ -50,7 +50,7 @@ async fn refusal_says_why_and_leaves_nothing() {
     let before = cloud.records().await;
     let new = || CreateInstanceRequest { name: "new".to_owned(), ..of("debian") };
     for (request, reason) in [
-        (web.clone(), r#"the project has an instance "web" already"#),
+        (web.clone(), r#"the project already has an instance "web""#),
         (of("fedora"), r#"there is no image "fedora" in the project"#),
         (of(&"x".repeat(5_000)), "there is no image a text of 5000 bytes in the project"),
         (
@@ -65,7 +65,7 @@ async fn refusal_says_why_and_leaves_nothing() {
             CreateInstanceRequest { cpus: 3, ..new() },
             "host-1 has too few processors: 3 are wanted, 2 are free",
         ),
-        (CreateInstanceRequest { disk_bytes: 5 * GIB, ..new() }, "host-1 has too little room on disk"),
+        (CreateInstanceRequest { disk_bytes: 5 * GIB, ..new() }, "host-1 has too little disk space"),
         (CreateInstanceRequest { machine: "host-2".to_owned(), ..new() }, r#"there is no node "host-2""#),
         (CreateInstanceRequest { source: None, ..new() }, "image: nothing is not accepted"),
     ] {

@@ -20,7 +20,7 @@ async fn snapshot_is_used_when_it_was_taken() {
     let create = CreateSnapshot { instance, request: &request };
     let (id, made) = edit(&editor, "shop", &create).await.unwrap();
     assert_eq!((made.state, made.volumes), (SnapshotState::Wanted, [record.disks[0].volume].into()));
-    assert_eq!(refusal(&editor, "shop", &create).await, r#"the project has a snapshot "monday" already"#);
+    assert_eq!(refusal(&editor, "shop", &create).await, r#"the project already has a snapshot "monday""#);
     let restore = RestoreSnapshot { id: instance, snapshot: id };
     assert!(refusal(&editor, "shop", &restore).await.ends_with("is not available"));
     for outcome in [Ok(()), Err("too late".to_owned())] {

@@ -55,7 +55,7 @@ async fn refusal_says_why_and_changes_nothing() {
     let delete = DeleteSubnet { id: subnets[0].0, expected: Version::ABSENT };
     assert_eq!(refusal(&editor, "shop", &delete).await, format!("the subnet is in use by port {guest}"));
     let again = CreateNetwork { spec: &spec, subnets: &[] };
-    assert_eq!(refusal(&editor, "shop", &again).await, r#"the project has a network "web" already"#);
+    assert_eq!(refusal(&editor, "shop", &again).await, r#"the project already has a network "web""#);
     let inside = subnet("10.0.0.128/25");
     assert_eq!(
         refusal(&editor, "shop", &CreateSubnet { network: id, spec: &inside }).await,
