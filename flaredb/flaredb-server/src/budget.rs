@@ -67,11 +67,13 @@ impl Budget {
         }
         let Err(refusal) = self.check_growth(namespace) else { return Ok(false) };
         let effect = Effect::of(state, namespace, command);
-        if effect.is_cleanup() || effect.added_bytes <= effect.removed_bytes || effect.is_small_update() {
-            Ok(false)
-        } else {
-            Err(refusal)
-        }
+        // A setting that was never stored, such as a bucket's first quota, may use half of the headroom.
+        let is_new_setting = matches!(refusal, Refusal::NoSpace(_))
+            && effect.changed == 1
+            && effect.added_bytes <= UPDATE_BYTES
+            && self.spare_bytes() >= headroom(namespace.bytes) / 2;
+        let is_update = effect.added_bytes <= effect.removed_bytes || effect.is_small_update();
+        if effect.is_cleanup() || is_update || is_new_setting { Ok(false) } else { Err(refusal) }
     }
 
     /// Whether old history of this namespace should give way.

@@ -159,6 +159,7 @@ async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_del
     let first = client.get("large", "0").await.unwrap().record.unwrap();
     client.cas_delete("large", "0", first.version).await.unwrap();
     client.cas_put("large", "0", value, 0).await.unwrap();
+    client.cas_put("large", "quota", "1", 0).await.expect("a small new setting is admitted");
     node.stop().await;
 }
 
