@@ -22,7 +22,7 @@ impl MachineTypes {
         let mut command = Command::new(qemu);
         command.args(["-machine", "help"]).stdin(Stdio::null()).kill_on_drop(true);
         let unusable = |error: io::Error| {
-            let accepted = format!("QEMU's program for x86-64, which can be used; this one cannot: {error}");
+            let accepted = format!("a working QEMU for x86-64 ({error})");
             ConfigError::invalid("node.qemu", format!("{qemu:?}"), accepted)
         };
         // On a very busy node it is slow, which is no fault of the configuration.
@@ -33,8 +33,12 @@ impl MachineTypes {
                 Err(_elapsed) => tracing::warn!(?qemu, "QEMU has not answered yet; still waiting"),
             }
         };
-        let text = answered.map_err(unusable)?.stdout;
-        let boards = Self::parse(&String::from_utf8_lossy(&text));
+        let output = answered.map_err(unusable)?;
+        if !output.status.success() {
+            let cause = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+            return Err(unusable(io::Error::other(cause)).into());
+        }
+        let boards = Self::parse(&String::from_utf8_lossy(&output.stdout));
         boards.ok_or_else(|| unusable(io::Error::other("it lacks the q35 machine type")).into())
     }
 
@@ -72,5 +76,12 @@ mod tests {
             assert_eq!(boards.choose(before), expected);
         }
         assert_eq!(MachineTypes::parse("none                 empty machine\n"), None);
+    }
+
+    #[tokio::test]
+    async fn failing_qemu_is_reported_with_its_exit_status() {
+        let error = MachineTypes::find(Path::new("false")).await.unwrap_err();
+        let message = photon_runtime::errors::chain(&error).to_string();
+        assert!(message.contains("exit status: 1"), "{message}");
     }
 }
