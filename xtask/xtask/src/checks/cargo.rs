@@ -17,7 +17,7 @@ pub(super) fn format() -> Result<()> {
 }
 
 pub(super) fn doc_tests() -> Result<()> {
-    cargo(&["test", "--locked", "--workspace", "--doc", "--quiet"])
+    cargo(&["test", "--locked", "--workspace", "--doc", "--no-fail-fast", "--quiet"])
 }
 
 fn cargo(arguments: &[&str]) -> Result<()> {
@@ -54,5 +54,7 @@ pub(super) fn docs() -> Result<()> {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
     }
     cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items", "--quiet"]);
-    workspace::run(cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+    workspace::run(
+        cargo.arg("--keep-going").env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"),
+    )
 }
