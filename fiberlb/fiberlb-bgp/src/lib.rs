@@ -35,7 +35,7 @@
 //!     machine.tick(now);
 //!     now = machine.due().max(now);
 //! }
-//! assert_eq!(machine.end().map(ToString::to_string), Some("nothing was heard of it for 9 s".to_owned()));
+//! assert_eq!(machine.end().map(ToString::to_string), Some("no message from the peer for 9 s".to_owned()));
 //! ```
 //!
 //! # Invariants

@@ -160,7 +160,7 @@ async fn cache_that_is_full_stays_as_it_was_and_says_so() {
             None => tokio::task::yield_now().await,
         }
     };
-    assert!(problem.starts_with("3 records are more") && cache.is_full(), "{problem}");
+    assert!(problem.starts_with("3 records exceed") && cache.is_full(), "{problem}");
     assert_eq!(names(&cache), ["a", "b"]);
     store.compare_and_delete(&format!("{FOLDER}c"), more).await.unwrap();
     assert!(cache.wait_for(more.next(), SOON).await, "it fits again");

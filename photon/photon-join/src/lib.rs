@@ -1,11 +1,11 @@
-//! How a new machine gets into the cloud, and stays in it.
+//! Enrolls new nodes and keeps their credentials current.
 //!
-//! An operator makes a [`JoinToken`], and types it at the new machine. That finds the cloud by it, knows the cloud by it ([`client()`]), and proves
-//! its secret to [`PhotonJoin`], a service that runs where the CA's key is. The answer is what the machine needs to start its part: its
-//! number, certificates for keys that it keeps, and the secrets that all machines share.
+//! An operator creates a [`JoinToken`] and enters it on the new node. The node uses it to locate and authenticate the cloud, then presents
+//! its secret to [`PhotonJoin`], a service that runs where the CA's key is. The response has what the node needs to start: its id,
+//! certificates for keys that never leave it, and the shared secrets.
 //!
-//! From then on, the same service runs on that machine, and keeps its folder of [`CredentialStore`]: it renews the certificates, and writes the
-//! roster by which the other processes know whose certificates count. A voter does so by the CA's key and FlareDB; any other machine asks a voter.
+//! The same service then maintains the node's [`CredentialStore`]: it renews certificates, and writes the roster that tells the other
+//! processes which certificates to accept. A voter uses the CA's key and FlareDB; any other node asks a voter.
 //!
 //! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. In a cloud without an address, it does nothing else.
 //!

@@ -125,7 +125,7 @@ async fn images_that_lie_leave_nothing() {
         (&unnamed, Vec::new(), "is empty"),
         (&wrong, vec![1; 512], "and 0000"),
         (&short, vec![1; 512], "64 hexadecimal digits"),
-        (&spec(ImageFormat::Qcow2), vec![1; 512], "begins as a raw disk does, and qcow2 was named"),
+        (&spec(ImageFormat::Qcow2), vec![1; 512], "looks like a raw disk, but qcow2 was given"),
     ] {
         let refused = machine.import(spec, &data).await.unwrap_err();
         assert!(refused.to_string().contains(why), "{refused}");

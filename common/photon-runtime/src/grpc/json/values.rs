@@ -226,8 +226,8 @@ mod tests {
             (["{\"service\":\"a\"}", " \n"], Ok("a")),
             (["", " "], Ok("")),
             (["{\"servise\":\"a\"", "}"], Err("unrecognized field name 'servise'")),
-            (["{}", "{}"], Err("something behind")),
-            (["{}", "x"], Err("something behind")),
+            (["{}", "{}"], Err("trailing data")),
+            (["{}", "x"], Err("trailing data")),
         ] {
             let found = values(&pieces, 100).sole().await;
             match (&found, wanted) {

@@ -76,7 +76,7 @@ fn what_does_not_work_is_said_and_ends_an_operation_when_it_is_given_up() {
     let mut backoff = Backoff::default();
     backoff.note(vec![Failure::passing("PrismNET does not answer")], now);
     let told = failed(&instance, &observed, &backoff, now);
-    let reason = "PrismNET does not answer; it is tried again";
+    let reason = "PrismNET does not answer; retrying";
     assert_eq!(short(&told), (0, GuestState::Preparing, reason));
     let late = failed(&instance, &observed, &backoff, now + Duration::from_secs(600));
     assert_eq!(short(&late), (1, GuestState::Failed, "PrismNET does not answer"));

@@ -134,7 +134,7 @@ async fn router_takes_over_a_port_and_moves_outside() {
     edit(&editor, "shop", &CreateFloatingIp { spec: &spec }).await.unwrap();
     let spec = RouterSpec { external_address: Some("192.0.2.5".to_owned()), ..RouterSpec::default() };
     let update = UpdateRouter { id, spec: &spec, expected: Version::ABSENT };
-    assert!(refusal(&editor, "shop", &update).await.contains("192.0.2.5 already"));
+    assert!(refusal(&editor, "shop", &update).await.contains("192.0.2.5 is already in use"));
     let closed = UpdateRouter { id, spec: &outside(""), expected: Version::ABSENT };
     assert_eq!(edit(&editor, "shop", &closed).await.unwrap().outside, None);
 }

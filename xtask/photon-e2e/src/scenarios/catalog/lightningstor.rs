@@ -8,7 +8,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb     9 objects::projects_know_nothing_of_each_other "",
     Gate Embedded    3 objects::what_cannot_be_done_is_refused_and_leaves_nothing "root ip",
     Gate Flaredb    23 objects::acknowledged_objects_survive_kills "python3",
-    Gate Flaredb    25 objects::applications_work_with_scoped_keys_acls_and_proxies "root ip python3 docker-registry",
+    Gate Flaredb    25 objects::applications_work_with_scoped_keys_acls_and_proxies "root ip python3 docker-registry nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   120 objects::replication_to_minio_converges_after_kills "root ip python3",
     Full Flaredb   600 objects::acknowledged_objects_survive_twenty_kills "python3",
     Full Flaredb   120 objects::requests_stay_quick_when_two_of_eight_machines_die "python3" timed,

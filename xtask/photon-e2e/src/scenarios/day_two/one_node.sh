@@ -6,7 +6,7 @@
 export PHOTON_CONFIG=$PWD/n1.toml
 serve n1 9000
 refused 'not an address of this node' photon up --data n1 --address 10.0.0.1
-refused '127.0.0.1:9000 is taken' photon up --data n1
+refused '127.0.0.1:9000 is in use' photon up --data n1
 [[ ! -e n1 ]]
 start n1 "$PHOTON" up --data n1 --port s3=9001,dns=53
 head -c 100000 /dev/urandom > object

@@ -22,7 +22,7 @@ for file in small.ova disk.vmdk; do
     head -c 4M $file > half
     refused 'cut short' photon image import half
 done
-refused 'no disk' photon image import small.ovf
+refused 'not a disk' photon image import small.ovf
 busybox httpd -f -p 127.0.0.1:8000 &
 eventually refused 404 photon image import http://127.0.0.1:8000/none.ova
 photon image import 'http://127.0.0.1:8000/small.ova?download=1'
