@@ -1,4 +1,4 @@
-//! What leaves the process: keys of the service's own, values that are UTF-8 JSON, batches within the bounds.
+//! Validates outgoing requests: keys under the service's prefix, UTF-8 JSON values and bounded batches.
 
 use std::ops::RangeInclusive;
 

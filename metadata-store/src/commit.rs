@@ -1,4 +1,4 @@
-//! What is written: an atomic batch under compares.
+//! Commits: atomic batches of writes, guarded by comparisons.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Why an operation brought nothing, told apart by what the caller can do about it.
+//! Store errors, classified by how the caller can recover.
 
 use std::{error::Error, fmt, path::PathBuf};
 

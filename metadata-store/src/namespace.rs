@@ -1,4 +1,4 @@
-//! Which keys a service owns.
+//! A service's namespace and key prefix.
 
 use crate::StoreError;
 

@@ -1,4 +1,4 @@
-//! What is read: records with their versions, pages of them, and revisions of a watch.
+//! Read results: versioned records, pages and watch revisions.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Which records a scan reads, and how much of them.
+//! Scan options.
 
 use bytes::Bytes;
 use flaredb_proto::{limits::SCAN_RECORDS_MAX, prefix_end};

@@ -1,4 +1,4 @@
-//! Where a cluster is, who the caller is, and how long a call may take.
+//! Client configuration: endpoints, credentials and timeouts.
 
 use std::{fmt, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Why a call did not do what was asked, told apart by what the caller can do about it.
+//! Client errors, classified by how the caller can recover.
 
 use photon_dial::{BadSetting, CallError, NodeError};
 use tonic::Code;

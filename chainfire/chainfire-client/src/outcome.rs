@@ -1,4 +1,4 @@
-//! What a failed attempt says about the request: refused, not done, or unknown. Pure.
+//! Classifies a failed attempt: rejected, not executed, or indeterminate. Pure.
 //!
 //! etcd tells its errors apart by their text: one code stands for several. The one dangerous mistake is to take
 //! "unknown" for "not done", because a write would then be told as one that failed. So only what etcd says before it

@@ -1,4 +1,4 @@
-//! Who offers which service where: instances register under leases, and their callers find them.
+//! Service discovery: instances register under leases, and callers resolve them.
 //!
 //! An instance's record is `/registry/<service>/<id>`, JSON of an [`Instance`], under a lease: it ends with the process
 //! that keeps it. Beside them stand the verdicts, `/registry/.verdicts/<node>`: ChainFire's leader writes one when it has

@@ -1,4 +1,4 @@
-//! What a watch has delivered, and how answers become whole revisions. Pure.
+//! Tracks a watch's position, and assembles its responses into whole revisions. Pure.
 //!
 //! A server may send several revisions in one answer, one revision in several answers (fragments), and, after a lost
 //! connection, some of it again.

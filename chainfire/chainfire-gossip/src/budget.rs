@@ -1,4 +1,4 @@
-//! How much of a service may be marked down at once: a detector gone wrong must not take a service away.
+//! Ejection budget: limits how much of a service is marked down at once, so a faulty detector cannot remove all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

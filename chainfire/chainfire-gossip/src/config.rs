@@ -1,4 +1,4 @@
-//! How often, how long, to how many.
+//! Gossip intervals, timeouts and fan-out.
 
 use std::{num::NonZeroU8, time::Duration};
 

@@ -1,5 +1,4 @@
-//! What changed, as the node that tells it sees it. Gossip is hearsay: act on the end of a member only when it was
-//! confirmed.
+//! Membership events as this node sees them. Gossip can be wrong: act on a member's failure only once it is confirmed.
 
 use crate::identity::{Identity, NodeId};
 

@@ -1,5 +1,4 @@
-//! What is inside a sealed packet: who sent it, the cookies that prove it is no replay, SWIM's bytes or a word of our
-//! own, and metadata where there is room.
+//! The plaintext frame of a sealed packet: sender, anti-replay cookies, a SWIM or control message, and piggybacked metadata.
 
 use std::net::SocketAddr;
 

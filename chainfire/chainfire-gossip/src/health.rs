@@ -1,4 +1,4 @@
-//! How well this node itself is, and so how much its judgement of others is worth (Lifeguard, arXiv:1707.00788 §3.1).
+//! Local health awareness, which weighs this node's suspicion of others (Lifeguard, arXiv:1707.00788 §3.1).
 //!
 //! A node that is late, deaf, or suspected by others gives others more time.
 

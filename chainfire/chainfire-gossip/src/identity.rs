@@ -1,4 +1,4 @@
-//! Who a member is: a node, at an address, in one of its lives.
+//! Member identity: node, address and incarnation.
 //!
 //! SWIM cannot take back that an identity is down. So each life of a node has a generation that is higher than that of
 //! the life before; a node that was declared down while it lived goes on as its next generation.

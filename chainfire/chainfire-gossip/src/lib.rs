@@ -1,4 +1,4 @@
-//! Who is there: ChainFire's gossip, as a pure core and a driver that runs it.
+//! Cluster membership by gossip: a pure core, and a driver that runs it.
 //!
 //! [`Gossip`] is SWIM (Das, Gupta, Motivala 2002) on the `foca` crate, with what foca leaves to its user: joining that
 //! is tried again, Lifeguard's local health, a probe over TCP when UDP does not answer, metadata, sealed packets that

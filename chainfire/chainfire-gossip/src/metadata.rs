@@ -1,4 +1,4 @@
-//! What a node says about itself: small, so that it fits beside other gossip in one packet.
+//! Node metadata, small enough to share a packet with other gossip.
 
 use std::net::SocketAddr;
 

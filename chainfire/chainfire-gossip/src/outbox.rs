@@ -1,4 +1,4 @@
-//! What the core wants done: the only way in which it touches the world.
+//! The core's outbox: its only way to cause side effects.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Which packets are news and which were recorded and sent again.
+//! Per-peer replay protection.
 //!
 //! A sender counts its packets within a session, which is random and ends with its process; a count is accepted once.
 //! A session that we do not know yet could be an old one, so its first packet must carry a number that we drew for this

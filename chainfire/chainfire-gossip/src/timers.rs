@@ -1,4 +1,4 @@
-//! What is to be done when, measured in time that the node really ran.
+//! The timer queue, which counts only time in which the node was running.
 //!
 //! A process that was stopped wakes up with all its timers due, and the answers that it waited for still unread: judged
 //! by the clock on the wall, everybody it probed is dead. So time in which we did not run does not count: when the next

@@ -1,4 +1,4 @@
-//! Which packets of a session have been seen: the newest 256, in any order, each once (RFC 4303 §3.4.3).
+//! Anti-replay window: accepts each of a session's newest 256 packets once, in any order (RFC 4303 §3.4.3).
 
 /// Packets by which one may be late.
 const WIDTH: u64 = 256;

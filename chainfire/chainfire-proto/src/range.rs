@@ -1,4 +1,4 @@
-//! What a range of keys is, by etcd's rules (API reference, "Key ranges").
+//! Key ranges, by etcd's rules (API reference, "Key ranges").
 
 use std::ops::Bound;
 

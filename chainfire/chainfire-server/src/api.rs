@@ -1,4 +1,4 @@
-//! What all services share: who calls, who answers, and the way into the log.
+//! State shared by all API services: caller identity, response headers and proposals.
 
 mod callers;
 mod leader;

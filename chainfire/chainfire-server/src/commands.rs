@@ -1,4 +1,4 @@
-//! What a region's replica makes of ChainFire's commands, and how they are encoded.
+//! Encodes ChainFire's commands and applies them to a region's replica.
 //!
 //! A command always names its caller, an unknown one by an empty name: so no command begins with the byte by which a
 //! node knows its own entries, the audits.

@@ -1,4 +1,4 @@
-//! When leases end, as the one leader of a term sees it.
+//! Lease deadlines, as tracked by the leader of one term.
 //!
 //! Pure: the time is an argument, of a clock that only goes forward. Nothing here outlives the leader's term, and who
 //! comes after it does not know who was kept alive; it gives every lease its whole time again. So that a lease whose

@@ -1,5 +1,4 @@
-//! What etcd's port answers by HTTP: the API in JSON, as etcd's gateway has it, and what probes, Prometheus and installers
-//! ask. Paths, parameters, fields and codes are etcd's.
+//! HTTP on the client port: the JSON gateway, health probes, metrics and version. Paths, parameters, fields and codes are etcd's.
 
 mod gateway;
 mod health;

@@ -1,4 +1,4 @@
-//! How what failed is told to etcd's clients: in etcd's words and with its codes, which they compare.
+//! Maps errors to etcd's exact messages and codes, which its clients compare.
 
 use chainfire_store::{
     StoreError,

@@ -1,4 +1,4 @@
-//! What each command does to the state.
+//! Applies commands to the state machine.
 //!
 //! Whether a command is refused is found out before it writes anything; what then comes of it cannot fail but for a
 //! broken disk.

@@ -1,4 +1,4 @@
-//! Who may do what: users, their roles, and the ranges of keys that these may read and write (etcd's auth design).
+//! Role-based access control: users, roles and permitted key ranges (etcd's auth design).
 //!
 //! While auth is not enabled, everybody may do everything.
 

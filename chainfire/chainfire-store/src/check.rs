@@ -1,4 +1,4 @@
-//! Whether a request is well-formed, which needs no state (etcd's checks of the same).
+//! Stateless request validation, with the same rules as etcd.
 
 use std::collections::BTreeSet;
 

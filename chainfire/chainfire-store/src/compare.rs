@@ -1,4 +1,4 @@
-//! Whether a transaction's compares hold (API reference, "Transaction").
+//! Evaluates a transaction's comparisons (API reference, "Transaction").
 
 use std::{cmp::Ordering, ops::ControlFlow};
 

@@ -1,4 +1,4 @@
-//! What the store says when it does not do something.
+//! Store errors.
 
 use flaredb_engine::{EngineError, ReadError};
 

@@ -1,4 +1,4 @@
-//! What each revision did, for watches.
+//! The events of each revision, for watches.
 
 use bytes::Bytes;
 use chainfire_proto::mvccpb::{KeyValue, event::EventType};

@@ -1,5 +1,4 @@
-//! How many records are behind a page. etcd's answers count all records of the range, also behind the limit, and somebody
-//! who reads many pages would have the whole rest counted with each.
+//! Counts for paged ranges. Responses count the whole range, even beyond the limit; this avoids recounting the rest for every page.
 //!
 //! The next page of the same revision begins right behind the last record, so what is left there is known when a page is
 //! answered. It is remembered for the pages that were answered last.

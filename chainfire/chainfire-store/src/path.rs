@@ -1,5 +1,4 @@
-//! Which branches of a transaction are done. All compares, also those of nested transactions, are of the state before
-//! anything is done.
+//! Selects a transaction's branches. All comparisons, nested ones too, see the state before any operation.
 
 use std::collections::VecDeque;
 

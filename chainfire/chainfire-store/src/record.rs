@@ -1,5 +1,5 @@
-//! How a record is kept: three varints (the revision that created it, how often it was written since, its lease), and
-//! the value behind them. The revision of the last write is the engine's version.
+//! Record encoding: three varints (create revision, write count, lease), then the value. The last write's revision is the engine's
+//! version.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use chainfire_proto::mvccpb::KeyValue;

@@ -1,4 +1,4 @@
-//! Why a request is refused, in etcd's own words and with its codes, which clients compare.
+//! Request rejections, with etcd's exact messages and codes, which clients compare.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Where the small rows of the state are: a letter for the kind, and what names the row.
+//! Key layout of the state's small rows: one letter for the kind, then the row's name.
 
 use bytes::Bytes;
 use flaredb_engine::EngineError;

@@ -1,4 +1,4 @@
-//! Which records a Range request gets, in which order, and what is counted (API reference, "Range").
+//! Filters, sorts and counts the records of a Range request (API reference, "Range").
 
 use std::{cmp::Ordering, ops::ControlFlow};
 

@@ -1,4 +1,4 @@
-//! What answers to requests are made from: the store as readers see it, or as the commands of a run have left it.
+//! Read views for building responses: the committed store, or the state within a batch of commands.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! What is registered, as people are shown it: the same rows in every command line.
+//! Registry listings, shared by all CLIs.
 
 use chainfire_client::{
     Error, Registry,

@@ -1,4 +1,4 @@
-//! Which machines ChainFire has found dead, so that nobody waits for them.
+//! Follows the nodes that ChainFire has declared dead, so that callers do not wait for them.
 //!
 //! Without a registry in the configuration there are no verdicts, and only operators can say that a machine is gone. While the registry does
 //! not answer, what it has said last holds.

@@ -1,4 +1,4 @@
-//! How FiberLB and PrismNET announce where an address is: to the LAN by gratuitous ARP, and to everybody by records in FlashDNS.
+//! Address announcements for FiberLB and PrismNET: gratuitous ARP on the LAN, and records in FlashDNS.
 
 pub mod default_route;
 pub mod dns;

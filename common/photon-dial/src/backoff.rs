@@ -1,4 +1,4 @@
-//! How long to wait before the same thing is tried again. Pure: the random number comes in as an argument.
+//! Retry backoff. Pure: the jitter is an argument.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Where a server is, and how connections to it are made.
+//! Server endpoints and their connection settings.
 //!
 //! tonic would keep the certificate that a channel was made with, and show it again at each new connection, also when it has
 //! expired long ago. So TLS is done here, and tonic is given connections that are ready.

@@ -1,5 +1,4 @@
-//! How our clients call a cluster of nodes, whatever its protocol: connections, credentials, which node is asked next,
-//! and what may be tried again.
+//! Protocol-independent cluster client: connections, credentials, failover and retries.
 //!
 //! A client library brings its protocol: what a status says about a request ([`Outcome`]), and its own error. Here is
 //! what must not differ between them:

@@ -1,4 +1,4 @@
-//! How a service identifies itself to the metadata store, for its own records as for the cloud's.
+//! A service's credentials for the metadata store, for its own records and for shared ones.
 
 use metadata_store::Credentials;
 use photon_runtime::Context;

@@ -1,4 +1,4 @@
-//! Why projects and tokens were not changed.
+//! Errors of project and token changes.
 
 use metadata_store::StoreError;
 

@@ -1,4 +1,4 @@
-//! What projects and tokens may be called.
+//! Validates names of projects and tokens.
 
 use photon_runtime::hide;
 

@@ -1,4 +1,4 @@
-//! What all of OpenStack's APIs have in common: who asks, what a client has sent, lists with filters, an order and pages, and answers.
+//! Shared parts of the OpenStack APIs: authentication, request parsing, filtering, sorting, pagination and responses.
 //!
 //! A service translates between such an API and its own. What is that API's alone, it says by a [`Dialect`]: how it refuses what is
 //! malformed, and which fields it knows.

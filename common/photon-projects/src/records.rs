@@ -1,4 +1,4 @@
-//! Where the records are, and what is in them.
+//! Key layout and stored record types.
 //!
 //! ```text
 //! /photon/projects/<id>            a project

@@ -1,4 +1,4 @@
-//! How a service opens the store of its own records.
+//! Opens a service's metadata store.
 
 use metadata_store::{LazyStore, MetadataConfig, Namespace, OpenError};
 use photon_runtime::{Context, errors::chain};

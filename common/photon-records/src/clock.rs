@@ -1,4 +1,4 @@
-//! What time it is, for records that say when.
+//! Wall-clock time for timestamps in records.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! Why records are not changed, or not listed, and what callers of gRPC are told of that.
+//! Errors of changing and listing records, and their gRPC statuses.
 
 use metadata_store::StoreError;
 use tonic::Code;

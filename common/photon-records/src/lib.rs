@@ -1,4 +1,4 @@
-//! How services change their records, follow them, and tell what their machines make of them.
+//! The service framework: transactions, informers and node status reports.
 //!
 //! A service has two halves that meet only in the store. The control half changes records: a [`Change`] is decided by what there is, and
 //! [`TransactionRunner::edit`] commits it whole; [`page`] lists what there is. The machine half works by the records: a [`Informer`] keeps them as they are in

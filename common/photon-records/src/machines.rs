@@ -1,4 +1,4 @@
-//! What all machines make of the records, as this process knows it: a copy that follows what they write.
+//! A watched cache of the status reports of all nodes.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 

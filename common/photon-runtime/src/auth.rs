@@ -1,4 +1,4 @@
-//! Who is calling: a token that a person sends, or the certificate that a service connected with.
+//! Authentication: bearer tokens for users, client certificates for services.
 //!
 //! A call that names a token is judged by that token alone: a wrong one is refused even on a connection with a good
 //! certificate, since the caller meant to be somebody else. There is no anonymous principal and no way to configure

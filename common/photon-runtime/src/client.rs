@@ -1,4 +1,4 @@
-//! How our programs call our servers: TLS with the cloud's CA, a certificate or a token, keepalive and timeouts.
+//! Client connections to our servers: TLS with the cloud's CA, a certificate or token, keepalive and timeouts.
 //!
 //! Refuses to send a token in plaintext off this machine.
 

@@ -1,4 +1,4 @@
-//! How many connections a process has and may have, for a service that warns before more are refused.
+//! A process's connection count and limit, so that a service can warn before it refuses connections.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,4 +1,4 @@
-//! How an error is told to a person: the whole chain of causes in one line.
+//! Formats an error and its chain of causes on one line.
 //!
 //! Messages never repeat their source, so the chain can be joined without saying anything twice.
 

@@ -1,4 +1,4 @@
-//! Who a certificate says that its holder is: `spiffe://<cluster>/<service>/<node>`, its only URI name.
+//! The SPIFFE identity of a certificate: `spiffe://<cluster>/<service>/<node>`, its only URI name.
 //!
 //! A certificate without such a name, or with two, identifies nobody; that is an error, never a default identity.
 

@@ -1,4 +1,4 @@
-//! How a PhotonCloud server process is run: everything between `main` and the service itself, once for all services.
+//! The server runtime that all PhotonCloud services share: everything between `main` and the service.
 //!
 //! A service implements [`Service`] (its name, its config type, its `start`) and its whole `main` is
 //! [`run::<S>()`](run()). The runtime reads the configuration, sets up tracing, loads the certificate, binds the ports,

@@ -1,4 +1,4 @@
-//! What a machine is called: as its configuration says, or else as its host is.
+//! The node's name: the configured one, or else the host name.
 
 use crate::ConfigError;
 

@@ -1,4 +1,4 @@
-//! How many files and connections the process may have open at once.
+//! The process's limit of open files and connections.
 //!
 //! Every process starts with a soft limit, usually 1,024, and may raise it to its hard limit, usually hundreds of thousands.
 //! The soft one protects programs that call `select`, which ours do not. What the limit is in the end bounds the connections,

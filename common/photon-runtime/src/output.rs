@@ -1,4 +1,4 @@
-//! What a command line prints: columns for people or JSON for programs, from the same rows.
+//! CLI output: tables or JSON, from the same rows.
 //!
 //! One way for every binary, so that `photon` and the operator's verbs of a service look alike and can be piped alike.
 //! Data goes to stdout; a reader that went away (`photon … | head`) is no error.

@@ -1,4 +1,4 @@
-//! Who calls. Put into every request's extensions by the server before any service sees it.
+//! The authenticated caller. The server adds it to each request's extensions before any service runs.
 
 use std::{fmt, sync::Arc};
 

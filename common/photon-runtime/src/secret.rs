@@ -1,4 +1,4 @@
-//! What must not be seen: in `--print-config`, in debug output, in messages, in logs.
+//! Redacts secrets from `--print-config`, debug output, messages and logs.
 //!
 //! A secret is written as `<hidden>` by everything but [`Secret::expose`], so that a value read back from a printed
 //! config is wrong rather than leaked. Whoever gives a secret where none belongs (a token in place of its file, say) would

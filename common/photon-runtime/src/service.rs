@@ -1,4 +1,4 @@
-//! What a service gives to the runtime, and what it is given.
+//! The interface between a service and the runtime.
 
 use std::{error::Error, fmt, net::SocketAddr, path::Path, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! How a new process takes over from the one that runs, so that clients notice nothing.
+//! Hitless handover from a running process to its successor.
 //!
 //! A process that is started while another one runs with the same configuration finds that one by a socket in the service's folder
 //! ([`Service::takeover_folder`](crate::Service::takeover_folder)), and gets its listening sockets: not copies of their addresses, but the

@@ -1,4 +1,4 @@
-//! What checks and requests say of one member, as a state machine. It is told what happened and when; it does nothing by itself.
+//! A member's health state machine. The caller supplies the results of checks and requests, and the time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Which member of a pool gets the next request, and which members are healthy.
+//! Load balancing algorithms and member health.
 //!
 //! It is apart from the server so that all of it can be tested without a network and without waiting: no I/O, no async, no clock, and no
 //! randomness but what follows from seeds. Workers ask a [`Pool`] for a member and tell it how the request went. One [`Checker`] for each

@@ -1,4 +1,4 @@
-//! Which member a client belongs to, computed alike on every machine, and hardly changed when members come and go.
+//! Maglev consistent hashing: every node maps a client to the same member, with few changes when members come and go.
 //!
 //! This is the table of Maglev (Eisenbud and others, NSDI 2016, §3.4): each member has an order of its own in which it wants the places
 //! of the table, and they take them in turns. Only ids and weights count, so a member that is down keeps its places. Its clients are sent

@@ -1,4 +1,4 @@
-//! Who gets requests, from what is known of all members at one moment. Workers read it, and the checker replaces it.
+//! A snapshot of the members that are eligible for requests. Workers read it, and the health checker replaces it.
 
 use crate::{
     member::State,

@@ -1,4 +1,4 @@
-//! What the records of a pool say about choosing and checking.
+//! A pool's balancing and health check settings.
 
 use std::time::Duration;
 

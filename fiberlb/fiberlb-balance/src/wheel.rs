@@ -1,4 +1,4 @@
-//! Who is next by weight, at the same cost for ten members as for ten thousand.
+//! Weighted round robin, at the same cost for ten members as for ten thousand.
 //!
 //! Each member owns a place on a wheel, and all places are equally wide. Who has less weight than that has room for a lodger, a member
 //! with more (Walker's alias method, as built by Vose, 1991). Taking turns is to go from place to place; at a place with a lodger, the

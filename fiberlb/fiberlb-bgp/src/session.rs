@@ -1,4 +1,4 @@
-//! What is said over one connection to a router (RFC 4271 §8, from the state OpenSent on).
+//! The BGP session state machine (RFC 4271 §8, from the state OpenSent on).
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! Why a message is not passed on, in words for the log.
+//! Protocol errors that stop a message from being forwarded.
 
 use crate::{CHUNK_LINE_BYTES_MAX, HEAD_BYTES_MAX, HEADERS_MAX, Reply, TRAILERS_BYTES_MAX};
 

@@ -1,4 +1,4 @@
-//! What members are told about a client.
+//! Forwarding headers that identify the client to members.
 
 use std::net::IpAddr;
 

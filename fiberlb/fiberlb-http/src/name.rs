@@ -1,4 +1,4 @@
-//! Which headers mean something to a hop. All others pass.
+//! Header names that a proxy interprets. All others pass through.
 
 /// What a header is to a hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

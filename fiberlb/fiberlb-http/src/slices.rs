@@ -1,4 +1,4 @@
-//! What goes to the next hop: slices of what arrived, with a few of our own between them.
+//! Vectored output for the next hop: slices of the input, interleaved with our own.
 
 use std::{
     io::IoSlice,

@@ -1,4 +1,4 @@
-//! Which statuses a member that is well may answer a check with: Octavia's `expected_codes`.
+//! HTTP statuses that pass a health check: Octavia's `expected_codes`.
 
 use std::{ops::RangeInclusive, str::FromStr};
 

@@ -1,5 +1,4 @@
-//! How a listener treats its clients and their requests, beyond passing them to its pool: who gets in, what members are told of them, and
-//! which requests go another way. Part of the plan.
+//! A listener's request handling in the plan: access control, forwarded headers and routing policies.
 //!
 //! A listener that has nothing of this pays nothing for it: what is not there is not looked at.
 

@@ -1,4 +1,4 @@
-//! What all machines make of the records, and what has passed there, as this process knows it: copies that follow what they write.
+//! Watched caches of the status reports and traffic statistics of all nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What is remembered of clients by their addresses: of the last ones that were heard of, as many as there is room for.
+//! A bounded table of per-client state that keeps the most recently seen addresses.
 //!
 //! There are two generations. When the young one is full it becomes the old one, and the old one is forgotten. Whoever comes back in time is
 //! young again. So nobody has to be looked for who could go, and a flood of addresses costs no more memory than there is for it.

@@ -1,4 +1,4 @@
-//! How clients come back to the member that has answered them before. Part of the plan of a pool.
+//! Session persistence, as part of a pool's plan.
 //!
 //! A cookie names the member, by a number that every machine comes to by itself. So machines need not talk to each other, and forget nothing
 //! when they restart. Where sessions begin with a cookie of the application's, ours goes beside it, and counts only together with it.

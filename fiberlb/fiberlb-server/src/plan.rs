@@ -1,4 +1,4 @@
-//! What a machine balances by: the interface between the records and the data plane.
+//! A node's desired state: the interface between the records and the data plane.
 //!
 //! A [`Plan`] is made of the records by a pure function, and does not change any more. What is the same as in the plan before is the same
 //! object, so that a change costs as much as it changes, and the data plane finds out what is new by comparing pointers. Members are the

@@ -1,4 +1,4 @@
-//! What the data plane tells of itself.
+//! Status reports of the data plane.
 //!
 //! It tells all that it finds out, as often as it likes. Only what is not well is kept, and only what is new wakes anybody.
 

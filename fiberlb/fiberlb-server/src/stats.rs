@@ -1,4 +1,4 @@
-//! What has passed at listeners, on all machines together.
+//! Listener statistics, aggregated over all nodes.
 //!
 //! Each machine adds what it counts to records of its own. [`tell`] decides when, and `ledger` what; [`sums`] puts all machines together.
 //! Listeners of metrics are answered from there as well: `exposed` is what a plan has for them, `exporter` who answers.

@@ -1,4 +1,4 @@
-//! Why a listener or a member gets traffic on a machine, or none. Pure.
+//! Explains the operating status of listeners and members on a node. Pure.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 

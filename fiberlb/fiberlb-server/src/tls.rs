@@ -1,4 +1,4 @@
-//! What clients are shown who connect by TLS, and what they and members have to show: part of the plan, and replaced with it.
+//! Server certificates and peer verification. They are part of the plan, and replaced with it.
 //!
 //! A handshake goes by the plan that holds when it begins, and connections outlive the certificates by which they were made. So to change
 //! a certificate costs nobody anything. What is the same as before is the same object, as everywhere in the plan.

@@ -1,4 +1,4 @@
-//! What can go wrong with the kernel's path. Clients notice nothing of it: the ordinary path is still there.
+//! Errors of the XDP data path. Clients are unaffected, because the user-space path takes over.
 
 use std::{io, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! How members are reached on Ethernet.
+//! Ethernet next hops of members.
 //!
 //! The program could ask the kernel itself, but only on machines that forward packets for everybody. So it is told.
 

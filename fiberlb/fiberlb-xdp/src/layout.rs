@@ -1,4 +1,4 @@
-//! What the program and this crate have in common: `bpf/layout.h` says the same in C.
+//! Data structures shared with the eBPF program, mirroring `bpf/layout.h`.
 //!
 //! Keys and values are written as bytes, so that nothing depends on how a compiler lays out a type.
 

@@ -1,4 +1,4 @@
-//! Who has which place in a table. Pure.
+//! Slot allocation in a table. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! What is refused before anything is sent: the rules of `flaredb_proto::validate`, with sizes told apart.
+//! Client-side validation by the rules of `flaredb_proto::validate`, with separate errors for sizes.
 
 use flaredb_proto::{
     limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX},

@@ -1,4 +1,4 @@
-//! What may be given as a key or value: bytes, which are passed on as they are, or text and slices, which are copied.
+//! Conversions to keys and values: bytes are moved, text and slices are copied.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What a failed attempt says about the request: refused, not done, or unknown. Pure.
+//! Classifies a failed attempt: rejected, not executed, or indeterminate. Pure.
 //!
 //! The one dangerous mistake is to take "unknown" for "not done": a write would then be repeated, or reported as one
 //! that failed. So only three things count as "not done": a server's own UNAVAILABLE or RESOURCE_EXHAUSTED, which

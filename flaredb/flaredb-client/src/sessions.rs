@@ -1,4 +1,4 @@
-//! What this client has seen of each Eventual namespace, so that its next read there shows no less.
+//! Session state for monotonic reads of Eventual namespaces.
 //!
 //! A token is the server's: "everything up to this place of the log". All that is known of it here is that tokens of
 //! one log are equally long and order as bytes, which keeps an answer that was overtaken on its way from taking a

@@ -1,5 +1,4 @@
-//! What it costs to apply writes, flushes and compactions that follow included, and to read a record: CPU time of the
-//! process for each.
+//! Measures the CPU time of reads and of applied writes, including the flushes and compactions that follow.
 //!
 //! Puts of 256 bytes over 100,000 keys of 64 bytes, after each of them was written once; 200,000 puts are kept as
 //! history and 64 MiB of entries are flushed at once, as a server does. `cargo bench -p flaredb-engine -- PUTS` makes

@@ -1,4 +1,4 @@
-//! What each command does to the state.
+//! Applies commands to the state machine.
 //!
 //! A command that cannot take effect changes nothing and says why; that is an answer like any other, the same on
 //! every replica.

@@ -1,4 +1,4 @@
-//! What a run of entries changes, gathered for one atomic write.
+//! Collects the changes of a run of log entries into one atomic write.
 //!
 //! Entries of one run must see each other's effects before they are written, so each change goes into an overlay that
 //! lookups ask first. RocksDB gets each row once, in the order of keys, so that rows which are neighbours in its memory

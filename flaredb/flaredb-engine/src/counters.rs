@@ -1,4 +1,4 @@
-//! What outlives every namespace of a region, and how a namespace begins.
+//! Region-wide counters that outlive namespaces, and a new namespace's initial state.
 
 use crate::{
     EngineError, NamespaceId, NamespaceInfo, ReadError, Region, RegionId,

@@ -1,4 +1,4 @@
-//! Why the engine could not do something.
+//! Engine errors.
 
 use std::path::{Path, PathBuf};
 

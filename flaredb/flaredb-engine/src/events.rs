@@ -1,4 +1,4 @@
-//! What each revision did, for watches: whole revisions, in order, from any that is retained.
+//! The event log for watches: whole revisions, in order, from any retained revision.
 
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, Snapshot};

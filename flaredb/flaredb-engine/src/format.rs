@@ -1,4 +1,4 @@
-//! Which version of the program wrote a state, and which one may go on with it.
+//! State format versions and their compatibility.
 //!
 //! A state has a *format*, a number that is part of it: all replicas have it, at the same place in the log. What a
 //! command does to the state may depend on it and on nothing else that differs between two versions of the program, so

@@ -1,4 +1,4 @@
-//! What writes add to and take from a namespace's size.
+//! Size accounting of a namespace's writes.
 
 use crate::NamespaceInfo;
 

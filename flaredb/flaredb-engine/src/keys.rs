@@ -1,4 +1,4 @@
-//! How keys of the column families are made.
+//! Key encoding of the column families.
 //!
 //! User keys have any length, so where something follows them they are escaped such that order is kept and no key is
 //! the beginning of another: `00` becomes `00 ff`, and `00 01` ends the key.

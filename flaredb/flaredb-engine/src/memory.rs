@@ -1,4 +1,4 @@
-//! Where the memory of a database is, and how large its files are, for those who watch it.
+//! Memory and file size statistics of the database.
 
 use rocksdb::{
     DEFAULT_COLUMN_FAMILY_NAME,

@@ -1,4 +1,4 @@
-//! What records were written lately.
+//! A cache of recently written records.
 //!
 //! A write must know what it supersedes, and what is written is mostly what was written before. RocksDB would look for
 //! it in every memtable and table file; here it is one look-up. Only `apply` changes it, after RocksDB has what it says

@@ -1,5 +1,5 @@
-//! What a command may see of a region and do to it: the way in for whoever brings commands of their own
-//! ([`Region::apply_with`](crate::Region::apply_with)), FlareDB's among them.
+//! A command's transactional access to a region. It is the extension point for all command sets
+//! ([`Region::apply_with`](crate::Region::apply_with)), including FlareDB's.
 //!
 //! A command sees what the ones before it in the same run have done, although nothing is written before the run ends.
 //! Beside records there are *aux rows*: small rows of a namespace with no history, part of its snapshots and its hash.

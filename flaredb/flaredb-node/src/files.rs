@@ -1,4 +1,4 @@
-//! How a node shares out the files that its process may have open.
+//! Divides a node's file descriptor budget.
 //!
 //! Half of them are for connections ([`photon_runtime::open_files`]), a quarter for the database, an eighth for the log, and
 //! the rest for all else. A database that has more files than that opens them as they are needed.

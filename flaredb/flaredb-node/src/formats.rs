@@ -1,4 +1,4 @@
-//! How a cluster comes to a new [`mod@format`] of its state.
+//! Upgrades a cluster to a new state [`mod@format`].
 //!
 //! Versions of the program follow each other on one node after the other, and for a while both are in the cluster. Until
 //! every member knows the newest format, the state keeps the old one and every replica does what the old version does.

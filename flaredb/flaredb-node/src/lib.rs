@@ -1,4 +1,4 @@
-//! What a process that hosts a replicated state machine needs beside consensus.
+//! Hosts a replicated state machine: everything that the process needs besides consensus.
 //!
 //! flaredb-raft replicates a log, flaredb-engine holds what comes of it, photon-runtime runs a process. Between them
 //! stands what every such process must get right and none should write twice: whose folder it is, how the first

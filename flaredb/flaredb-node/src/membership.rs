@@ -1,4 +1,4 @@
-//! How a node that joins gets its vote.
+//! Promotes a joining node to voter.
 
 use std::time::Duration;
 

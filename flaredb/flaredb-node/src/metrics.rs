@@ -1,4 +1,4 @@
-//! What a node counts beside what the runtime and the Raft host count themselves.
+//! Node metrics, in addition to those of the runtime and the Raft host.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! How the nodes of a cluster reach each other: with their own certificates, and nobody else is let in.
+//! Peer connections, restricted to the cluster's nodes by mutual TLS.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the Raft host sees of the engine: a region as a replicated state machine.
+//! Adapts an engine region to the Raft host's state machine interface.
 //!
 //! The two crates do not know each other; this file is all that joins them. It decides nothing: commands go to the
 //! state machine as the bytes that were proposed, answers come back as the bytes that are sent to the proposer. Only

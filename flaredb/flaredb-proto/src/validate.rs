@@ -1,5 +1,5 @@
-//! Whether a request keeps to the [limits](crate::limits): asked by clients before they send, by the server before
-//! it proposes, and by the embedded store.
+//! Validates requests against the [limits](crate::limits): in clients before sending, in the server before proposing, and in the
+//! embedded store.
 //!
 //! What needs the state to be judged (does the namespace exist, is the key inside its prefix) is not decided here.
 

@@ -1,4 +1,4 @@
-//! What a node must be told: who it is, where its log lives, how it reaches its peers, and its timing.
+//! Node configuration: identity, log location, peer transport and timing.
 //!
 //! Only what differs between deployments is here; what has one right value is a constant where it is used.
 

@@ -1,4 +1,4 @@
-//! How the operations of a node and its groups fail, one type for each family.
+//! Error types of nodes and groups, one per family of operations.
 //!
 //! What a caller must tell apart is in the type: it did not happen and another node can do it (`NotLeader`), it
 //! did not happen (`Unavailable`), it may have happened (`Indeterminate`), and this replica is at its end

@@ -1,4 +1,4 @@
-//! What a process has once: the log and its writer, the connections to the peers, and the regions it hosts.
+//! The per-process Raft host: the log and its writer, peer connections and hosted regions.
 
 use std::{
     collections::BTreeMap,

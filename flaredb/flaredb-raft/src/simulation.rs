@@ -1,4 +1,4 @@
-//! What a node touches beside memory and time, for a simulation that plays it: the log's files, threads, peers.
+//! Hooks by which a simulation replaces a node's log files, threads and peers.
 //!
 //! A simulation runs all nodes of a cluster on one thread whose clock it moves, so that one seed decides everything.
 //! Nothing may then hang on how threads race: calls that block run on the spot, and the log is written by a task, to

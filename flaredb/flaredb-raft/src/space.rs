@@ -1,4 +1,4 @@
-//! Whether this node has room on its disk.
+//! The node's disk space check.
 //!
 //! Two things make a node short of space: its host says so, before the disk is full ([`Space::set_short`]), or the log
 //! itself met a full disk. In the second case the writer waits and tries again: a write that met a full disk has

@@ -1,4 +1,4 @@
-//! What a replicated state machine must offer to be hosted.
+//! The interface of a replicated state machine.
 //!
 //! The host owns order, durability of the log, membership and snapshots' transport; the state machine owns the
 //! data. They meet at one promise: `apply` writes the effects of its entries and the [`Applied`] it was given in

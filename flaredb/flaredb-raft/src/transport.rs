@@ -1,4 +1,4 @@
-//! How the nodes of a cluster talk.
+//! The Raft transport between nodes.
 //!
 //! [`client`] is what openraft calls to reach a peer, [`service`] answers the peers. Every message names its
 //! cluster, region and both nodes, and a node refuses what is not meant for it. Each pair of nodes shares a few

@@ -1,4 +1,4 @@
-//! Which writes pass when space is short: a large namespace stops growing before the small ones do, and deletions always pass.
+//! Admission control when space is short: large namespaces stop growing before small ones, and deletions always pass.
 
 use std::{
     collections::HashMap,

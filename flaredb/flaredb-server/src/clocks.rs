@@ -1,4 +1,4 @@
-//! What most clocks of the cluster agree on, so that no single broken one decides what is old and what is new.
+//! The time that a majority of clocks agree on, so that one broken clock cannot decide what is old.
 //!
 //! Timestamps of Eventual namespaces, and the age of their tombstones, are judged by the node that leads. One whose clock
 //! is days off would refuse everybody else's writes, or make them too old for good. So each node asks the others what time

@@ -1,4 +1,4 @@
-//! What the leader of a region does beside serving: it decides what may be forgotten.
+//! The leader's background work: it decides what can be discarded.
 //!
 //! Forgetting is a command in the log, because every replica must forget the same. A leader that is not one any more
 //! only wastes a proposal; nothing here has to be exact, and a failed round is followed by the next one.

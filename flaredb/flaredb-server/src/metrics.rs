@@ -1,4 +1,4 @@
-//! What this server shows beside what the runtime, the node and the Raft host count themselves.
+//! Server metrics, in addition to those of the runtime, the node and the Raft host.
 //!
 //! Sizes of namespaces are read from the engine at each scrape, so they are never older than the scrape.
 

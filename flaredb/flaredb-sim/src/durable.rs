@@ -1,4 +1,4 @@
-//! Whether what is acknowledged is on disks: when a writer is told, the entry must survive on a quorum of them.
+//! The durability check: an acknowledged entry must survive on a quorum of disks.
 //!
 //! It looks for the proposed bytes in what the power would leave of each log, and so asks nothing of the code that it
 //! judges. A log that is purged no longer has them; then the state must have been flushed beyond them.

@@ -1,4 +1,4 @@
-//! What a node does for clients: the plainest form of the server's services, over the same calls of the replica.
+//! A minimal client frontend that uses the same replica calls as the server.
 //!
 //! A write is proposed, a read waits for a read index and then reads the store, a watch reads the store as it is.
 

@@ -1,4 +1,4 @@
-//! What clients asked and were told, in the order in which they did.
+//! The ordered history of client requests and responses.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

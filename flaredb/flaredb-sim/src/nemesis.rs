@@ -1,4 +1,4 @@
-//! What goes wrong, and when it is over.
+//! Fault injection and healing.
 
 use anyhow::Result;
 use flaredb_raft::Role;

@@ -1,4 +1,4 @@
-//! Whether what clients were told can be true, given what the replicas hold in the end.
+//! Checks the client history against the replicas' final state.
 //!
 //! The database numbers its writes, so there is nothing to search for: the revisions are the order, and each answer is
 //! compared with what the state was at the revisions that it may have seen.

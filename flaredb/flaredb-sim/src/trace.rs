@@ -1,4 +1,4 @@
-//! What happened, as a hash that two runs of one seed must share, and as words for who looks into a failure.
+//! The event trace: a hash that must be equal for equal seeds, and text for debugging.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! Where names are in record data: what compression, additional records and well-formedness need to know.
+//! Locates domain names in record data, for compression, additional records and validation.
 //!
 //! Only the types of RFC 1035 may have compressed names in their data (RFC 3597 §4); of the others only those are
 //! listed whose names the data plane follows.

@@ -1,4 +1,4 @@
-//! What was served last, in a local file, so that a restart answers before the metadata store is reachable.
+//! A local checkpoint of the served zones, so that a restart can answer before the metadata store is reachable.
 //!
 //! It is a cache: it is never the truth, it is replaced by the first list of the store, and a file that is torn,
 //! of another version or of another machine's making is refused whole, by its checksum, rather than half used.

@@ -1,4 +1,4 @@
-//! What the data plane counts, and how it comes to Prometheus without the workers sharing a cache line.
+//! Data plane counters, exported to Prometheus without workers sharing a cache line.
 //!
 //! A worker tallies a batch in plain integers and adds them once to its own padded [`Counters`]; a scrape sums
 //! over all workers. Nothing here is exact at an instant; everything is exact in the end.

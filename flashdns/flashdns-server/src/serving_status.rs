@@ -1,5 +1,4 @@
-//! What the data plane serves right now, for those who ask: conditions of zones, readiness, metrics, and changes
-//! that wait until they are served.
+//! The data plane's current status, for zone conditions, readiness, metrics and changes that wait to be served.
 //!
 //! The feed writes it after it has published a catalog, never before: what is told here can be dug.
 

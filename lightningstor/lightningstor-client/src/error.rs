@@ -1,4 +1,4 @@
-//! Why a request to S3 came to nothing, and whether it is worth another attempt.
+//! S3 client errors, classified as retryable or final.
 
 use std::io;
 

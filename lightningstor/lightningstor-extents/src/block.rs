@@ -1,4 +1,4 @@
-//! What a block is called.
+//! Block identifiers.
 
 use std::fmt;
 

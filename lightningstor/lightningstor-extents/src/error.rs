@@ -1,4 +1,4 @@
-//! Why a disk did not do what it was asked.
+//! Disk errors.
 
 use std::{io, path::PathBuf, sync::Arc};
 

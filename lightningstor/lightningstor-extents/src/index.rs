@@ -1,4 +1,4 @@
-//! Where each block is, and how much of each extent is dead. In memory; read from the extents at the start.
+//! The in-memory index of block locations and dead space per extent, rebuilt from the extents at startup.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},

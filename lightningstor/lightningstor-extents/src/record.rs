@@ -1,4 +1,4 @@
-//! What an extent holds: records, one behind the other, each at a multiple of 4 KiB. Pure.
+//! The extent format: consecutive records, each aligned to 4 KiB. Pure.
 //!
 //! ```text
 //!  0  magic "LSR2"

@@ -1,4 +1,4 @@
-//! What an extent holds, in order. A sealed extent has that in a file beside it, so that a start need not read each record.
+//! An ordered summary of an extent's records. Sealed extents store it in a sidecar file, so that startup need not read every record.
 //!
 //! ```text
 //! the extent's nonce (8) · its end (4) · entries: block id (20), place (4), length (4) · CRC-32 of all that (4)

@@ -1,4 +1,4 @@
-//! Which stream is hashed in which lane.
+//! Assigns streams to SIMD lanes.
 
 #[cfg(target_arch = "x86_64")]
 use crate::x86;

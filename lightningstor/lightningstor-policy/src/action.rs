@@ -1,5 +1,5 @@
-//! What a statement lets or forbids to do: S3's actions on buckets and objects ("Actions defined by Amazon S3" in the service
-//! authorization reference). Those that this server does not have are known too: policies for AWS name them.
+//! S3's policy actions ("Actions defined by Amazon S3" in the service authorization reference). Unsupported ones are accepted too,
+//! because policies written for AWS name them.
 
 use crate::{
     error::{Fault, PolicyError},

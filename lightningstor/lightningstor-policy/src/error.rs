@@ -1,4 +1,4 @@
-//! Why a text is no policy: in one sentence that names the place and says what would be taken there.
+//! Policy parse errors, each with its location and the expected value.
 
 use std::fmt::Display;
 

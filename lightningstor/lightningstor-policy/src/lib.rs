@@ -1,4 +1,4 @@
-//! What a bucket's policy says about a request, for policies as AWS's clients write them (versions 2012-10-17 and 2008-10-17).
+//! Evaluates bucket policies in AWS's policy language (versions 2012-10-17 and 2008-10-17).
 //!
 //! It is apart from the server so that every rule of the language can be tested alone: no I/O, no clock, no async. A policy is read
 //! once, by [`Policy::parse`], and then asked about each request, by [`Policy::decide`].

@@ -1,5 +1,5 @@
-//! When a condition keeps a policy from being public ("The meaning of public" in the S3 user guide): it lets in only who comes with
-//! certain values of keys that not everybody can have.
+//! Finds conditions that make a policy non-public by requiring fixed values of restricted keys ("The meaning of public" in the S3 user
+//! guide).
 
 use crate::{condition::Condition, operator::Set, value::Value};
 

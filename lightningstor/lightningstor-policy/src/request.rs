@@ -1,4 +1,4 @@
-//! What is asked of a policy: who wants to do what, to which object, and what else is known of the request.
+//! The input of policy evaluation: principal, action, resource and context.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

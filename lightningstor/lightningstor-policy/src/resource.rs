@@ -1,4 +1,4 @@
-//! What a statement is about: the bucket itself, or objects of it.
+//! A statement's resources: the bucket or its objects.
 
 use crate::{
     error::{Fault, PolicyError},

@@ -1,4 +1,4 @@
-//! What time it is, for records that say when.
+//! Wall-clock time for timestamps in records.
 
 pub(crate) use photon_records::unix_ms;
 

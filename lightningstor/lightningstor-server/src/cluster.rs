@@ -1,4 +1,4 @@
-//! Which disks there are, and which of them has what: a local copy that follows the store, and the ways to change it.
+//! The cluster's disks and placement map: a watched local copy, and operations that change it.
 
 mod join;
 mod placement_controller;

@@ -1,4 +1,4 @@
-//! Which pages of other sites may use a bucket from a browser. Pure.
+//! Evaluates a bucket's CORS rules. Pure.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use serde::{Deserialize, Serialize};

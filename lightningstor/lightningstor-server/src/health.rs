@@ -1,4 +1,4 @@
-//! What operators are told about disks that are full or damaged, and about data with less redundancy than it should have.
+//! Health warnings for full or damaged disks and for degraded redundancy.
 
 use std::{collections::BTreeSet, time::Duration};
 

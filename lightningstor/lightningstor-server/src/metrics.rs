@@ -1,4 +1,4 @@
-//! What this process shows at `/metrics` beside what the runtime counts itself.
+//! Metrics of this service, in addition to the runtime's.
 //!
 //! Whoever counts something holds a clone of its counter. What disks hold is looked up at each scrape. Labels are operations of S3,
 //! states and this process's disks, so the number of series does not grow with buckets, keys or users.

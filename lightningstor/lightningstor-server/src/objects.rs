@@ -1,4 +1,4 @@
-//! What can be done with buckets and objects, whatever protocol asks for it.
+//! Protocol-independent bucket and object operations.
 //!
 //! One commit makes an object visible: it compares the bucket and the head that is replaced, puts the new head, claims the data
 //! and leaves the old one's to the dead. Until then nothing of an upload is to be seen, and after it all of it is.

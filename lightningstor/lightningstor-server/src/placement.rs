@@ -1,4 +1,4 @@
-//! How a block becomes shards, and which disks have them. Pure: no clock, no I/O, no randomness, and nothing of the other modules.
+//! Erasure coding and shard placement. Pure: no clock, I/O, randomness or dependency on other modules.
 //!
 //! A [`ErasureCode`] makes shards of a block, and the block of some of them. Blocks are in [groups](group_of), for good. A [`Map`] says
 //! which disk has which shard of a group's blocks, and [`next`] is the way from one map to a better one, whatever has become of

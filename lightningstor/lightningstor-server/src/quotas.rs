@@ -1,4 +1,4 @@
-//! How much a bucket may hold.
+//! Bucket quotas.
 //!
 //! No number of processes can exceed a quota, and yet most commits look at none: each row in which usage is counted
 //! ([`crate::usage`]) has an allowance, up to which it may grow. Only who needs more reads the other rows ([`settle`]), and gets some of

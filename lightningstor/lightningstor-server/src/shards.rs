@@ -1,4 +1,4 @@
-//! What a shard is called on a disk.
+//! On-disk shard identifiers.
 //!
 //! A disk knows blocks of some data by their numbers. The number says which block of the data it is, how that is kept, and which
 //! shard this is, so that a disk can be filled again without a look at any object:

@@ -1,4 +1,4 @@
-//! How much each bucket holds: objects and their bytes, with what they were before.
+//! Usage accounting per bucket: objects and bytes, including older versions.
 //!
 //! It is counted in the commits that change it, so that it is always right. Each process has rows of its own for that, one for every
 //! commit that it has under way at a time: nobody waits for anybody else's. What a bucket holds is the sum of its rows.

@@ -1,4 +1,4 @@
-//! Who says that they signed a request, and whether they did.
+//! A request's claimed credentials, and their verification.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Why a request is not taken for signed, in words for people and in S3's codes for programs.
+//! Authentication errors, with messages and S3's codes.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Who signed a request to S3, and whether what arrived is what they signed: AWS Signature Version 4, both sides of it.
+//! AWS Signature Version 4: signs and verifies requests and their payloads.
 //!
 //! It stands in front of everything else that LightningSTOR does, and apart from it, so that all of it can be tested alone:
 //! no I/O, no clock, no framework. A check takes two steps, because keys are kept elsewhere:

@@ -1,4 +1,4 @@
-//! How a payload is protected, as its request says.
+//! Payload signing modes.
 
 use crate::{Algorithm, AuthError, Digest, Request};
 

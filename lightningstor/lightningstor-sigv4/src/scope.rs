@@ -1,4 +1,4 @@
-//! What a signature is good for: one service in one region, on one day.
+//! The credential scope: service, region and date.
 
 use std::{array, fmt};
 

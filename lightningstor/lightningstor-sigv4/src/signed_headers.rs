@@ -1,4 +1,4 @@
-//! Which headers are under a signature, and which have to be.
+//! The list of signed headers, and the headers that it must include.
 
 use crate::{AuthError, Fault, Request};
 

@@ -1,4 +1,4 @@
-//! What a cache holds: pure, without store or clock.
+//! A cache's contents. Pure: no store or clock.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! How far a watch has got, and whether it still follows the store that it began with.
+//! A watch's position, and detection of a replaced store.
 //!
 //! A cluster that is restored from a backup, at the endpoints of the old one, may be behind what a watch has delivered. Its
 //! connection comes back by itself, and etcd lets it wait in silence until the store gets there, so that everything up to

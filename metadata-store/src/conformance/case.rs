@@ -1,4 +1,4 @@
-//! What every promise works with: a folder of its own, stores on it, and the patience of a real caller.
+//! The fixture of a conformance test: its own prefix, stores on it and realistic timeouts.
 
 use std::{fmt, sync::Arc, time::Duration};
 

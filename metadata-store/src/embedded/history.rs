@@ -1,4 +1,4 @@
-//! How long revisions are kept: pure, the time comes in as an argument.
+//! History retention. Pure: time is an argument.
 //!
 //! A revision goes when it is both old and many revisions ago, so that a watch or the pages of a scan survive a pause
 //! and the id of a commit can be asked for again. Records carry no time, so the writer notes how far it was when; a

@@ -1,4 +1,4 @@
-//! Why a move does not go on.
+//! Migration errors.
 
 use crate::migrate::Phase;
 

@@ -1,4 +1,4 @@
-//! Who moves a service's records: the holder of a key in ChainFire that lives by a lease.
+//! The migration lock: a leased key in ChainFire.
 //!
 //! The revision that made the key is the epoch of everything that its holder does. ChainFire's side is written by
 //! transactions that compare it, and FlareDB refuses an epoch that is lower than one that it has seen. So a holder that was

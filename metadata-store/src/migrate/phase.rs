@@ -1,4 +1,4 @@
-//! How far a move is, as the two clusters show it. Pure.
+//! Derives a migration's phase from the state of both clusters. Pure.
 
 use std::fmt;
 

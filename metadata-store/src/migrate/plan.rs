@@ -1,4 +1,4 @@
-//! What a move would meet, found out by reading alone.
+//! A read-only dry run of a migration.
 
 use std::time::{Duration, Instant};
 

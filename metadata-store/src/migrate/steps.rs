@@ -1,4 +1,4 @@
-//! What whoever moves records does, told before and after each step.
+//! Migration steps, reported before and after each runs.
 //!
 //! A step is one thing that a crash can come before or behind; the next one must go on from either place. Tests let a
 //! process end there.

@@ -1,4 +1,4 @@
-//! Whether both clusters hold the same, and where they do not.
+//! Compares both clusters and lists their differences.
 
 use std::{cmp::Ordering, pin::Pin};
 

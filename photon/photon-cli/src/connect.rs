@@ -1,4 +1,4 @@
-//! How a verb reaches the cloud: the endpoints and credentials of a context, and a deadline on every call.
+//! Connects commands to the cloud with a context's endpoints and credentials, and a deadline on every call.
 
 pub(crate) mod failover;
 pub(crate) mod nodes;

@@ -1,4 +1,4 @@
-//! What a command says that has no rows to show: sentences for people, or with `--output json` one object, `{"message": …}`.
+//! Output of commands without rows: sentences, or with `--output json` one object, `{"message": …}`.
 
 use std::{
     io,

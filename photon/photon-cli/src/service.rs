@@ -1,4 +1,4 @@
-//! What `photon lb`, `photon net` and `photon vm` share: the verbs of services whose machines work by records.
+//! Command support shared by `photon lb`, `photon net` and `photon vm`.
 //!
 //! Where all machines follow the same records, whatever changes something waits until every one works by it ([`Session::until_served`]). Refusals
 //! are told in the words of the command line ([`Translation`]).

@@ -1,4 +1,4 @@
-//! What a new machine and the cloud that it joins say to each other: the code generated from `proto/`, and nothing written by hand.
+//! The node enrollment protocol, generated entirely from `proto/`.
 //!
 //! Start from the protobuf file; its comments are the documentation.
 

@@ -1,4 +1,4 @@
-//! How a voter keeps its own papers: certificates by the CA's key, the roster by FlareDB. Neither waits for the other.
+//! Renews a voter's credentials: certificates from the CA's key, and independently the roster from FlareDB.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! How a machine without the CA's key keeps its papers: it asks a voter every second, and another one when that fails.
+//! Renews credentials on a node without the CA's key. It polls a voter every second, and fails over to another.
 
 use std::{
     net::{IpAddr, SocketAddr},

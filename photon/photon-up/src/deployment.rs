@@ -1,4 +1,4 @@
-//! Everything that a cloud needs before its processes start: folders, links to the programs, credentials, configuration and the context.
+//! Prepares a deployment before its processes start: folders, program links, credentials, configuration and the CLI context.
 
 use std::{
     fs::{self, File},

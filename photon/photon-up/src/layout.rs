@@ -1,4 +1,4 @@
-//! What a cloud on one machine is made of: its folders, ports, configuration files and processes.
+//! A node's layout: folders, ports, configuration files and processes.
 //!
 //! Pure but for [`Layout::write_configs`] and [`Layout::prepare_hosts`]; starting and watching processes is its callers' work: `photon up` for
 //! people, `photon-e2e` for tests.

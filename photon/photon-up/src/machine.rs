@@ -1,4 +1,4 @@
-//! What a machine knows of the cloud that it is a part of, if that has several machines.
+//! A node's membership in a multi-node cloud.
 
 use std::{fs, io, net::IpAddr, path::PathBuf};
 

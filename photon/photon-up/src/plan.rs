@@ -1,4 +1,4 @@
-//! What a cloud on this machine is made of: every service once, or its stores on several nodes, at ports that never change.
+//! The process plan of this host, on fixed ports: each service once, with the stores optionally replicated.
 
 use std::{env, fs, io, path::Path};
 

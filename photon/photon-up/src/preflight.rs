@@ -1,4 +1,4 @@
-//! What is checked before a new node writes anything, or spends a join token.
+//! Preflight checks, run before a new node writes anything or spends a join token.
 
 use std::{
     fs, io,

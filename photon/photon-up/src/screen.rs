@@ -1,4 +1,4 @@
-//! What a person sees once the cloud is there: where everything is, and what to type next.
+//! The startup summary: endpoints and next steps.
 
 use std::{
     io,

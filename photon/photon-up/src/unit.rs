@@ -1,4 +1,4 @@
-//! What `photon` does for systemd around each process of a cloud: it notes how one has ended, and has the next one wait.
+//! Hooks for systemd units: they record a process's exit and delay its restart.
 
 use std::{
     env, fs, io,

@@ -1,4 +1,4 @@
-//! Where a virtual machine is put, and why not elsewhere.
+//! The instance scheduler, with a reason for each rejected node.
 //!
 //! Pure: it is given all machines and what is wanted, and either chooses one or says for each why not. That nobody else takes the same room is made
 //! sure by whoever commits the choice: he compares what is reserved there with what was decided by.

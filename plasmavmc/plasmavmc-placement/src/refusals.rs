@@ -1,4 +1,4 @@
-//! Why no machine will do, for people: machines with the same reason are named together.
+//! Explains a scheduling failure, grouping nodes by reason.
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, mem::discriminant};
 

@@ -1,4 +1,4 @@
-//! What a machine has to do with the records: its instances, and the volumes whose data it has. Pure.
+//! A node's desired state: its instances and the volumes that it stores. Pure.
 //!
 //! A [`Plan`] does not change any more. Each [`Instance`] in it has all that decides what becomes of it, and is the same object as in the
 //! plan before while none of that has changed: so whoever looks after one finds out by comparing pointers whether there is anything to do.

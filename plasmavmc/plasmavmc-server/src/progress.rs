@@ -1,4 +1,4 @@
-//! How long transfers report their progress.
+//! Progress reports of long transfers.
 
 /// Gets the bytes that are done, and their total.
 pub(crate) type Progress<'a> = &'a (dyn Fn(u64, u64) + Send + Sync);

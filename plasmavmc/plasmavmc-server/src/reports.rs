@@ -1,4 +1,4 @@
-//! What the machine tells of itself, and of its instances.
+//! Status reports of the node and its instances.
 //!
 //! It is written when it is new, and never waited for. What ends an operation is written at once, since people wait for that; how far
 //! something is, a moment later, with all that has come meanwhile. Only this machine writes these records, so there is nothing to compare.

@@ -1,4 +1,4 @@
-//! What a guest is told when it boots for the first time: a small disk that cloud-init knows as its data source NoCloud.
+//! The seed disk for a guest's first boot: cloud-init's NoCloud data source.
 //!
 //! The disk is the same at every start, and cloud-init does its work once for each instance's id.
 

@@ -1,4 +1,4 @@
-//! What people ask for, made records: every value is checked here, whatever protocol it came by. Pure.
+//! Validates requests from every API and converts them to records. Pure.
 //!
 //! Each function takes the record that there is, or none for a new one; what is not asked for stays as it is, or gets its default. What is
 //! not people's to say (ids, whose something is, where it is), and what is named and so has to be looked up, is filled in by [`crate::editor`].

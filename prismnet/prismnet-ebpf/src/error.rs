@@ -1,4 +1,4 @@
-//! What can go wrong with the kernel. What is in it goes on as it was.
+//! Errors of kernel operations. The loaded state keeps working unchanged.
 
 use std::{io, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! What is different in two lists. Pure.
+//! Computes the difference of two lists. Pure.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! What the program writes down: how flows begin and end, and what is refused.
+//! Flow log records from the eBPF program: starts, ends and denials.
 //!
 //! It waits in the kernel until somebody reads it, also while there is no process. What has no room there is counted.
 

@@ -1,4 +1,4 @@
-//! Which machine gives out which ports of an address that guests of several machines share outside.
+//! Allocates blocks of NAT ports to the nodes that share an external address.
 //!
 //! An answer to such an address may come to any of them, and the port says to whom it belongs. All machines find the same by themselves, since they
 //! take turns (as in Google's Maglev): each one takes the next block that it likes best. So all have equally many, and who comes or goes changes little

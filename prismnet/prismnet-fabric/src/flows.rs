@@ -1,4 +1,4 @@
-//! What has passed before: flows, whose answers pass too, and first fragments, which later ones follow.
+//! Connection tracking: flows admit their replies, and first fragments admit later ones.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

@@ -1,4 +1,4 @@
-//! What PrismNET's networks are, what becomes of a packet in them, and the tables by which the kernel does the same. Pure.
+//! PrismNET's network model: packet processing, and the tables by which the kernel does the same. Pure.
 //!
 //! [`Fabric`] is what is wanted, without machines and tables. [`Fabric::judge`] decides by it what becomes of a packet.
 //! [`Fabric::network_rows`] and [`Fabric::set_rows`] make of it what the kernel's program looks up. Neither knows of the other, so that tests can

@@ -1,4 +1,4 @@
-//! What a set of security groups allows, and to whom, as the kernel looks it up.
+//! Compiles a set of security groups into the kernel's lookup lists.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

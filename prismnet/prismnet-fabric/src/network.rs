@@ -1,4 +1,4 @@
-//! What is wanted: networks, who is in them, and who may send what to whom. No machine and no table is in here, but for where a port is.
+//! The desired topology: networks, ports and access rules. It names no tables, and nodes only as port locations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Why a packet does not pass. `prismnet-ebpf/bpf/layout.h` has the same in the same order.
+//! Drop reasons, in the same order as in `prismnet-ebpf/bpf/layout.h`.
 
 /// Why a packet is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

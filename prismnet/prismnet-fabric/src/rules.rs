@@ -1,4 +1,4 @@
-//! What security groups allow.
+//! Security group rules.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What becomes of a packet, and by what.
+//! A packet's verdict and its cause.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Which addresses there are for ports, and which one a port gets. Pure: who has which already, and what is random, are arguments.
+//! IP address management. Pure: existing allocations and randomness are arguments.
 
 use std::net::IpAddr;
 

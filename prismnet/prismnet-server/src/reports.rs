@@ -1,4 +1,4 @@
-//! What the machine tells of itself: by which records it works, which ports do not work there, and why, and how many packets were dropped.
+//! The node's status report: applied revision, failed ports with reasons, and drop counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

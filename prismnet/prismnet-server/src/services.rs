@@ -1,4 +1,4 @@
-//! What guests ask the network itself: addresses by DHCP and router advertisements, names, and metadata.
+//! Guest services: DHCP, router advertisements, DNS and metadata.
 //!
 //! Each of them is decided by a pure function of who asks and what it says (`dhcp4`, `dhcp6`, `adverts`, `names`, `metadata`). Around these are ordinary
 //! sockets in a network namespace of the process's own ([`ServiceNamespace`]), where a peer's address says which port asks. Who that is, is in the [`GuestDirectory`], which

@@ -1,4 +1,4 @@
-//! Whether a port works, machine by machine, and why, or why not. Pure.
+//! Explains a port's status on each node. Pure.
 
 use std::collections::BTreeMap;
 

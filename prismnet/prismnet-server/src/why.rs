@@ -1,4 +1,4 @@
-//! Whether somebody reaches somebody else in the networks, and what stops it. Pure.
+//! Reachability analysis between two endpoints. Pure.
 //!
 //! A packet is put to the same [`Fabric`](prismnet_fabric::Fabric) that machines handle packets by, made of the same records by the same code. So
 //! the answer is that of the machines, and nothing is sent. Of whom the caller may not know, [`TenantView`] does not know either. What the program itself says

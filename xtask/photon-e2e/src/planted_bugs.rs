@@ -1,5 +1,4 @@
-//! Whether the harness would find a bug: servers are built with some in them, and started with one at a time. Each must
-//! make a run fail that holds without it.
+//! Mutation tests of the harness. Servers run with one planted bug at a time, and each must fail a run that otherwise passes.
 //!
 //! `cargo xtask e2e --plant` builds such servers into a folder of their own and runs this from there.
 

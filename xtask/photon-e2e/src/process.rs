@@ -1,4 +1,4 @@
-//! What processes of a test may use of the machine, and have used; the processes themselves are those of `photon up`.
+//! Resource limits and usage of test processes. Process management itself comes from `photon up`.
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 

@@ -1,4 +1,4 @@
-//! What is fetched or built once and kept, outside the clone.
+//! The cache of downloads and build products, outside the clone.
 
 use std::{env, path::PathBuf};
 

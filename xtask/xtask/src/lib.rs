@@ -1,4 +1,4 @@
-//! What `cargo xtask` shares with `photon-e2e`: the test runner, container images, packages, external programs and the cache.
+//! Code that `cargo xtask` shares with `photon-e2e`: the test runner, container images, packages, external programs and the cache.
 //!
 //! The commands themselves are the binary's modules.
 

@@ -1,4 +1,4 @@
-//! What people install: a Debian package and a tarball, with the one file that is the whole cloud.
+//! Builds the Debian package and the tarball, each with the single binary.
 //!
 //! Both have the same tree, which is that of `/usr` or `/usr/local`. They are written by ourselves and not by `dpkg-deb`, which need not be there.
 //!

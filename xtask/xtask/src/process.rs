@@ -1,4 +1,4 @@
-//! What commands of others print, and where to get them.
+//! Runs external commands and captures their output, with installation hints.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! What xtask says while it works: on stderr, so that stdout holds results only.
+//! Progress messages. They go to stderr, so that stdout holds only results.
 
 use std::{io::IsTerminal as _, time::Duration};
 

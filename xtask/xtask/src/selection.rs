@@ -1,4 +1,4 @@
-//! How tests are selected: by tier and by service.
+//! Test selection by tier and service.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Where things are: the workspace, what is built of it, and cargo with the environment that our builds need.
+//! Workspace paths, build outputs, and cargo with our build environment.
 //!
 //! Commands build in the [mirror](crate::mirror), unless `CARGO_TARGET_DIR` is set: then they build the checkout into that folder.
 

@@ -1,5 +1,4 @@
-//! What the registry holds, or the part of it that somebody reads: from records and their changes to instances that may
-//! be called. Pure.
+//! A reader's view of the registry: turns records and their changes into callable instances. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What a service says about one of its instances, and the record in which it stands.
+//! A service instance's registration and its stored record.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Where the registry's records stand. One place, so that whoever writes and whoever reads cannot disagree.
+//! Key layout of the registry, shared by writers and readers.
 
 use chainfire_proto::KeyRange;
 

@@ -1,4 +1,4 @@
-//! What the rest of the process asks of a running node.
+//! The handle to a running gossip node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What is done at its time.
+//! Timer handlers.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What foca wants done, after each call of it.
+//! Applies the effects that foca requests after each call.
 
 use std::{net::SocketAddr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Who calls, by etcd's rules: a token says so, or else the certificate of the connection.
+//! Authenticates callers by etcd's rules: by token, or else by client certificate.
 
 use chainfire_store::{Auth, internal::Caller, refusal, refusal::Refusal};
 use photon_runtime::common_name;

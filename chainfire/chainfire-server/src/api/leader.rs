@@ -1,5 +1,4 @@
-//! What the node that leads has to do, and clients that would rather be told than wait, or hear what is old, while nobody
-//! leads.
+//! Leader-only requests, and clients that require a leader instead of waiting or reading stale data.
 
 use std::time::Duration;
 

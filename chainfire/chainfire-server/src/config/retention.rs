@@ -1,4 +1,4 @@
-//! How much history is kept, said as etcd's users say it to `--auto-compaction-mode` and `--auto-compaction-retention`.
+//! History retention, in the terms of etcd's `--auto-compaction-mode` and `--auto-compaction-retention`.
 
 use std::time::Duration;
 

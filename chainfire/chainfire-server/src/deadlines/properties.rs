@@ -1,5 +1,4 @@
-//! What must hold of deadlines whatever happens: leases that are kept alive, others that nobody keeps, looks at any of
-//! them, new leaders, and commands of which nobody knows what became.
+//! Property tests of lease deadlines: keep-alives, abandoned leases, queries, leader changes and indeterminate commands.
 
 use std::collections::BTreeMap;
 

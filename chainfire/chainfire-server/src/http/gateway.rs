@@ -1,5 +1,4 @@
-//! Where each RPC of etcd's API is called in JSON (the `google.api.http` options of etcd's `rpc.proto`, `lock.proto` and
-//! `election.proto`, release 3.5).
+//! Routes of the JSON gateway (the `google.api.http` options of etcd's `rpc.proto`, `lock.proto` and `election.proto`, release 3.5).
 
 use photon_runtime::GrpcServer;
 

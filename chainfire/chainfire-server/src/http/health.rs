@@ -1,4 +1,4 @@
-//! Whether this node is well, as etcd's probes ask it: `/health` in JSON, `/livez` and `/readyz` check by check.
+//! The health endpoints of etcd: `/health` in JSON, and `/livez` and `/readyz` with individual checks.
 //!
 //! A node that is quarantined, or was removed, is not well, and says why. It lives all the same: to start it again would
 //! change nothing.

@@ -1,5 +1,4 @@
-//! What this node knows under the names that etcd's dashboards and alerts have for it. What etcd counts and this node does
-//! not is missing, so that nobody takes a made-up figure for a real one.
+//! Metrics under the names that etcd's dashboards and alerts use. Those that this node does not measure are omitted, never faked.
 
 use std::{
     fmt,

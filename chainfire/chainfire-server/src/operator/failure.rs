@@ -1,5 +1,4 @@
-//! What `chainfire` says after a failure: its exit code, and what to do next. How it is said is the same in every command line
-//! ([`photon_runtime::operator`]).
+//! Exit codes and hints for errors of `chainfire`. All CLIs share the format ([`photon_runtime::operator`]).
 
 use std::process::ExitCode;
 

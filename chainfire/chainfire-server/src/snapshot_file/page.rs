@@ -1,4 +1,4 @@
-//! How bytes are laid out in bbolt's pages. All numbers are little-endian.
+//! The page layout of bbolt. All numbers are little-endian.
 //!
 //! | what | bytes |
 //! | --- | --- |

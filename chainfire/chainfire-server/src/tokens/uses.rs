@@ -1,4 +1,4 @@
-//! Which tokens are in use at this node: each use makes a token good for its lifetime again, as etcd's simple tokens.
+//! Tracks token use on this node. Each use renews a token's lifetime, as with etcd's simple tokens.
 //!
 //! Pure: the time is an argument, of a clock that only goes forward. A token that is not known here is as good as its
 //! age says, so a node that has forgotten one, or has just begun, at worst has its client show the password again.

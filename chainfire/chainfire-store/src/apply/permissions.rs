@@ -1,5 +1,4 @@
-//! Whether the caller of a command may do what it does, checked where it is done: what was allowed when it was proposed
-//! may be forbidden by now.
+//! Authorizes a command when it is applied, because permissions may have changed since it was proposed.
 
 use chainfire_proto::{
     KeyRange,

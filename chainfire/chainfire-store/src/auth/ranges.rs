@@ -1,4 +1,4 @@
-//! Whether ranges of keys together hold every key of another one.
+//! Tests whether a set of key ranges covers another range.
 
 use std::ops::Bound;
 

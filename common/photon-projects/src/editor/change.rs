@@ -1,4 +1,4 @@
-//! What one commit does, record by record. It takes effect only if all is still as it was read.
+//! An optimistic transaction: its writes commit only if the records that it read are unchanged.
 
 use metadata_store::{Commit, Compare, Entity, IdempotencyId, StoreError, Version, Write};
 

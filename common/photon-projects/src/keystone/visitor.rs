@@ -1,4 +1,4 @@
-//! Where a client thinks that we are.
+//! The address at which a client reached this service.
 
 use std::convert::Infallible;
 

@@ -1,4 +1,4 @@
-//! What a client has sent, field by field.
+//! Parses the fields of a request body.
 
 use std::marker::PhantomData;
 

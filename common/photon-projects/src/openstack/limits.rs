@@ -1,4 +1,4 @@
-//! How much projects may have, as quotas say it: -1 is any number.
+//! Quota values in OpenStack's notation, where -1 means unlimited.
 
 /// As many as nobody ever has.
 const ANY: u64 = i64::MAX.unsigned_abs();

@@ -1,5 +1,4 @@
-//! What clients ask of lists: an order, pages, and some fields of each. What they filter by differs between APIs, and is made of the
-//! parts here. Pure.
+//! List queries: sorting, pagination and field selection, plus building blocks for each API's filters. Pure.
 
 use std::{cmp::Ordering, ops::Range};
 

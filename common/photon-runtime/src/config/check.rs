@@ -1,4 +1,4 @@
-//! What the common sections must satisfy beyond their types. Pure: files are looked into elsewhere.
+//! Validates the common configuration sections. Pure: referenced files are checked elsewhere.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,4 @@
-//! What a configuration may hold, as a JSON Schema (draft 2020-12): for editors, and for whoever writes configurations by
-//! programs, as the NixOS modules do.
+//! The configuration's JSON Schema (draft 2020-12), for editors and generators such as the NixOS modules.
 //!
 //! Nothing of it is written down. The configuration's own type is asked: it reads a value that tells what was expected of
 //! it, once for each place. So every key and kind is the one that is read from a file.

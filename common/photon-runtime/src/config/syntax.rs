@@ -1,5 +1,4 @@
-//! What is wrong with a text that is no TOML, or not the TOML that was expected: where, and what, without the values that are
-//! in it. A file that is named by mistake may hold secrets.
+//! Describes TOML errors by position and cause. Values are never quoted, because a file given by mistake may hold secrets.
 
 use toml::de::Error;
 

@@ -1,6 +1,5 @@
-//! How long a caller is willing to wait: the `grpc-timeout` header
-//! (gRPC over HTTP/2, "Requests", `Timeout → "grpc-timeout" TimeoutValue TimeoutUnit`), or that of the Connect protocol
-//! ("Unary-Request", `Timeout-Milliseconds`).
+//! Parses request deadlines: the `grpc-timeout` header (gRPC over HTTP/2, "Requests") or Connect's (`Timeout-Milliseconds` in
+//! "Unary-Request").
 
 use std::time::Duration;
 

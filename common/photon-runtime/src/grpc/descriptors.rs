@@ -1,4 +1,4 @@
-//! Which RPCs there are, by the descriptors that the protobuf compiler wrote.
+//! Lists RPCs from compiled protobuf descriptors.
 
 use prost::Message as _;
 use prost_types::{FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto};

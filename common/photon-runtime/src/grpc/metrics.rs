@@ -1,4 +1,4 @@
-//! What is counted of calls and connections. Series are bounded: by the RPCs of the descriptors and gRPC's codes.
+//! Metrics of calls and connections. Cardinality is bounded by the declared RPCs and gRPC's codes.
 
 mod in_go;
 

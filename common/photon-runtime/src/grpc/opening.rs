@@ -1,4 +1,4 @@
-//! What a client says first: which HTTP it speaks, found out once for each connection.
+//! Detects a connection's HTTP version from its first bytes.
 //!
 //! TLS could say it as well, but not every client asks there (RFC 7301), and plaintext has nothing of the kind. HTTP/2
 //! begins with bytes that no request of HTTP/1.1 begins with.

@@ -1,5 +1,5 @@
-//! What a process says about itself: the body of `/readyz`, and, for those who reach only the gRPC port, metadata of
-//! the answer to a health check, since gRPC's health protocol can say that a process is not ready but not why.
+//! The readiness report: the body of `/readyz`. It is also sent as metadata of gRPC health checks, whose protocol cannot carry a
+//! reason.
 
 use std::net::SocketAddr;
 

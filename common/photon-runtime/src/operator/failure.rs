@@ -1,4 +1,4 @@
-//! What a person reads when a command failed, and the exit code that a script reads: the same in every command line.
+//! Error messages and exit codes, shared by all CLIs.
 //!
 //! No message shows a secret: each goes through [`crate::secret::hide`].
 

@@ -1,4 +1,4 @@
-//! What takes longer than people expect: a word about it, and its end when they have had enough.
+//! Progress notices and cancellation for slow commands.
 
 use std::{io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What a certificate says: enough to know its key, and to issue it again. Nothing here checks who has signed it.
+//! Parses a certificate far enough to identify its key and reissue it. The signature is not verified here.
 
 use std::net::IpAddr;
 

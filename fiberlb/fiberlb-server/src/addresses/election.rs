@@ -1,4 +1,4 @@
-//! Which machine has which address, as one machine decides it by what it has heard and when. Pure: time is an argument.
+//! Elects the owner of each virtual IP from the announcements that this node has received. Pure: time is an argument.
 //!
 //! A machine that has an address says so with each beat, and keeps it for as long as it lives. When nothing was heard of an address for
 //! [`SILENCE`], the first machine in the recorded order that lives takes it; the next ones wait for a [`TURN`] each, lest that one cannot. So an

@@ -1,4 +1,4 @@
-//! What projects have and may have, and the first step of their deletion.
+//! The API for project usage and quotas, and for the first step of project deletion.
 
 use fiberlb_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project,

@@ -1,4 +1,4 @@
-//! What has passed at load balancers, listener by listener.
+//! The API for traffic statistics of load balancers and listeners.
 
 use fiberlb_proto::v1::{GetLoadBalancerStatsResponse, ListenerStats};
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! What others are verified by: certificates of CAs, and lists of what they have revoked.
+//! Trust anchors: CA certificates and revocation lists.
 
 use std::fmt::Display;
 

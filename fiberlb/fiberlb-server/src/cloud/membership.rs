@@ -1,4 +1,4 @@
-//! How the members of a pool differ from the ports and groups that they follow. A service that does not answer changes nothing.
+//! Compares a pool's members with the ports and groups that they follow. An unavailable service changes nothing.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 

@@ -1,4 +1,4 @@
-//! Which members a load balancer may have: for projects none on a node or in another project, and for nobody the load balancer itself.
+//! Member restrictions: tenants cannot target nodes or other projects, and no load balancer can target itself.
 
 use std::{
     collections::BTreeSet,

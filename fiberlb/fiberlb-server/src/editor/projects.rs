@@ -1,4 +1,4 @@
-//! How much projects may have, and the first step of their deletion.
+//! Transactions for project quotas and for the first step of project deletion.
 
 use super::{Change, EditError, transaction::Transaction};
 use crate::{

@@ -1,4 +1,4 @@
-//! What is read without being changed, and what names stand for.
+//! Read-only queries and name resolution.
 
 use std::net::SocketAddr;
 

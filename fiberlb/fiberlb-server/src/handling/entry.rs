@@ -1,4 +1,4 @@
-//! Who gets in at a listener, and how much each client may ask for.
+//! A listener's allowlist and per-client rate limits.
 //!
 //! All workers of a machine count together. What they count goes on when the limits change.
 

@@ -1,4 +1,4 @@
-//! Who a client is by its certificate, in the words of HAProxy and OpenSSL, as members know them from Octavia.
+//! Client certificate details in the format of HAProxy and OpenSSL, which members expect from Octavia.
 
 use std::fmt::Write as _;
 

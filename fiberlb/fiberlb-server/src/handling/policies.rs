@@ -1,4 +1,4 @@
-//! Which way each request of a listener goes. Pure.
+//! Routes requests by a listener's L7 policies. Pure.
 //!
 //! The policies are compiled when the plan is made. For a request, its host and path are looked at once, and its headers and cookies only if
 //! some rule is about them.

@@ -1,4 +1,4 @@
-//! Which listeners the kernel can balance, and what it has to know of them. Pure.
+//! Selects the listeners that the kernel can balance, and derives their configuration. Pure.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! What became of packets that the program did not simply balance, for Prometheus.
+//! Metrics of packets that the XDP program did not balance normally.
 
 use std::{
     fmt,

@@ -1,4 +1,4 @@
-//! What the records say of certificates that come from a CA by ACME (RFC 8555). A name that is written here is read for ever.
+//! Stored records of ACME certificates (RFC 8555). Their field names must stay readable forever.
 //!
 //! All of it is in the certificate's own record: so whoever wins a compare-and-swap there has the order, every machine sees what it has to
 //! answer the CA, and nothing is left behind by a certificate that is deleted.

@@ -1,4 +1,4 @@
-//! What the records of listeners and pools say about clients and their requests. A name that is written here is read for ever.
+//! Stored request handling settings of listeners and pools. Their field names must stay readable forever.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! What records say about PrismNET's networks and PlasmaVMC's instances.
+//! Stored references to PrismNET's networks and PlasmaVMC's instances.
 
 use std::{net::IpAddr, num::NonZeroU32};
 

@@ -1,4 +1,4 @@
-//! What load is not balanced by, and clients want to find again.
+//! Annotations that clients store and that do not affect balancing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

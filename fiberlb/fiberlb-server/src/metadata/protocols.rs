@@ -1,4 +1,4 @@
-//! What clients and members speak. A name that is written here is read for ever.
+//! Stored protocols of listeners and pools. Their names must stay readable forever.
 
 use serde::{Deserialize, Serialize};
 

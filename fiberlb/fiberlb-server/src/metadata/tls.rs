@@ -1,4 +1,4 @@
-//! What the records say about TLS, with clients and with members. A name that is written here is read for ever.
+//! Stored TLS settings for clients and members. Their field names must stay readable forever.
 
 use std::collections::BTreeSet;
 

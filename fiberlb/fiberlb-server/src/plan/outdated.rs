@@ -1,4 +1,4 @@
-//! What is not served as its records want it, because a newer program has written them, and what is to be said of that. Pure.
+//! Finds and reports resources that this version cannot fully serve because a newer one wrote them. Pure.
 //!
 //! The machine goes on with what it knew before. It has to say so: it works by the last change all the same, and whoever made that would take
 //! it for served.

@@ -1,4 +1,4 @@
-//! What keeps projects apart in the data plane. Pure.
+//! Tenant isolation in the data plane. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What a worker counts while it passes requests of a listener.
+//! A worker's request counters for one listener.
 //!
 //! Each worker has counters of its own, on cache lines that no other one writes. So to count costs a load and a store.
 

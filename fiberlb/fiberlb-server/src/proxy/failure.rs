@@ -1,4 +1,4 @@
-//! Why a client does not get what it has asked a member for.
+//! Proxy errors.
 
 use std::io;
 

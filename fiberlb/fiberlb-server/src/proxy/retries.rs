@@ -1,4 +1,4 @@
-//! How many requests may be sent again.
+//! The retry budget.
 //!
 //! When members fail, each request that is repeated is one more for those that are left. So only a share of all requests is: enough for a
 //! member that dies with its hands full, and too little to bring down the others.

@@ -1,4 +1,4 @@
-//! What a connection is made of: TCP, with TLS over it or without, or one stream of HTTP/2.
+//! A connection's byte stream: TCP, TLS or one HTTP/2 stream.
 
 use std::{
     io::{self, IoSlice},

@@ -1,4 +1,4 @@
-//! Who gets in at a listener, what members are told, and how clients are bound to members, as people ask for it.
+//! Validates access control, forwarded headers and session persistence.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,4 @@
-//! How members are checked, as people ask for it.
+//! Validates health monitors.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,4 @@
-//! Which listeners may have their packets balanced in the kernel.
+//! Validates a listener's eligibility for balancing in the kernel.
 
 use fiberlb_proto::v1;
 

@@ -1,4 +1,4 @@
-//! What members speak, as people ask for it.
+//! Validates pool protocols.
 
 use fiberlb_proto::v1;
 

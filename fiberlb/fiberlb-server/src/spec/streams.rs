@@ -1,4 +1,4 @@
-//! What is not HTTP's alone: which pools fit to which listeners, and who tells whom about clients by the PROXY protocol.
+//! Validates listener and pool compatibility, and PROXY protocol settings.
 
 use fiberlb_proto::v1::{self, Cidrs, PoolSpec};
 

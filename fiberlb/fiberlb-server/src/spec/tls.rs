@@ -1,4 +1,4 @@
-//! How TLS is spoken with clients and members, as people ask for it. Certificates are named, and so have been looked up before.
+//! Validates TLS settings for clients and members. The caller has already resolved certificate names.
 
 use fiberlb_proto::v1::{ClientAuthentication, ListenerTlsSpec, PoolTlsSpec, TlsVerification, TlsVersions};
 use rustls::pki_types::ServerName;

@@ -1,4 +1,4 @@
-//! What a plan has for listeners of metrics. Pure, but for the door.
+//! The plan's data for metrics listeners.
 //!
 //! To whom such a listener is given, it looks like one of HTTP: its pool has this machine as its only member. So who may connect, how long
 //! that may take and what becomes of it all at the end of a process is the same for all listeners. Behind the door is `exporter`, which the

@@ -1,4 +1,4 @@
-//! What this process has counted, and what of it is in no record yet. Pure.
+//! This process's counters, and the part of them that is not stored yet. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! How members are spoken to that speak TLS.
+//! TLS connections to members.
 //!
 //! All members of a pool share what they are verified by, and the sessions that they have given out. What has changed makes new members of
 //! them (see [`Target`](crate::plan::Target)), so that no connection outlives the rules by which its member was verified.

@@ -1,4 +1,4 @@
-//! What all workers know of a listener together, and how it comes to Prometheus.
+//! Listener state shared by all workers, and its metrics.
 //!
 //! Nobody looks here for a request: a worker takes what it needs when it begins to serve a listener. A scrape sums over the workers. What is
 //! served no more is no longer shown. Who adds up all machines, in [`crate::stats`], looks here as well.

@@ -1,5 +1,4 @@
-//! What a region answers about the present, its snapshot answers about one moment, for as long as somebody asks: for
-//! copies in a form that is not the engine's own.
+//! Point-in-time reads of a snapshot, for exports to other formats.
 
 use std::ops::ControlFlow;
 

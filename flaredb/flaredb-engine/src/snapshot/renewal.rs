@@ -1,4 +1,4 @@
-//! What a saved snapshot becomes when a cluster is restored from it.
+//! Adapts a saved snapshot for the cluster that is restored from it.
 //!
 //! The cluster that it was saved from has gone on, and its clients know versions and positions that it gave out since. None
 //! of those may ever mean something else. So each Strong namespace goes on at a revision that the old cluster cannot have

@@ -1,4 +1,4 @@
-//! How nodes tell each other what their replicas found at an audit.
+//! Exchanges audit results between replicas.
 
 use std::{sync::Arc, time::Duration};
 

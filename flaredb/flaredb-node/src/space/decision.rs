@@ -1,4 +1,4 @@
-//! What a node does about its own room and its peers'.
+//! Decides how a node reacts to its own and its peers' free space.
 
 use flaredb_raft::MemberStatus;
 

@@ -1,4 +1,4 @@
-//! When a replica may stand for election.
+//! Election eligibility of a replica.
 //!
 //! A replica that came with an empty disk reads the region's history from its beginning, and takes each old membership for
 //! the present one until the next arrives. If it was once the only voter, as the first node of a cluster that has grown,

@@ -1,4 +1,4 @@
-//! What a replica's log holds, for checks that compare replicas.
+//! Log inspection, for checks that compare replicas.
 
 use std::io;
 

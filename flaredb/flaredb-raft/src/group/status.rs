@@ -1,4 +1,4 @@
-//! What a replica knows of its region: its role, its positions, its members.
+//! Replica status: role, log positions and membership.
 //!
 //! A snapshot of the moment for people and decisions that can be late; nothing linearizable hangs on it.
 

@@ -1,4 +1,4 @@
-//! Where the log engine's files are: on the disk, or in a simulation.
+//! The log engine's file system: real or simulated.
 
 use std::{
     io::{self, Read, Seek, SeekFrom, Write},

@@ -1,4 +1,4 @@
-//! What a node knows of one region's log: its bounds, its vote, and its recent entries in memory.
+//! The in-memory state of a region's log: bounds, vote and recent entries.
 //!
 //! Entries are readable from the moment they are handed over; those that the writer thread has not written yet
 //! are never evicted. Reads of evicted entries go to the engine. The state changes only under its lock; the

@@ -1,4 +1,4 @@
-//! How many bytes of a region's log lie behind which entry, to about a mebibyte.
+//! Estimates the size of a region's log after a given entry, to about a mebibyte.
 
 use std::{collections::VecDeque, ops::Range};
 

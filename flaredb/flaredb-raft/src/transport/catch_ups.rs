@@ -1,4 +1,4 @@
-//! Who gets a snapshot, or has just got one and still lacks the log that comes after it.
+//! Tracks followers that are receiving a snapshot, or still lack the log after one.
 //!
 //! That log must not be purged meanwhile: where a snapshot takes longer than the log reaches back, the peer would need
 //! another one, and then another, for as long as anybody writes. A peer that no longer takes anything holds nothing up,

@@ -1,4 +1,4 @@
-//! Who was following this node, and when: what a leader must know before it answers a read.
+//! Tracks when followers last confirmed this leader, which it must know to serve a read.
 //!
 //! openraft keeps such times as well, but may credit an answer to a later request than the one that it answers: a request
 //! without entries ends where the append before it ends, and the answer to that append then counts for both

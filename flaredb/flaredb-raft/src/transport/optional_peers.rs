@@ -1,4 +1,4 @@
-//! Which peers a read can do without.
+//! Selects the peers that a read does not need.
 //!
 //! openraft sends every peer a heartbeat for each round of reads, although the quickest majority settles it. It sends a peer
 //! the next one only when it has the answer to the last. So the answer of a peer that was not needed is held back for a moment,

@@ -1,4 +1,4 @@
-//! What a client sends its requests on: a connection, or a simulation's link.
+//! A client's request channel: a real connection or a simulated link.
 
 use std::{
     fmt,

@@ -1,4 +1,4 @@
-//! How a verb reaches the cluster: its endpoints, and who the operator is. What is not given comes from `photon`'s context.
+//! Connection options of the CLI: endpoints and credentials. Defaults come from `photon`'s context.
 
 use std::{path::PathBuf, time::Duration};
 

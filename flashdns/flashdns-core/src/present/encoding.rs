@@ -1,4 +1,4 @@
-//! What a file is before it is read as a zone file: text of some encoding, or no text at all.
+//! Detects a zone file's text encoding, and rejects binary files.
 //!
 //! Zone files are octets (RFC 1035 §5.1): letters beyond ASCII may be in comments and strings, in any encoding that
 //! has ASCII in it. UTF-16 has not, so it is made UTF-8.

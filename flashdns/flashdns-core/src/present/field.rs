@@ -1,4 +1,4 @@
-//! What record data is made of, each part with its two forms: octets and text.
+//! Field types of record data, in wire and presentation format.
 //!
 //! [`Field::read`] makes octets of words, [`Field::show`] words of octets. Together with the table in
 //! [`super::types`] they are the presentation forms of all types.

@@ -1,5 +1,4 @@
-//! How names are read that do not end with a dot: one rule for zone files, one for what people and programs type,
-//! whatever the type of the record.
+//! Resolves relative names, for all record types: one rule for zone files, one for CLI and API input.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! What types are called, and what the data of each is made of (IANA, DNS parameters).
+//! Names and field layouts of record types (IANA, DNS parameters).
 //!
 //! A type that is missing here is carried all the same, in the form for unknown types (RFC 3597).
 

@@ -1,4 +1,4 @@
-//! What is odd in a zone but breaks no rule: the zone is served as it is, and its owner is told.
+//! Zone warnings: they are reported to the owner, and the zone is served unchanged.
 
 mod texts;
 

@@ -1,4 +1,4 @@
-//! Which catalog the records make: the whole decision of the data plane's feed, without I/O, clock or lock.
+//! The informer's state machine, which builds the catalog from records without I/O, clocks or locks.
 //!
 //! Rows may come before the zone that they belong to (an import writes them first) or after it was gone (the
 //! sweeper deletes them): rows of a generation that no zone names are only kept, not served, so what is served

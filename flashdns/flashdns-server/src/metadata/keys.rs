@@ -1,4 +1,4 @@
-//! Where FlashDNS's records are in the metadata store.
+//! Key layout in the metadata store.
 //!
 //! ```text
 //! /flashdns/zones/{zone}                       one zone; the commit point of every change of it

@@ -1,4 +1,4 @@
-//! What belongs to a project, for callers of whom some may know only their own.
+//! Tenant-filtered listing of project resources.
 //!
 //! What a caller may not read is not there: it is neither found nor listed nor counted.
 

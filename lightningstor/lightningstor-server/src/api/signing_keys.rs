@@ -1,4 +1,4 @@
-//! What another service checks signatures with that access keys have made. It never learns the secrets, and cannot sign for S3.
+//! Derived signing keys for other services. They never learn the secrets, and cannot sign for S3.
 
 use lightningstor_proto::v1::{GetSigningKeyRequest, GetSigningKeyResponse};
 use lightningstor_sigv4::Scope;

@@ -1,4 +1,4 @@
-//! How the disks of this process become the cluster's.
+//! Registers this process's disks in the cluster.
 //!
 //! A disk that was here and is not any more may only be unmounted. What is written to the empty folder in its place would be gone
 //! once it is back. So no new disk is taken until somebody has said that the missing one will not come back.

@@ -1,4 +1,4 @@
-//! Which changes go into one commit. Pure.
+//! Selects the changes of a group commit. Pure.
 //!
 //! No key is written by two changes of a commit, or by two commits under way; and nobody compares what another one writes at
 //! the same time. Changes of one key keep their order.

@@ -1,4 +1,4 @@
-//! Why a disk did not do what it was asked, here or elsewhere.
+//! Errors of local and remote disks.
 
 use lightningstor_extents::{DiskId, ReadError, WriteError};
 use photon_runtime::errors::chain;

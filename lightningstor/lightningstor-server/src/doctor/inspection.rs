@@ -1,4 +1,4 @@
-//! Whether objects can be read: their blocks are looked for, many at a time, and what seems to be wrong is looked at again.
+//! Checks that objects are readable: probes their blocks in batches, and rechecks apparent damage.
 
 use std::{
     collections::{BTreeMap, HashSet},

@@ -1,4 +1,4 @@
-//! Where the shards of blocks are: the disks that should have them are asked, all at once and for many blocks at a time.
+//! Locates shards by querying their expected disks concurrently, in batches.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

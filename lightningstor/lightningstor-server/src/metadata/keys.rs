@@ -1,4 +1,4 @@
-//! Where each record is.
+//! Key layout in the metadata store.
 //!
 //! ```text
 //! /lightningstor/cluster/disks/<id>          a disk of the cluster

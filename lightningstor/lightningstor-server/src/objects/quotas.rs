@@ -1,4 +1,4 @@
-//! How much a bucket holds, and how much it may hold.
+//! Operations on a bucket's usage and quota.
 
 use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Write};
 use photon_runtime::errors::chain;

@@ -1,4 +1,4 @@
-//! Which disks have what.
+//! The placement map.
 
 /// Groups of blocks.
 pub(crate) const GROUPS: usize = 1_024;

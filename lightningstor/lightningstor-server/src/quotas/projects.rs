@@ -1,4 +1,4 @@
-//! How much all buckets of a project may hold together.
+//! Project quotas, summed over all buckets.
 //!
 //! Each process adds up the project's buckets every two seconds while it is written to, and counts its own changes in between. So writes
 //! that are under way, and those of other processes within that time, can exceed the quota.

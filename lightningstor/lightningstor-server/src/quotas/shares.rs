@@ -1,4 +1,4 @@
-//! How the rows of a bucket share its quota. Pure.
+//! Divides a bucket's quota among its usage rows. Pure.
 //!
 //! A row may become as large as its allowance, and asks nobody. What it can be at most by itself is its *reach*: its allowance, or what
 //! it is already, if that is more. While the reaches of all rows together are within the quota, so is what the bucket holds.

@@ -1,5 +1,5 @@
-//! Who may do what with a bucket. Every request is asked about before any of it is carried out, and again for each other object that
-//! it names: the codec has no way to a bucket but through here.
+//! Authorization. Every request is checked before it runs, and again for each other object that it names. The codec can reach a bucket
+//! only through this module.
 //!
 //! The access keys of a bucket's project may do everything that its policy does not deny. Everybody else, with or without a key, may
 //! do what the policy or an ACL allows. The policy itself can always be changed by the project's keys, so that nobody locks themselves out.

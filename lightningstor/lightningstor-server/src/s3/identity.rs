@@ -1,4 +1,4 @@
-//! Who sends a request, put into its extensions for all that comes after the signature.
+//! The authenticated identity, stored in a request's extensions after signature verification.
 
 use std::sync::Arc;
 

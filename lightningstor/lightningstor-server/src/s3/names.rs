@@ -1,4 +1,4 @@
-//! What buckets and objects may be called. The codec behind refuses the same names, but does not say why.
+//! Validates bucket names and object keys. The codec rejects the same names, but without a reason.
 
 use s3s::{
     S3Error, S3ErrorCode,

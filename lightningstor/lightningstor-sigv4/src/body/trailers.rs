@@ -1,4 +1,4 @@
-//! What stands behind the last chunk: checksums, and a signature over them.
+//! Trailers of a chunked payload: checksums and their signature.
 
 use super::{BodyError, Chain};
 use crate::{Algorithm, Checksum, Digest};

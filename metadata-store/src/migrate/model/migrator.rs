@@ -1,5 +1,5 @@
-//! Who moves the records: what `Migration::run` does, one call of a cluster at a time. The comparison of both sides is left
-//! out: what it would find must not happen.
+//! A model of `Migration::run`, one cluster call per step. It omits verification, because the differences that it finds must never
+//! occur.
 
 use flaredb_proto::v1::r#move::State as MoveState;
 

@@ -1,4 +1,4 @@
-//! Where backups are: on this host, or in any S3.
+//! Backup locations: a local folder or any S3 service.
 
 use std::{
     fmt,

@@ -1,4 +1,4 @@
-//! How `photon dns` writes what a person reads: times, notes, and record sets in an order that is looked through easily.
+//! Formats the output of `photon dns`: times, warnings and sorted record sets.
 
 use std::io::{self, IsTerminal as _, Write as _};
 

@@ -1,4 +1,4 @@
-//! What counts as a finding, and its fix. Pure.
+//! Diagnostic rules and their remedies. Pure.
 
 use indicatif::HumanBytes;
 use photon_join::cloud::Inspection;

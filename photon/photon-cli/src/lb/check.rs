@@ -1,4 +1,4 @@
-//! How members are checked, as people say it.
+//! Health check options.
 
 use clap::Args;
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};

@@ -1,4 +1,4 @@
-//! How clients are treated: which member they come back to, who may come, and how much each may ask for.
+//! Options for session persistence, allowlists and rate limits.
 
 use clap::Args;
 use fiberlb_proto::v1::{

@@ -1,4 +1,4 @@
-//! What HTTPS needs: certificates by name or from files, and which ports speak it.
+//! HTTPS options: ports, and certificates by name or from files.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! What the API has, as rows of tables and as JSON with the API's own names.
+//! Table rows and JSON output, with the API's field names.
 
 use fiberlb_proto::v1::{
     Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, MemberGroup, MemberHost, Pool,

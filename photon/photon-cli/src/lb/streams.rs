@@ -1,4 +1,4 @@
-//! What is not HTTP's alone: ports of TCP and UDP, and how clients are told of by the PROXY protocol.
+//! Options for TCP and UDP listeners and the PROXY protocol.
 
 use clap::{Args, ValueEnum};
 use fiberlb_proto::v1::{self, Cidrs, ListenerSpec, PoolSpec};

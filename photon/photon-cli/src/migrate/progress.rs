@@ -1,5 +1,4 @@
-//! How far a move is, for people who watch it, for those who ask, and for Prometheus: all by [`Status`], which any process can
-//! ask for.
+//! Migration progress for the terminal, status queries and Prometheus. All derive from [`Status`], which any process can read.
 
 use std::{fs, io::IsTerminal as _, path::Path, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Which machines hold the data of FlareDB and ChainFire: one more, or one less, and never so that most of them are away.
+//! Adds or removes one voter of FlareDB and ChainFire, without ever losing quorum.
 
 use std::{
     net::SocketAddr,

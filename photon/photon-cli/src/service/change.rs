@@ -1,4 +1,4 @@
-//! What all verbs take that change something.
+//! Options shared by all mutating commands.
 
 use clap::{Args, ValueEnum};
 

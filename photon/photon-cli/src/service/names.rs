@@ -1,4 +1,4 @@
-//! What people call things that the API names by their ids.
+//! Resolves the API's ids to display names.
 
 use std::collections::BTreeMap;
 

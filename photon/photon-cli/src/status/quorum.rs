@@ -1,4 +1,4 @@
-//! How many more voters the cloud can lose.
+//! The cloud's remaining tolerance for voter failures.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What a process says about itself in a health check's metadata.
+//! Parses the readiness report in a health check's metadata.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How far data is: a bar on a terminal, and a line now and then elsewhere.
+//! Transfer progress: a bar on a terminal, periodic lines elsewhere.
 
 use std::time::Duration;
 

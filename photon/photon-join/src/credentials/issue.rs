@@ -1,4 +1,4 @@
-//! What a voter makes of the CA's key: certificates of its own and of other machines, and the files that new machines get.
+//! Issues certificates with the CA's key, for this voter and other nodes, and assembles the files for new nodes.
 
 use std::{collections::BTreeSet, fs, net::IpAddr, time::Duration};
 

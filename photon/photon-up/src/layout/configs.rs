@@ -1,4 +1,4 @@
-//! What is in the configuration files of more than one service, and how they are written.
+//! Generates the configuration sections that services share.
 
 use std::{fs, io, net::SocketAddr, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! Who is who in a cloud on one machine: the commands of `photon` that make its credentials, and the context of its operator.
+//! The `photon` commands that create a local cloud's credentials and its operator's context.
 
 use super::{CLUSTER, Layout, path};
 

@@ -1,4 +1,4 @@
-//! Where the processes of a cloud listen, to find out beforehand whether they can.
+//! The listen addresses of all processes, for checking them before startup.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! What the processes of other machines ask for, whose volumes have copies at this one.
+//! The peer API for volume replicas on this node.
 
 use futures::stream::{self, BoxStream};
 use plasmavmc_proto::v1::{

@@ -1,5 +1,4 @@
-//! What PrismNET asks, to tell guests about themselves: which instance a port belongs to, and what that was given. It is answered from what the
-//! machine works by, so guests are answered without the database as well.
+//! Resolves a port to its instance for PrismNET's metadata service. It uses the node's applied state, so it works without the database.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use metadata_store::Version;

@@ -1,4 +1,4 @@
-//! Where backups can go. Only operators add targets, because nodes connect to them.
+//! Backup targets. Only operators add them, because nodes connect to them.
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 

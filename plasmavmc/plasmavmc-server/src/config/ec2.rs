@@ -1,4 +1,4 @@
-//! Where EC2's API is spoken.
+//! Configuration of the EC2 API.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! What new instances are called before they are there: their ports, which come first, have the same name.
+//! Chooses host names before instances exist, because their ports are created first under the same names.
 
 use std::{
     collections::BTreeSet,

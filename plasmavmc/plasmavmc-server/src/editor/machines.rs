@@ -1,4 +1,4 @@
-//! What operators say of machines.
+//! Operator settings of nodes.
 
 use metadata_store::Version;
 

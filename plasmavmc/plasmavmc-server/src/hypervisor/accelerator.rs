@@ -1,4 +1,4 @@
-//! How processors of guests are virtualized: by the machine's own (KVM), if that is fast, and otherwise by QEMU, which emulates them (TCG).
+//! Selects the accelerator: KVM if it is fast, otherwise QEMU's emulation (TCG).
 //!
 //! That there is `/dev/kvm` says little. Where a machine is a guest itself, it may be there and emulate one instruction after the other, a thousand
 //! times more slowly than QEMU would. So a processor is made there, and has to run.

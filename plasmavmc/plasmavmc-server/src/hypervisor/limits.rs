@@ -1,5 +1,4 @@
-//! What a guest's process may use of the machine, by control groups: those of the second version, and those of the first, where each kind of limit has
-//! a tree of its own.
+//! Resource limits of a guest's process, by cgroup v2 or the per-controller hierarchies of v1.
 //!
 //! Where systemd has made a group for this process, guests have theirs beside it, as systemd would otherwise end them with the service. A group that
 //! anybody else has made is left alone: guests stay in it with this process, and under its limits.

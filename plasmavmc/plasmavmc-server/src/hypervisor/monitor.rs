@@ -1,5 +1,4 @@
-//! What the process of a guest is told and asked, by QEMU's protocol (QMP). One task has the connection, as QEMU takes only one: others give it their
-//! commands, which are answered one after the other.
+//! The QMP client. QEMU accepts one connection, so one task owns it and runs commands in order.
 
 use std::{
     collections::BTreeSet,

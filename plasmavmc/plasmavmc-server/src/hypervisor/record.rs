@@ -1,4 +1,4 @@
-//! What is written down of a guest while it runs, for a process that finds it, and for its next start.
+//! A running guest's state file, for adoption by another process and for the next start.
 
 use std::{collections::BTreeMap, sync::OnceLock};
 

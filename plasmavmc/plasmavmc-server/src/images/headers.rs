@@ -1,4 +1,4 @@
-//! What a file is, and whether it may be opened at all: decided by its first bytes, before any tool sees it.
+//! Detects an image's format and rejects unsafe files by their headers, before any tool opens them.
 //!
 //! Formats of disks can name other files. Whoever opens such an image reads those as well, with all rights that he has, and hands out what
 //! is in them. So what names others is refused here, by code that reads a few numbers and opens nothing.

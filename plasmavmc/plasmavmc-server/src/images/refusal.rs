@@ -1,4 +1,4 @@
-//! Why an image is not taken, in words that tell what to do.
+//! Image validation errors, with remedies.
 
 use super::headers::Kind;
 

@@ -1,4 +1,4 @@
-//! Where the data of images is: a bucket, in which each image has a folder that is called as its id.
+//! Image storage: a bucket with one prefix per image id.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! Where each record is.
+//! Key layout in the metadata store.
 //!
 //! ```text
 //! /plasmavmc/instances/<project>/<id>        a virtual machine

@@ -1,4 +1,4 @@
-//! What is in the records. A name that is written here is read for ever.
+//! Stored record types. Their field names must stay readable forever.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What a project has in PrismNET, for EC2's clients. This process sees all projects there, so each answer is filtered.
+//! Looks up a project's PrismNET resources for EC2. This process sees all projects, so every result is filtered.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Which instances and snapshots a transfer of this process is working on.
+//! Claims on the instances and snapshots that this process is transferring.
 
 use std::{
     collections::BTreeSet,

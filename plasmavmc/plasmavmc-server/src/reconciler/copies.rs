@@ -1,4 +1,4 @@
-//! What is to be done for the copies of an instance's disks. Pure.
+//! Plans the steps for an instance's disk replicas. Pure.
 //!
 //! Before a guest writes anything, either its copies get that too, or everybody knows that they do not count any more. Whatever else is done for them
 //! is done beside, and keeps the instance from nothing.

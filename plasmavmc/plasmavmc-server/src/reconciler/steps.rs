@@ -1,4 +1,4 @@
-//! What is to be done next for an instance, by what is wanted and what there is. Pure.
+//! Plans an instance's next steps from its desired and observed state. Pure.
 //!
 //! Steps that are said together do not depend on each other, and are done at the same time. What concerns the disks as they are now comes
 //! first; whoever is to go off goes before anything else of it changes.

@@ -1,4 +1,4 @@
-//! What the machine has for instances, and where that is written. It stays while the machine is away, since its instances stay as well.
+//! The node's capacity record. It persists while the node is down, as its instances do.
 
 use std::{fs, io, num::NonZero, os::unix::fs::MetadataExt as _, path::Path, thread, time::Duration};
 

@@ -1,4 +1,5 @@
-//! How a guest sets up its network: it asks PrismNET. Written so that all of cloud-init's renderers take it (eni, netplan, networkd).
+//! The guest's network configuration, which gets addresses from PrismNET. It works with all of cloud-init's renderers (eni, netplan,
+//! networkd).
 //!
 //! Interfaces are found by their MAC addresses and keep the names that the guest gives them.
 

@@ -1,4 +1,4 @@
-//! What people say of images. What is in them is looked at where they are imported.
+//! Validates image specifications. Contents are checked on import.
 
 use plasmavmc_proto::v1::ImageSpec;
 

@@ -1,5 +1,4 @@
-//! What all machines make of their instances: copies in memory that follow what the machines write. So a list of instances costs the store no more
-//! than the page of their records, and whoever waits for an instance asks nobody.
+//! Watched caches of instance status from all nodes. Listing instances reads only their records, and waiting needs no polling.
 
 use std::{collections::BTreeMap, sync::Arc};
 

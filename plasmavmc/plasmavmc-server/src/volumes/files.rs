@@ -1,4 +1,4 @@
-//! What is done to the files of volumes: by QEMU's tool, and never while a guest has them.
+//! Offline operations on volume files with `qemu-img`, never while a guest has them open.
 
 use std::{
     collections::BTreeSet,

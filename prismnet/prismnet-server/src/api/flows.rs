@@ -1,4 +1,4 @@
-//! Which flows ports have had, as all machines have written it down.
+//! Queries the flow logs of all nodes.
 
 use futures::future::join_all;
 use photon_runtime::{Action, Token, errors::chain};

@@ -1,4 +1,4 @@
-//! How interfaces are made.
+//! Creates network interfaces.
 
 use std::{io, os::fd::RawFd};
 

@@ -1,4 +1,4 @@
-//! Where guests are answered: a network namespace of the process's own, to which one interface of the machine leads.
+//! The private network namespace for guest services, connected to the host by one interface.
 //!
 //! In there, a guest's address says by which interface of the machine it is plugged in. So ordinary sockets know who asks, whatever address a guest has
 //! in its network, or does not have yet. The kernel's program gives packets these addresses (`services.h` in `prismnet-ebpf`) and sends everything on,

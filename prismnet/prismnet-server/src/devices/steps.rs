@@ -1,4 +1,4 @@
-//! What differs between the interfaces that are wanted and those that there are. Pure.
+//! Compares desired and existing interfaces. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! Which addresses ports get.
+//! Assigns addresses to ports.
 //!
 //! Whose an address is, a key decides that the commit creates. So this only has to choose one that is likely to be free, and to tell whoever
 //! asks for one that is not.

@@ -1,4 +1,4 @@
-//! Which subnets routers connect.
+//! Router interfaces on subnets.
 
 use std::{collections::BTreeSet, slice};
 

@@ -1,4 +1,4 @@
-//! What routers and floating IPs have in external networks: a port, by which their address there is taken.
+//! The ports that reserve external addresses for routers and floating IPs.
 
 use std::net::IpAddr;
 

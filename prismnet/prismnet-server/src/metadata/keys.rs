@@ -1,4 +1,4 @@
-//! Where each record is.
+//! Key layout in the metadata store.
 //!
 //! ```text
 //! /prismnet/networks/<project>/<id>            a network

@@ -1,4 +1,4 @@
-//! What owns ports that nobody makes by hand: words of Neutron's API, by which its clients find them again.
+//! Device owners of system ports, with the names that Neutron's clients search for.
 
 /// A router's port in a network that it connects.
 pub(crate) const INTERFACE: &str = "network:router_interface";

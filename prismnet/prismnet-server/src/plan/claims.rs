@@ -1,4 +1,4 @@
-//! Which port has an address that several may use, as with keepalived: the one that has announced it last. Pure.
+//! Assigns a shared address, as used by keepalived, to the port that announced it last. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

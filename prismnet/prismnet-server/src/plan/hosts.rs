@@ -1,4 +1,4 @@
-//! What nodes themselves have in networks: a port each, and a way out by NAT. No record says so; every node derives the same. Pure.
+//! Host access to networks: one port per node, and outbound NAT. It is not stored; every node derives the same result. Pure.
 //!
 //! A node's port may send everything and gets only answers, so guests reach nothing of the node by it.
 

@@ -1,4 +1,4 @@
-//! What a port that is plugged in here looks like from inside. Pure.
+//! The guest-side configuration of a local port. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

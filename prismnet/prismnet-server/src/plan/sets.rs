@@ -1,4 +1,4 @@
-//! What the rules allow those who are plugged in here, as the kernel has it. Pure.
+//! Compiles the security rules of local ports for the kernel. Pure.
 //!
 //! Ports that are in the same security groups share their rows. These name other sets of groups and no members, so one more member changes none.
 

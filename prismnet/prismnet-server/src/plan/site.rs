@@ -1,4 +1,4 @@
-//! Which machine this is, and where all of them get packets. Pure.
+//! This node's identity, and the tunnel endpoints of all nodes. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

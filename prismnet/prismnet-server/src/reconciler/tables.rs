@@ -1,4 +1,4 @@
-//! What the program's tables are to say, made of the plan and of the interfaces that there are. Pure.
+//! Builds the desired eBPF tables from the plan and the existing interfaces. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

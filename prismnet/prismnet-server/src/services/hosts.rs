@@ -1,4 +1,4 @@
-//! What the ports of a network are called. Pure.
+//! Host names of a network's ports. Pure.
 //!
 //! The lists are made when somebody first asks, and again after a port of the network has changed, so that nobody pays for names who does not ask.
 

@@ -1,4 +1,4 @@
-//! What a guest is told about itself, in the trees of EC2 and OpenStack. Pure.
+//! A guest's metadata in the layouts of EC2 and OpenStack. Pure.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

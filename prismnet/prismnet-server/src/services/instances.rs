@@ -1,4 +1,4 @@
-//! Which guests are instances, and what those were given: the network does not know that, and PlasmaVMC's process of this machine does.
+//! Looks up a port's instance and its data in the local PlasmaVMC process.
 //!
 //! It is asked when a guest asks, never for long, and what it says is kept for a moment. Nobody else's records are read here.
 

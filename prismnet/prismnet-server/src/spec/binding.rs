@@ -1,4 +1,4 @@
-//! Where ports are plugged in, as people ask for it.
+//! Validates port bindings.
 
 use prismnet_proto::v1::{Binding, NamespacePlace, TapPlace, binding::Place};
 

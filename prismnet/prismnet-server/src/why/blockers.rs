@@ -1,4 +1,4 @@
-//! What stops packets at a port: its state, its machine, and the rules of its security groups.
+//! Finds what blocks packets at a port: its state, its node or its security groups.
 
 use std::net::IpAddr;
 

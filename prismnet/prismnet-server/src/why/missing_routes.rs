@@ -1,4 +1,4 @@
-//! What is missing between networks, and between them and the outside: routers, routes and floating IPs.
+//! Finds missing routers, routes and floating IPs between networks and to the outside.
 
 use std::{net::IpAddr, sync::Arc};
 

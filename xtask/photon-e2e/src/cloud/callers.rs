@@ -1,4 +1,4 @@
-//! Who calls a cloud: the operator with their token, a service with its certificate, a stranger.
+//! Test identities: the operator's token, a service's certificate and an unknown caller.
 
 use std::{sync::Arc, time::Duration};
 

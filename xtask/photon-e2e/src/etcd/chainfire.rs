@@ -1,5 +1,4 @@
-//! How ChainFire's nodes are started: with mutual TLS among themselves; for clients in plaintext, as the tools of others
-//! expect it, or with TLS.
+//! Starts ChainFire nodes with mutual TLS between peers, and plaintext (for third-party tools) or TLS for clients.
 
 use std::{
     fs::{self, File},

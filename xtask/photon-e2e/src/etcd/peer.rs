@@ -1,4 +1,4 @@
-//! How etcd's own nodes are started.
+//! Starts etcd nodes.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What must hold of a history, whatever faults it ran under. Pure: each check names every place where it does not.
+//! Invariants of a history under any faults. Pure: each check lists all violations.
 //!
 //! The revisions that the database itself tells (its whole history, read back by a watch) are the common thread: the
 //! replay holds the clients' notes against them and against time, porcupine decides each key without them.

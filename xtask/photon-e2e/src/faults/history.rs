@@ -1,4 +1,4 @@
-//! What the clients did and what came of it: noted before a request is sent and after it was answered.
+//! The operation history, recorded before each request and after its response.
 //!
 //! Time is a counter that every note advances, so that "returned before called" is never a matter of clocks. What was
 //! not answered has no return: it may take effect at any time after its call, or never.

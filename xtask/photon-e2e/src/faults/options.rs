@@ -1,4 +1,4 @@
-//! What is chosen on the command line: faults, how long, and which store they are done to.
+//! Command-line options: faults, duration and the store under test.
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};

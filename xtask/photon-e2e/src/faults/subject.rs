@@ -1,6 +1,5 @@
-//! What the harness must know of a replicated store to break it: how a node is started, who leads, how members change,
-//! what its clients do and what must hold of their notes. Everything else (network, nemesis, history, checks, report)
-//! is one for all.
+//! The interface of a store under test: startup, leadership, membership, workload and invariants. Network, nemesis, history, checks and
+//! report are shared.
 
 use std::{fmt::Debug, process::ExitStatus, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What the checks found, and those of them that are the same for each store.
+//! Check results, and the checks that all stores share.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

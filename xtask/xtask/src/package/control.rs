@@ -1,4 +1,4 @@
-//! What `dpkg` is told of the package: what it needs, and what is done when it comes and goes (deb-control(5), deb-postinst(5)).
+//! The package's control file and maintainer scripts (deb-control(5), deb-postinst(5)).
 
 use std::{path::Path, process::Command};
 

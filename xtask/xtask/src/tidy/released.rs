@@ -1,4 +1,4 @@
-//! What was released goes on working: messages, flags and settings.
+//! Checks compatibility with released messages, flags and settings.
 //!
 //! The folder `released` has what clients, scripts and configuration files of released versions use. Whatever of it today's
 //! build lacks is a finding. New things are no business of this check until they are released and written down too.

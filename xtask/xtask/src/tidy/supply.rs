@@ -1,4 +1,4 @@
-//! Where our dependencies come from and under which licences: the rules of `deny.toml`, checked without its tool.
+//! Checks the sources and licences of dependencies against `deny.toml`, without its tool.
 //!
 //! `cargo deny` reads the same file and checks more (advisories, duplicates); it is run as well where it is installed.
 

@@ -1,4 +1,4 @@
-//! How events are cut into messages. Pure.
+//! Splits watch events into messages. Pure.
 //!
 //! Many clients read no message of more than 4 MiB, which is gRPC's default, and fail anew at each attempt to go on. So a
 //! message holds whole revisions, and several only while they are small. A larger revision comes in pieces to those who

@@ -1,4 +1,4 @@
-//! What the protobuf files say about things, for people who never see these files.
+//! Extracts documentation comments from protobuf descriptors.
 
 use std::collections::HashMap;
 

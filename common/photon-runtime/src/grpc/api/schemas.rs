@@ -1,4 +1,4 @@
-//! What messages are in JSON (protobuf.dev, "ProtoJSON Format"), as JSON Schema says it.
+//! JSON Schemas of protobuf messages (protobuf.dev, "ProtoJSON Format").
 //!
 //! Later versions have more fields. So only what is never in an answer may have no others: a server refuses them.
 

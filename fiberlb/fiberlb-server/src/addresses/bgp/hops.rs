@@ -1,4 +1,4 @@
-//! Where routers send packets for the machine: its own addresses in their network.
+//! BGP next hops: this node's addresses in the routers' network.
 
 use std::{
     io,

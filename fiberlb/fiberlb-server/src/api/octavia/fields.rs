@@ -1,4 +1,4 @@
-//! What a client has sent, field by field, as Octavia reads it.
+//! Parses request fields by Octavia's rules.
 
 use fiberlb_proto::v1::{Note, Notes, Tags};
 use photon_projects::openstack::{self, Dialect};

@@ -1,4 +1,4 @@
-//! What is said of TLS.
+//! Protobuf conversions of TLS settings.
 
 use fiberlb_proto::v1;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! Whether anybody takes datagrams at a port. That can only be known if nobody does: then the member's machine says so by ICMP.
+//! The UDP health probe. It can only detect a closed port, which the member's host reports by ICMP.
 
 use std::{io, net::SocketAddr, num::NonZeroU32, time::Duration};
 

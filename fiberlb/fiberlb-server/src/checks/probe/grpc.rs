@@ -1,4 +1,4 @@
-//! Whether a server says that it is well, by gRPC's health service (`grpc.health.v1`).
+//! The gRPC health probe (`grpc.health.v1`).
 
 use std::{io, net::SocketAddr, pin::pin};
 

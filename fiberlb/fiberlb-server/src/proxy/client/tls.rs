@@ -1,4 +1,4 @@
-//! What is different for a client that speaks TLS: how its connection begins, whom it trusts, and how it ends.
+//! TLS on client connections: handshake, trust and shutdown.
 
 use std::{future::poll_fn, io, pin::pin, rc::Rc, task::Poll};
 

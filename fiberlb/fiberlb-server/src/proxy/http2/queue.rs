@@ -1,4 +1,4 @@
-//! What was translated to HTTP/1.1 and not read yet.
+//! A buffer of unread data that was translated to HTTP/1.1.
 
 use std::collections::VecDeque;
 

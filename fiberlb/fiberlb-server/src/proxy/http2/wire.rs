@@ -1,4 +1,4 @@
-//! What a connection of HTTP/2 is written to: a socket, with TLS or without, of which something may have been read already.
+//! The transport of an HTTP/2 connection: a plain or TLS socket, plus any bytes already read.
 
 use std::{
     io::{self, IoSlice},

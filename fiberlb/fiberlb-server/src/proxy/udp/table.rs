@@ -1,4 +1,4 @@
-//! Which flows there are, and which have ended. Pure: the time is an argument.
+//! The UDP flow table and its expiry. Pure: time is an argument.
 //!
 //! To use a flow costs nothing here. It is looked at when it could have ended since the last look, so an end is noticed in time, and a flow
 //! that is busy is looked at once for each time that it may be silent.

@@ -1,4 +1,4 @@
-//! What rustls writes into a ticket, as far as it decides who may come back with it. Pure.
+//! Parses the fields of a rustls session ticket that decide who may resume it. Pure.
 //!
 //! The form is rustls's own (`ServerSessionValue`), and may change. So what is not exactly as it was known here counts for nothing, and the
 //! tests have rustls itself write some.

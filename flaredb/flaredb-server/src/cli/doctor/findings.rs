@@ -1,4 +1,4 @@
-//! What the facts of a cluster mean. Pure: no clock, no I/O; every finding says what to do.
+//! Derives findings from a cluster's state, each with a remedy. Pure: no clock, no I/O.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Where something is on the earth (RFC 1876).
+//! LOC record data (RFC 1876).
 
 use super::{Reason, Words, show as put};
 

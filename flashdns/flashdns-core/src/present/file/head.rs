@@ -1,4 +1,4 @@
-//! What stands between a record's owner and its data: a TTL, a class and a type, and what others add to them.
+//! Parses the TTL, class, type and vendor extensions between a record's owner and its data.
 
 use super::{FileError, wrong};
 use crate::present::{field::seconds, lexer::Token, parse_type, types};

@@ -1,5 +1,4 @@
-//! What is odd in texts that programs read: SPF, DKIM, DMARC and their like. People copy them from web pages into shells
-//! and zone files, and each of these takes something off or puts something on.
+//! Warnings for SPF, DKIM, DMARC and similar texts, which are often mangled when copied from web pages into shells and zone files.
 
 use super::Note;
 use crate::{RrSet, present::type_name};

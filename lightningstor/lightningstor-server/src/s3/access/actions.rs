@@ -1,4 +1,4 @@
-//! What S3's operations are called in policies ("Required permissions for Amazon S3 API operations" in the S3 user guide).
+//! Maps S3 operations to policy actions ("Required permissions for Amazon S3 API operations" in the S3 user guide).
 
 use http::HeaderMap;
 

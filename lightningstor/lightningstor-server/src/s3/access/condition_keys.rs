@@ -1,5 +1,5 @@
-//! What is known of a request that conditions of policies may ask for ("Condition keys for Amazon S3" in the service authorization
-//! reference). An action has only those keys that AWS gives it: a header that means nothing to a request must not let it in.
+//! A request's condition keys ("Condition keys for Amazon S3" in the service authorization reference). An action gets only the keys
+//! that AWS defines for it, so an irrelevant header cannot grant access.
 
 use std::borrow::Cow;
 

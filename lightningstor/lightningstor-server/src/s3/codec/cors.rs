@@ -1,4 +1,4 @@
-//! Which web pages may use a bucket.
+//! Operations on a bucket's CORS configuration.
 
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response, S3Result,

@@ -1,4 +1,4 @@
-//! Why a form is refused, in S3's codes.
+//! Errors of POST uploads, with S3's codes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What headers say of a form and of its parts (RFC 7578 §4), in all the ways in which browsers and libraries write it. Pure.
+//! Parses multipart form headers (RFC 7578 §4), including the variants of browsers and libraries. Pure.
 
 use super::error::FormError;
 use crate::s3::normalize::decoded;

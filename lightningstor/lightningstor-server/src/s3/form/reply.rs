@@ -1,4 +1,4 @@
-//! What is answered to a form whose file was stored: nothing, a description of the object, or the way to the next page.
+//! The response to a successful POST upload: empty, an object description or a redirect.
 
 use http::{
     HeaderValue, Response, StatusCode,

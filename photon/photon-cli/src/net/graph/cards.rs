@@ -1,4 +1,4 @@
-//! How the picture is laid out, whoever shows it: a card for each thing, one below the other, and ties between them. Pure.
+//! Renderer-independent graph layout: a column of cards, and the edges between them. Pure.
 //!
 //! Networks come below the first router that connects them. So a tie is short, and most people find what they look for without following one.
 

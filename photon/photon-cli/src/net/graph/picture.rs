@@ -1,4 +1,4 @@
-//! What is drawn: networks, who is in them, and what connects them, made of the API's lists. Pure.
+//! Builds the graph of networks, their ports and their connections from the API's lists. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

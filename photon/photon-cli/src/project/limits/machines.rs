@@ -1,4 +1,4 @@
-//! What PlasmaVMC counts of a project: its virtual machines, and what they have.
+//! A project's usage and quotas in PlasmaVMC.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! What PrismNET counts of a project: its networks, and who is in them.
+//! A project's usage and quotas in PrismNET.
 
 use clap::Args;
 use prismnet_proto::v1::{Limit, Project, Quota};

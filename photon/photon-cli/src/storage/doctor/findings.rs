@@ -1,4 +1,4 @@
-//! What was found, for people and for programs. Pure.
+//! Formats findings as text and JSON. Pure.
 
 use indicatif::{HumanBytes, HumanCount};
 use lightningstor_proto::v1::{DiskFindings, ExamineResponse, Findings, UnreadableObject};

@@ -1,4 +1,4 @@
-//! What is to be copied, decided by what both sides list. Pure.
+//! Plans an import by comparing the listings of both sides. Pure.
 
 use lightningstor_client::{Listed, copy::is_md5};
 

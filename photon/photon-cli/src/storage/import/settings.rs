@@ -1,4 +1,4 @@
-//! What a bucket has beside its objects. Settings are documents, and mean the same on both sides.
+//! Copies bucket settings, whose documents mean the same on both sides.
 
 use lightningstor_client::{S3, S3Error};
 

@@ -1,4 +1,4 @@
-//! Which files are stored, and under which keys.
+//! Maps local files to object keys.
 
 use std::{
     fs,

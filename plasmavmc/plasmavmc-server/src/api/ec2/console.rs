@@ -1,4 +1,4 @@
-//! What an instance has written to its console.
+//! An instance's console output.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::TryStreamExt as _;

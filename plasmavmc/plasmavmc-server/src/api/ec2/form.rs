@@ -1,4 +1,4 @@
-//! What a client has sent: parameters whose names say where they belong, such as `Filter.1.Value.2`. Pure.
+//! Parses query parameters with structured names, such as `Filter.1.Value.2`. Pure.
 
 use std::{collections::BTreeMap, mem, str::FromStr};
 

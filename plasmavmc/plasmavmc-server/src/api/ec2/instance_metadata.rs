@@ -1,4 +1,4 @@
-//! What guests are told of their instances in EC2's words: the same as the API tells the instances' owners. Pure.
+//! EC2 instance metadata, consistent with what the API shows to owners. Pure.
 
 use plasmavmc_proto::v1::Ec2Guest;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! What clients ask of lists: some things by their ids or names, filters, and pages. Pure, but for where the things come from.
+//! List queries: selection by id or name, filters and pagination. Pure, except for loading the items.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! Who signs: access keys are LightningSTOR's, which tells what signatures by one of them are checked with on one day. The secret stays there.
+//! Fetches daily signing keys from LightningSTOR, which owns the access keys and never reveals their secrets.
 //!
 //! What it tells is kept for that day, and counts for [`ASK_EVERY`]; then the next request asks again. So a key that was deleted lets nobody in
 //! for longer. While LightningSTOR does not answer, what it has said last goes on to count.

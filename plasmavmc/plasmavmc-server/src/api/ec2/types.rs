@@ -1,4 +1,4 @@
-//! What instances are called by their size. No two names mean the same size, so that an instance shows the one that it was asked for by.
+//! Instance types. Each size has exactly one name, so an instance shows the type that was requested.
 
 use photon_runtime::Action;
 

@@ -1,4 +1,4 @@
-//! Where instances can be: one region, and the zones of its machines.
+//! The single region, and the availability zones of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

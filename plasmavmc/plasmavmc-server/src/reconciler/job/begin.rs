@@ -1,4 +1,4 @@
-//! How an instance is started for the first time: from its template, if the machine has that.
+//! An instance's first start, from its template if the node has it.
 
 use uuid::Uuid;
 

@@ -1,4 +1,4 @@
-//! What becomes of all that an instance has had here.
+//! Cleans up an instance's resources on this node.
 
 use uuid::Uuid;
 

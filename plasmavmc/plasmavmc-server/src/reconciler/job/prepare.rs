@@ -1,4 +1,4 @@
-//! What a guest is started with: disks, a kernel, ports, and what it is told.
+//! Prepares a guest's disks, kernel, ports and seed data.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! How an instance moves: its snapshots and disks are copied while it runs. Then its memory is copied, or it shuts down and boots there.
-//! For one that is off, a paused QEMU copies the disks.
+//! Migration steps. Snapshots and disks are copied while the instance runs; then its memory is copied, or it reboots on the target. For
+//! a stopped instance, a paused QEMU copies the disks.
 
 use std::time::{Duration, Instant};
 

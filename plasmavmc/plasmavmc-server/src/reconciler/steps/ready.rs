@@ -1,4 +1,4 @@
-//! What has to be ready for a guest before it starts, and what it needs no more.
+//! Plans the steps that prepare a guest's resources and release unused ones.
 
 use uuid::Uuid;
 

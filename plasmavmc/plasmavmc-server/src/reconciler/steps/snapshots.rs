@@ -1,4 +1,4 @@
-//! What is to be done for the snapshots of an instance's disks.
+//! Plans the steps for an instance's disk snapshots.
 
 use uuid::Uuid;
 

@@ -1,4 +1,4 @@
-//! What there is of Neutron's API: its versions, its kinds of things, and its extensions.
+//! Neutron's discovery documents: versions, resources and extensions.
 
 use axum::{
     extract::Path,

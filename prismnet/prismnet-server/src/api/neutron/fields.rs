@@ -1,4 +1,4 @@
-//! What a client has sent, field by field, as Neutron reads it.
+//! Parses request fields by Neutron's rules.
 
 use photon_projects::openstack::{self, Dialect};
 use prismnet_proto::v1::{Note, Notes, Tags};

@@ -1,4 +1,4 @@
-//! What addresses of ports are called in DNS.
+//! DNS names of port addresses.
 
 use prismnet_proto::v1::{FixedIp, Network, Port};
 use serde_json::{Value, json};

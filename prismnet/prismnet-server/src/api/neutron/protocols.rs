@@ -1,4 +1,4 @@
-//! What protocols are called in rules: by the names that Neutron knows, or by IANA's numbers.
+//! Protocols in rules, by Neutron's names or IANA's numbers.
 
 use prismnet_proto::v1::{Note, Notes, Rule};
 use serde_json::{Value, json};

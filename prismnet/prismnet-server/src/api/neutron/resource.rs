@@ -1,4 +1,4 @@
-//! What clients do with things of all kinds: they list, create, show, change and delete them, one by one or several at once.
+//! Generic handlers that list, create, show, update and delete resources, singly or in bulk.
 
 use axum::{
     body::Bytes,

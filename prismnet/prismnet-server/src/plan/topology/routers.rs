@@ -1,4 +1,4 @@
-//! What routers add to the networks that they connect. Pure.
+//! Adds routers to the topology. Pure.
 //!
 //! There is no router as such: each network knows where its packets go on. If two routers know a way, the one that is older counts.
 

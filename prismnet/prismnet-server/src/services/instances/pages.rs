@@ -1,4 +1,4 @@
-//! What an instance is told about itself, in the trees of EC2 and OpenStack, besides what the network knows. Pure.
+//! Instance metadata from PlasmaVMC, in the layouts of EC2 and OpenStack. Pure.
 
 use std::collections::BTreeMap;
 

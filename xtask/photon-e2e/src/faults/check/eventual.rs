@@ -1,5 +1,5 @@
-//! What Eventual namespaces promise: the largest timestamp wins, deletes stay deleted, all replicas come to the same,
-//! and a client that carries its session reads its own writes and never less than it has read.
+//! Checks Eventual namespaces: last write wins, deletes persist, replicas converge, and sessions get read-your-writes and monotonic
+//! reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! What a lease promises: as long as it is renewed in time it is there, and when nobody renews it, it ends with its term,
-//! or within one more if a leader was lost.
+//! Checks leases: one that is renewed in time survives; otherwise it expires after its TTL, or within one more TTL after a leader
+//! change.
 //!
 //! All times are of this process's monotonic clock. A renewal counts from when it was called, an end from when a watch
 //! told of it: the lease may have lived longer than between those, never shorter, so what is told here is certain.

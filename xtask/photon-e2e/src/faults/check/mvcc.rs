@@ -1,5 +1,5 @@
-//! What etcd's model of data says of a whole history (etcd's documentation, "Data model"): revisions are counted from
-//! 2 without a gap, a key's version counts its writes since it was created, and a key is in one revision once.
+//! Checks etcd's data model (its documentation, "Data model"): revisions count from 2 without gaps, a version counts a key's writes
+//! since creation, and a key appears once per revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What a watch promises: revisions in order, each once, whole, none left out, also over a resumption.
+//! Checks watches: whole revisions, in order, exactly once, also across a resumption.
 
 use super::{Event, Revision, Violations};
 

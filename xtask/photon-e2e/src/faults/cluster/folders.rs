@@ -1,4 +1,4 @@
-//! Where the files of a run are: a disk for each slot, and what outlives the disks.
+//! A run's folders: one disk per slot, and files that outlive the disks.
 
 use std::{
     fs,

@@ -1,5 +1,5 @@
-//! What nodes of ours are started from: certificates for their addresses, a token, and a configuration file each. What
-//! a configuration says of the node, its cluster and its certificates is the same for each service.
+//! Generates certificates, a token and configuration files for our nodes. The node, cluster and TLS sections are the same for every
+//! service.
 
 use std::{
     fs,

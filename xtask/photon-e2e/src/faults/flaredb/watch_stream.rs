@@ -1,4 +1,4 @@
-//! How a Strong namespace is watched at one node, without the client library.
+//! A raw watch of a Strong namespace at one node, without the client library.
 
 use std::time::Duration;
 

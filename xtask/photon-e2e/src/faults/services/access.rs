@@ -1,4 +1,4 @@
-//! How a service's clients ask it, and what has to run for that.
+//! Client access to a service, and the processes that it needs.
 
 use std::{borrow::Cow, path::Path};
 

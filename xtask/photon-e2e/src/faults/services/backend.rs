@@ -1,4 +1,4 @@
-//! Where services keep their records, and as whom they are known there.
+//! The services' metadata backend and their identities in it.
 
 use std::{path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What services keep under their prefixes, and how it stands in the notes: as short texts that no two writes share.
+//! Represents the services' records in the history, as short texts unique to each write.
 //!
 //! Of FlashDNS, a note's key is a name in a zone, and its value the text found there; of LightningSTOR, an object's key, and what its own metadata says.
 //! The records of the others are told as they are: a change of one thing writes several of them, and `things` reads what the notes know out of all.

@@ -1,4 +1,4 @@
-//! What must hold of a store that speaks etcd's API, after everything has healed.
+//! Checks an etcd-compatible store after all faults have healed.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,4 @@
-//! How the keys are watched at one node, without the client library: what a server sends is grouped by its revision
-//! as it came, so that a revision that came in two responses is seen as that.
+//! A raw watch at one node. Events are grouped as they arrive, so a revision split over two responses is detected.
 
 use anyhow::Result;
 use chainfire_proto::{

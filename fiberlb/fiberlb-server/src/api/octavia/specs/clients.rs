@@ -1,4 +1,4 @@
-//! What members are told of clients, and how clients come back to them.
+//! Parses header insertion and session persistence.
 
 use fiberlb_proto::v1::{InsertHeaders, Note, SessionPersistence, SessionPersistenceType};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! How TLS is spoken with clients and members.
+//! Parses TLS settings of listeners and pools.
 
 use fiberlb_proto::v1::{
     AlpnProtocols, HeaderNames, ListenerTlsSpec, PoolTlsSpec, TlsVerification, TlsVersions,

@@ -1,4 +1,4 @@
-//! How TLS is spoken with clients and members.
+//! Renders TLS settings of listeners and pools.
 
 use fiberlb_proto::v1::{Listener, PoolTls};
 use serde_json::{Value, json};

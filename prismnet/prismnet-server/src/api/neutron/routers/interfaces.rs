@@ -1,4 +1,4 @@
-//! What is done with a router that is there: subnets are connected to it, and routes come and go one by one.
+//! Router actions that add and remove interfaces and routes.
 
 use axum::{
     body::Bytes,

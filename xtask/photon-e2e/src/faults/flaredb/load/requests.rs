@@ -1,4 +1,4 @@
-//! How the registers are kept in a Strong namespace: by compared writes and batches of the client library.
+//! Register operations on a Strong namespace, by the client's compare-and-swap and batches.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a list may show once the clients have stopped. Pure.
+//! Checks listings after the clients have stopped. Pure.
 //!
 //! A request that its client gave up can still take effect: before the list is made, meanwhile, or afterwards. From the first such change on, a list
 //! may show each thing as it was at any time. Without one, it shows exactly what the records say in the end.

@@ -1,6 +1,5 @@
-//! What only one can have at the same time: addresses, ports, names, room at a machine and the like. After each change, whoever has such a thing is its
-//! owner by another record, and each that has an owner is had by that one; so none is given out twice, and none is lost to nobody. And how much a
-//! project has, against what its record says, by which its quotas are kept. Pure.
+//! Checks exclusive resources, such as addresses, ports, names and node capacity. After each change, holders and ownership records must
+//! agree, so nothing is allocated twice or leaked. Each project's quota usage must match its resources. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

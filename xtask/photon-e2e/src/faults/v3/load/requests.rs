@@ -1,5 +1,4 @@
-//! How the registers are kept by etcd's API: a key's version is the revision that changed it last, and a swap is a
-//! transaction that compares it.
+//! Register operations on etcd's API. A key's version is its last revision, and a swap is a transaction that compares it.
 
 use std::sync::Arc;
 
