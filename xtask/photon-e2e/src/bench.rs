@@ -82,7 +82,7 @@ pub(crate) struct Options {
     /// Nodes of each database cluster.
     #[arg(long, default_value_t = 3, value_parser = nodes)]
     nodes: usize,
-    /// Of the operations on databases and objects, measure only those whose name contains this.
+    /// Measure only the operations whose name contains this.
     #[arg(long, value_name = "TEXT", default_value = "")]
     filter: String,
     /// Numbers of clients of the database or of object storage, at most 4,096 each.

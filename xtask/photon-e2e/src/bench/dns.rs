@@ -27,12 +27,13 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     tracing::info!(records, "zone written");
     let servers = peers::start_all(folder.path()).await?;
     let mut rows = Vec::new();
-    for set in ["mix", "nx"] {
+    let is_wanted = |set: &&str| set.contains(&options.filter);
+    for set in ["mix", "nx"].into_iter().filter(is_wanted) {
         rows.extend(compare(&servers, folder.path(), set, options).await?);
         rows.push(under_changes(&servers, folder.path(), set, options).await?);
     }
     let servers = peers::sign(servers, folder.path()).await?;
-    for set in ["mix-signed", "nx-signed"] {
+    for set in ["mix-signed", "nx-signed"].into_iter().filter(is_wanted) {
         rows.extend(compare(&servers, folder.path(), set, options).await?);
     }
     Ok(rows)

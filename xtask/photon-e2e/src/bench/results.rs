@@ -98,8 +98,9 @@ pub(crate) fn print(rows: &[Row]) {
 /// A line for each server. Ours has one for all rows of an operation that follow each other, and the ratios are those to each peer.
 fn table(rows: &[Row], titles: &str, figures: fn(&Side) -> String, ratios: fn(&Row) -> String) -> String {
     let wide = rows.iter().map(|row| row.op.len()).max().unwrap_or_default();
+    let server_width = rows.iter().map(|row| row.peer.len()).fold(8, usize::max);
     let line = |op: &str, clients: &str, server: &str, rest: &str| {
-        format!("{op:wide$} {clients:>7}  {server:8} {rest}").trim_end().to_owned()
+        format!("{op:wide$} {clients:>7}  {server:server_width$} {rest}").trim_end().to_owned()
     };
     let mut lines = vec![line("op", "clients", "server", titles)];
     for rows in rows.chunk_by(|one, next| one.op == next.op && one.clients == next.clients) {

@@ -7,6 +7,7 @@
 mod clients;
 mod radosgw;
 mod requests;
+mod scale;
 mod standalone;
 
 use std::{
@@ -17,7 +18,7 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use self::{
-    clients::{Operation, Round, keep},
+    clients::{KEPT, Operation, Round, keep},
     radosgw::Radosgw,
     requests::{BUCKET, Objects},
 };
@@ -58,6 +59,9 @@ struct Sides {
 /// # Errors
 /// When a server does not start, or any request does not succeed.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
+    if options.filter == scale::NAME {
+        return scale::measure(options).await;
+    }
     let wanted: Vec<_> =
         OPERATIONS.into_iter().filter(|(_, _, name)| name.contains(&options.filter)).collect();
     let mut rows = Vec::new();
@@ -70,10 +74,17 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
         let objects = Arc::new(Objects::of(bytes));
         // Also before writes: what a store makes for its first objects is then there, such as radosgw's pools.
         for store in sides.peers.iter().chain([&sides.ours]) {
-            keep(&store.key, &objects).await.context(store.name)?;
+            keep(&store.key, &objects, 0..KEPT).await.context(store.name)?;
         }
         for &clients in &options.clients {
-            let round = Round { operation, objects: &objects, clients, number: 0, seconds: options.seconds };
+            let round = Round {
+                operation,
+                objects: &objects,
+                clients,
+                kept: KEPT,
+                number: 0,
+                seconds: options.seconds,
+            };
             rows.extend(sides.rows(name, round, options.rounds).await?);
         }
     }
@@ -105,12 +116,9 @@ impl Sides {
             key: Arc::new(ceph.key()),
             pids: ceph.pids(),
         }));
-        let layout = Layout { nodes, dns: false, objects: 1, ..Layout::default() };
-        let cloud = Cloud::start(&folder.join("lightningstor"), layout).await?;
-        let pids = cloud.processes().map(Process::pid).collect();
-        let ours = Store { name: "LightningSTOR", key: Arc::new(Key::create(&cloud)?), pids };
-        for Store { key, .. } in peers.iter().chain([&ours]) {
-            key.ask(key.connect().await?, &Asked::new("PUT", BUCKET)).await?.must_be(200)?;
+        let (cloud, ours) = Store::ours(folder, nodes).await?;
+        for store in peers.iter().chain([&ours]) {
+            store.create_bucket().await?;
         }
         Ok(Self { ours, peers, disk: folder.to_owned(), _servers: (cloud, radosgw, [minio, seaweedfs]) })
     }
@@ -122,9 +130,9 @@ impl Sides {
             tracing::info!(op = name, clients = first.clients, round = number, "measuring");
             let round = Round { number, ..first };
             for (peer, measured) in self.peers.iter().zip(&mut theirs) {
-                measured.push(self.once(peer, round).await.context(peer.name)?);
+                measured.push(peer.measure(round, &self.disk).await.context(peer.name)?);
             }
-            ours.push(self.once(&self.ours, round).await.context("LightningSTOR")?);
+            ours.push(self.ours.measure(round, &self.disk).await.context("LightningSTOR")?);
         }
         Ok(self
             .peers
@@ -133,14 +141,26 @@ impl Sides {
             .map(|(peer, theirs)| Row::of(name, peer.name, first.clients, &ours, theirs))
             .collect())
     }
-
-    async fn once(&self, store: &Store, round: Round<'_>) -> Result<Side> {
-        let clients = round.clients(&store.key).await?;
-        load::run(clients, round.seconds, || store.usage(&self.disk)).await
-    }
 }
 
 impl Store {
+    async fn ours(folder: &Path, nodes: usize) -> Result<(Cloud, Self)> {
+        let layout = Layout { nodes, dns: false, objects: 1, ..Layout::default() };
+        let cloud = Cloud::start(&folder.join("lightningstor"), layout).await?;
+        let pids = cloud.processes().map(Process::pid).collect();
+        let store = Self { name: "LightningSTOR", key: Arc::new(Key::create(&cloud)?), pids };
+        Ok((cloud, store))
+    }
+
+    async fn create_bucket(&self) -> Result<()> {
+        self.key.ask(self.key.connect().await?, &Asked::new("PUT", BUCKET)).await?.must_be(200)?;
+        Ok(())
+    }
+
+    async fn measure(&self, round: Round<'_>, disk: &Path) -> Result<Side> {
+        load::run(round.clients(&self.key).await?, round.seconds, || self.usage(disk)).await
+    }
+
     fn usage(&self, disk: &Path) -> Result<Usage> {
         let resident = self.pids.iter().map(|pid| process::resident_bytes(*pid));
         let resident_bytes = resident.sum::<Result<u64>>()?;

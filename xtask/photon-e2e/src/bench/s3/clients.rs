@@ -1,8 +1,10 @@
 //! The clients of both sides: each has a connection of its own, and requests that were signed before it begins.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::requests::{Objects, Signed};
 use crate::{
@@ -10,8 +12,12 @@ use crate::{
     s3::{Connection, Key},
 };
 
-/// Objects that are there to be read.
-const KEPT: usize = 128;
+/// Clients that write the objects to be read.
+const LOADERS: usize = 32;
+/// Different objects that one client reads, at most.
+const READS_MAX: usize = 8_192;
+/// Objects to be read in a comparison with peers.
+pub(super) const KEPT: usize = 128;
 /// The name of their set.
 const KEPT_SET: &str = "kept";
 /// Writes that are signed beforehand for each second of a round. Whoever is faster signs the others as it goes.
@@ -32,6 +38,8 @@ pub(super) struct Round<'a> {
     pub(super) operation: Operation,
     pub(super) objects: &'a Arc<Objects>,
     pub(super) clients: u32,
+    /// How many objects [`keep`] has written.
+    pub(super) kept: usize,
     /// Of which round.
     pub(super) number: u32,
     pub(super) seconds: u64,
@@ -52,12 +60,17 @@ pub(super) struct Client {
 ///
 /// # Errors
 /// When one is not written.
-pub(super) async fn keep(key: &Key, objects: &Objects) -> Result<()> {
-    let mut connection = key.connect().await?;
-    for number in 0..KEPT {
-        connection.read(objects.put(key, KEPT_SET, number)?.bytes(), |_| ()).await?;
-    }
-    Ok(())
+pub(super) async fn keep(key: &Key, objects: &Objects, numbers: Range<usize>) -> Result<()> {
+    // Peers keep the memory that concurrent uploads have taken, so a small set is written by one client.
+    let loaders = if numbers.len() > KEPT { LOADERS } else { 1 };
+    let load = async |loader| {
+        let mut connection = key.connect().await?;
+        for number in numbers.clone().skip(loader).step_by(loaders) {
+            connection.read(objects.put(key, KEPT_SET, number)?.bytes(), |_| ()).await?;
+        }
+        anyhow::Ok(())
+    };
+    try_join_all((0..loaders).map(load)).await.map(drop)
 }
 
 impl Round<'_> {
@@ -81,7 +94,7 @@ impl Round<'_> {
     /// Writes of objects that no other client writes.
     fn puts(&self, key: &Arc<Key>, client: usize) -> Result<Requests> {
         let (key, objects) = (Arc::clone(key), Arc::clone(self.objects));
-        let set = format!("{}-{}", self.clients, self.number);
+        let set = format!("{}-{}-{}", self.kept, self.clients, self.number);
         let numbers = (client..).step_by(usize::try_from(self.clients)?);
         let mut requests = numbers.map(move |number| objects.put(&key, &set, number));
         let beforehand = SIGNED_PER_S * (WARM_UP.as_secs() + self.seconds) / u64::from(self.clients);
@@ -89,9 +102,10 @@ impl Round<'_> {
         Ok(Box::new(signed.into_iter().map(Ok).chain(requests)))
     }
 
-    /// Reads of all objects that are kept, again and again, from another one on for each client.
+    /// Repeated reads of a random sample of the kept objects.
     fn gets(&self, key: &Key, client: usize) -> Result<Requests> {
-        let numbers = (client..client + KEPT).map(|number| number % KEPT);
+        let mut random = StdRng::seed_from_u64(u64::from(self.number) << 32 | client as u64);
+        let numbers = (0..self.kept.min(READS_MAX)).map(|_| random.random_range(0..self.kept));
         let signed = numbers.map(|number| self.objects.get(key, KEPT_SET, number));
         let signed: Vec<_> = signed.collect::<Result<_>>()?;
         Ok(Box::new(signed.into_iter().cycle().map(Ok)))
