@@ -4,6 +4,7 @@
 //! hold; the changes that have them are refused, and the others go into the next one. Where it does not say whose fault it is, each
 //! change is tried by itself.
 
+mod delay;
 mod group;
 
 use std::sync::Arc;
@@ -12,11 +13,14 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use metadata_store::{
     Commit, Compare, Conflict, IdempotencyId, MetadataStore as _, StoreError, Version, Write,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::group::Group;
+use self::{delay::CommitDelay, group::Group};
 use crate::{
     metadata::{
         FlareDbMetadataStore,
@@ -133,14 +137,21 @@ impl Committer {
         let mut running: FuturesUnordered<BoxFuture<'static, Answered>> = FuturesUnordered::new();
         let mut busy = group::Busy::default();
         let mut is_open = true;
+        let (mut delay, mut changes_running) = (CommitDelay::default(), 0);
         loop {
-            while let Some(rows) = self.rows.pop() {
+            let now = Instant::now();
+            let deadline =
+                if is_open && !self.rows.is_empty() { delay.deadline(queue.len(), now) } else { None };
+            while deadline.is_none()
+                && let Some(rows) = self.rows.pop()
+            {
                 let Some(group) = Group::gather(&mut queue, &mut busy, |pending: &Pending| &pending.change)
                 else {
                     self.rows.push(rows);
                     break;
                 };
                 let (metrics, changes) = (self.metrics.clone(), group.members.len());
+                changes_running += changes;
                 running.push(metrics.count(changes, carry_out(self.store.clone(), group, rows)).boxed());
             }
             if !is_open && running.is_empty() {
@@ -148,6 +159,7 @@ impl Committer {
             }
             tokio::select! {
                 () = stop.cancelled(), if running.is_empty() && queue.is_empty() => return,
+                () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
                 next = self.waiting.recv(), if is_open && queue.len() < QUEUE_MAX => match next {
                     Some(pending) => {
                         queue.push(pending);
@@ -159,6 +171,8 @@ impl Committer {
                 },
                 Some((group, rows, outcome)) = running.next() => {
                     self.rows.push(rows);
+                    delay.observe(changes_running + queue.len());
+                    changes_running -= group.members.len();
                     busy.release(&group);
                     answer(group, outcome, &mut queue);
                 }
