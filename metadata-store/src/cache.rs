@@ -129,15 +129,15 @@ struct Updater {
     /// A list that is not complete.
     listing: SnapshotBuilder,
     /// What the next snapshot is made of.
-    draft: SnapshotBuilder,
-    /// Whether the draft is of a later time than the snapshot.
+    builder: SnapshotBuilder,
+    /// Whether the builder is of a later time than the snapshot.
     is_due: bool,
 }
 
 impl Updater {
     fn new(follow: Follow, limits: CacheLimits, shared: Arc<Shared>) -> Updater {
-        let draft = || SnapshotBuilder::new(limits);
-        Updater { follow, limits, shared, listing: draft(), draft: draft(), is_due: false }
+        let builder = || SnapshotBuilder::new(limits);
+        Updater { follow, limits, shared, listing: builder(), builder: builder(), is_due: false }
     }
 
     async fn run(mut self) {
@@ -157,7 +157,7 @@ impl Updater {
             Update::Page(page) => self.list(page),
             Update::Revision(revision) => {
                 self.is_due = true;
-                self.draft.apply(revision)
+                self.builder.apply(revision)
             }
             Update::Lost(lost) => {
                 self.publish();
@@ -165,7 +165,7 @@ impl Updater {
             }
         };
         if let Err(full) = taken {
-            // The change that did not fit may be in the draft in part.
+            // The change that did not fit may be in the builder in part.
             self.is_due = false;
             self.shared.is_full.store(true, Ordering::Relaxed);
             self.follow.list_anew();
@@ -176,7 +176,7 @@ impl Updater {
     fn list(&mut self, page: Page) -> Result<(), Full> {
         self.listing.list(page.records, page.revision)?;
         if page.next.is_none() {
-            self.draft = std::mem::replace(&mut self.listing, SnapshotBuilder::new(self.limits));
+            self.builder = std::mem::replace(&mut self.listing, SnapshotBuilder::new(self.limits));
             self.is_due = true;
         }
         Ok(())
@@ -184,7 +184,7 @@ impl Updater {
 
     fn publish(&mut self) {
         if std::mem::take(&mut self.is_due) {
-            self.shared.publish(self.draft.snapshot());
+            self.shared.publish(self.builder.snapshot());
         }
     }
 

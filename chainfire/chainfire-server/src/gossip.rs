@@ -33,7 +33,7 @@ use self::{
 
 /// Largest message that is read: a key is the largest that there is.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 10;
-/// Events that wait for the court.
+/// Events that wait for the failure detector.
 const EVENTS_MAX: usize = 1_024;
 
 /// What the process knows of a node that it runs.
@@ -137,7 +137,7 @@ impl Gossip {
             let there = members.iter().filter(|member| member.is_active()).count();
             condition.ok_with(format!("{there} of {} other nodes are alive", members.len()));
             self.log(event);
-            // Where there is no court, nobody listens.
+            // Where there is no failure detector, nobody listens.
             let _nobody = tell.send(event).await;
         }
     }

@@ -12,7 +12,7 @@
 //! - A machine never waits for the store: it goes on with the last records, after a restart too.
 //!
 //! # What it refuses to do
-//! It knows no service's records, and has none of its own but names ([`NameRecord`]), holdings and [`BackupHold`]s.
+//! It knows no service's records, and has none of its own but names ([`NameRecord`]), quota usage and [`BackupHold`]s.
 //! Who may do what is decided before.
 
 mod backups;

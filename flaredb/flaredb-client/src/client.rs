@@ -11,7 +11,7 @@ use tonic::{
 
 use crate::{
     ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, clock::Clock, config, outcome,
-    pipeline::Pipeline, reads::Desks, sessions::Sessions,
+    pipeline::Pipeline, reads::ReadQueues, sessions::Sessions,
 };
 
 /// Largest answer that is read: a page with the overhead of its records, and the conflicts of a batch.
@@ -30,7 +30,7 @@ pub(crate) type Node = photon_dial::Node<Ways>;
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
     pub(crate) batches: Pipeline,
-    pub(crate) reads: Desks,
+    pub(crate) reads: ReadQueues,
 }
 
 /// What clones share.

@@ -1,7 +1,7 @@
 //! Reads of many callers in one call to a node.
 //!
 //! A call costs more than reading a record does, on both sides. So reads that wait at the same time share one
-//! (`KvCas.GetMany`). A read that is alone is a call of its own and waits for nobody. Beside others, it goes to the desk of
+//! (`KvCas.GetMany`). A read that is alone is a call of its own and waits for nobody. Beside others, it goes to the queue of
 //! its namespace, where one call is under way: what comes meanwhile gathers for the next one. There is no timer that lets
 //! anybody wait for company.
 //!
@@ -39,18 +39,18 @@ use crate::{
     strong::strong,
 };
 
-/// Reads that wait at a desk; more wait in their callers.
+/// Reads that wait in a queue; more wait in their callers.
 const WAITING_MAX: usize = 4_096;
 
-/// Calls of a desk under way. While one is answered, the next one gathers. With a second one, hundreds of readers are served no
+/// Calls of a queue under way. While one is answered, the next one gathers. With a second one, hundreds of readers are served no
 /// faster, and a few cost a quarter more CPU.
 const CALLS_MAX: usize = 1;
 
 /// A call that takes longer no longer keeps others from being sent: it may be the only one that is stuck, or have large records.
 const TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Namespaces with a desk at one node. Reads of others are calls of their own.
-const DESKS_MAX: usize = 16;
+/// Namespaces with a queue at one node. Reads of others are calls of their own.
+const QUEUES_MAX: usize = 16;
 
 /// How long a node that does not know calls of many is not asked for one.
 const UNKNOWN_PAUSE: Duration = Duration::from_secs(10);
@@ -60,19 +60,19 @@ type Answer = Result<Response<GetResponse>, Status>;
 /// Answers the reads that share it; false: the node does not know such calls.
 type Call = BoxFuture<'static, bool>;
 
-/// The desks at one node.
+/// The queues at one node.
 #[derive(Debug, Default)]
-pub(crate) struct Desks {
-    /// Reads under way at the node, at a desk or not.
+pub(crate) struct ReadQueues {
+    /// Reads under way at the node, in a queue or not.
     under_way: AtomicUsize,
     open: Mutex<Open>,
 }
 
 #[derive(Debug, Default)]
 struct Open {
-    /// Dropped first, so that no task outlives its desk.
+    /// Dropped first, so that no task outlives its queue.
     tasks: JoinSet<()>,
-    desks: Vec<ReadQueue>,
+    queues: Vec<ReadQueue>,
 }
 
 /// Where reads of one namespace wait.
@@ -93,7 +93,7 @@ struct Waiting {
     answer: oneshot::Sender<Answer>,
 }
 
-/// What all calls of a desk have in common.
+/// What all calls of a queue have in common.
 struct Calls {
     channel: Channel,
     /// The caller's credentials.
@@ -106,41 +106,41 @@ impl RdbClient {
     pub(crate) async fn get_at(&self, node: &Node, request: &GetRequest, told: Option<Duration>) -> Answer {
         let beside_others = node.own.reads.under_way.fetch_add(1, Ordering::Relaxed) > 0;
         let _under_way = InFlight(&node.own.reads.under_way);
-        if beside_others && let Some(desk) = self.desk(node, &request.namespace) {
+        if beside_others && let Some(queue) = self.queue(node, &request.namespace) {
             let (answer, answered) = oneshot::channel();
             let read = Waiting { key: request.key.clone(), told, answer };
-            if desk.send(read).await.is_ok()
+            if queue.send(read).await.is_ok()
                 && let Ok(answer) = answered.await
             {
                 return answer;
             }
         }
-        // Boxed, or each read at a desk would carry room for a call of its own.
+        // Boxed, or each read in a queue would carry room for a call of its own.
         Box::pin(async { strong(node.channel()).get(self.request(request.clone(), told)).await }).await
     }
 
-    /// The desk of a namespace, opened if need be; `None`: there is none now.
-    fn desk(&self, node: &Node, namespace: &str) -> Option<mpsc::Sender<Waiting>> {
+    /// The queue of a namespace, opened if need be; `None`: there is none now.
+    fn queue(&self, node: &Node, namespace: &str) -> Option<mpsc::Sender<Waiting>> {
         let mut open = locked(&node.own.reads.open);
-        let known = open.desks.iter().find(|desk| desk.namespace == namespace);
-        if let Some(desk) = known.filter(|desk| !desk.task.is_finished()) {
-            return (!desk.waiting.is_closed()).then(|| desk.waiting.clone());
+        let known = open.queues.iter().find(|queue| queue.namespace == namespace);
+        if let Some(queue) = known.filter(|queue| !queue.task.is_finished()) {
+            return (!queue.waiting.is_closed()).then(|| queue.waiting.clone());
         }
         while open.tasks.try_join_next().is_some() {}
-        open.desks.retain(|desk| !desk.task.is_finished());
-        if open.desks.len() >= DESKS_MAX {
+        open.queues.retain(|queue| !queue.task.is_finished());
+        if open.queues.len() >= QUEUES_MAX {
             return None;
         }
         let (waiting, reads) = mpsc::channel(WAITING_MAX);
         let (metadata, ..) = self.request((), None).into_parts();
         let calls = Calls { channel: node.channel(), metadata, namespace: namespace.to_owned() };
         let task = open.tasks.spawn(serve(Arc::new(calls), reads));
-        open.desks.push(ReadQueue { namespace: namespace.to_owned(), waiting: waiting.clone(), task });
+        open.queues.push(ReadQueue { namespace: namespace.to_owned(), waiting: waiting.clone(), task });
         Some(waiting)
     }
 }
 
-/// A desk, from its opening until another one may be opened.
+/// A queue, from its opening until another one may be opened.
 async fn serve(calls: Arc<Calls>, mut reads: mpsc::Receiver<Waiting>) {
     ask(calls, &mut reads).await;
     leave(reads).await;
@@ -176,7 +176,7 @@ async fn ask(calls: Arc<Calls>, reads: &mut mpsc::Receiver<Waiting>) {
 }
 
 /// Leaves what waits to its callers, also what is being sent at this moment: a queue that is only dropped can miss that, and
-/// it would lie there, and its caller wait, until the desk is gone.
+/// it would lie there, and its caller wait, until the queue is gone.
 async fn leave(mut reads: mpsc::Receiver<Waiting>) {
     reads.close();
     while reads.recv().await.is_some() {}
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn read_that_is_sent_while_its_desk_closes_is_left_to_its_caller() {
+    async fn read_that_is_sent_while_its_queue_closes_is_left_to_its_caller() {
         let (waiting, reads) = mpsc::channel(1);
         let sending = waiting.reserve().await.unwrap();
         let mut closing = pin!(leave(reads));

@@ -16,7 +16,7 @@ use crate::{
     space::Watcher,
 };
 
-/// A node and one of its regions, whose keepers are to be started.
+/// A node and one of its regions, whose background tasks are to be started.
 #[derive(Debug)]
 pub struct BackgroundTasks<'a> {
     /// The node.

@@ -31,17 +31,17 @@ const IDS_MIN: u64 = 1_000;
 pub(crate) async fn forget(node: Arc<Node>, region: Arc<Region>, config: StorageConfig) {
     let mut tick = interval(Duration::from_millis(config.history_check_ms));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut keeper = LeaderState::new(&config);
+    let mut leader = LeaderState::new(&config);
     loop {
         tick.tick().await;
         if !region.group.leads() {
-            keeper.notes.clear();
+            leader.notes.clear();
             continue;
         }
         // Whose clock may be wrong does not know what is old.
-        let before_ts = node.clocks.agree().then(|| node.clock.before_now(keeper.tombstones));
-        let now = Now { uptime: keeper.start.elapsed(), before_ts, format: region.state.format() };
-        for plan in keeper.plan(&region, now) {
+        let before_ts = node.clocks.agree().then(|| node.clock.before_now(leader.tombstones));
+        let now = Now { uptime: leader.start.elapsed(), before_ts, format: region.state.format() };
+        for plan in leader.plan(&region, now) {
             if let Err(refusal) = carry_out(&region, plan).await {
                 report(region.id, &refusal);
                 break;

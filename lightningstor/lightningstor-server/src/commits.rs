@@ -94,8 +94,8 @@ impl Commits {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let rows = (0..RUNNING_MAX).map(|turn| Rows::new(format!("{name}-{turn}"))).collect();
         let project_quotas = ProjectQuotas::new(store.clone());
-        let desk = Committer { store, waiting, rows, metrics: CommitMetrics::default() };
-        (Self { queue, lately_full: RecentlyFull::default(), project_quotas }, desk)
+        let committer = Committer { store, waiting, rows, metrics: CommitMetrics::default() };
+        (Self { queue, lately_full: RecentlyFull::default(), project_quotas }, committer)
     }
 
     /// Carries a change out; returns its version.

@@ -71,10 +71,10 @@ impl Doctor {
         let mut probe = Probe::new(self.disks.clone(), pace);
         probe.call_all().await;
         let mut inspection = Inspection::new(self.store.clone(), probe, self.pause, told);
-        let mut shelves = Inventory::new(&self.disks);
+        let mut listings = Inventory::new(&self.disks);
         let (mut left, mut is_first) = (LeftOver::default(), true);
         loop {
-            let mut unnamed = shelves.next(self.pieces_max).await;
+            let mut unnamed = listings.next(self.pieces_max).await;
             if unnamed.is_empty() && !is_first {
                 break;
             }
@@ -90,7 +90,7 @@ impl Doctor {
             let (data, bytes) = left_over(&self.disks, &unnamed.left()).await;
             left += LeftOver { data: data.len() as u64, bytes };
         }
-        self.findings(inspection, &shelves, left).await
+        self.findings(inspection, &listings, left).await
     }
 
     /// Reads all records, and marks the data that they name; whether they were all read as they were at one moment.
@@ -122,7 +122,7 @@ impl Doctor {
     async fn findings(
         &self,
         inspection: Inspection,
-        shelves: &Inventory,
+        listings: &Inventory,
         left: LeftOver,
     ) -> Result<Findings, StoreError> {
         let Inspection { probe, lacking, unreadable, lost, weakened, uploads, .. } = inspection;
@@ -133,7 +133,7 @@ impl Doctor {
         for (disk, _) in &probe.damaged {
             disks.entry(*disk).or_default().damaged_blocks += 1;
         }
-        for (disk, error) in probe.silent.iter().chain(&shelves.silent()) {
+        for (disk, error) in probe.silent.iter().chain(&listings.silent()) {
             disks.entry(*disk).or_default().error.clone_from(error);
         }
         let view = self.disks.cluster().view();

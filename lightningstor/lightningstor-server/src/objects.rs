@@ -29,7 +29,7 @@ pub(crate) use self::{
     listing::{Listing, ListingPage, Start, folded},
     sealing::Encryption,
     upload_listing::PendingUpload,
-    uploads::{PART_NUMBER_MAX, Upload, WantedObject, WantedPart},
+    uploads::{PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
 };
 use crate::{
     blocks::BlockError,

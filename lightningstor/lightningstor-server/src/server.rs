@@ -178,9 +178,9 @@ async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), St
 fn start_commits(store: &FlareDbMetadataStore, own: &[LocalDisk], context: &Context) -> Commits {
     // A disk is used by one process alone, and there is always one.
     let name = own.first().map(|disk| disk.id().to_string()).unwrap_or_default();
-    let (commits, desk) = Commits::new(store.clone(), &name);
-    context.metrics.register(|registry| desk.metrics.register(registry));
-    context.tasks.spawn_critical("commits", desk.run(context.tasks.shutdown()));
+    let (commits, committer) = Commits::new(store.clone(), &name);
+    context.metrics.register(|registry| committer.metrics.register(registry));
+    context.tasks.spawn_critical("commits", committer.run(context.tasks.shutdown()));
     commits
 }
 

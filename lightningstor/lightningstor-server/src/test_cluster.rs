@@ -87,7 +87,7 @@ impl TestCluster {
             }
         }
         let stop = CancellationToken::new();
-        let (commits, desk) = Commits::new(store.clone(), "site");
+        let (commits, committer) = Commits::new(store.clone(), "site");
         let cluster = Cluster::new(store.clone());
         let blocks = Blocks::new(Disks::new(own.clone(), cluster.clone(), Peers::new(None)), wanted);
         let address: Arc<str> = "http://127.0.0.1:1".into();
@@ -101,7 +101,7 @@ impl TestCluster {
             reached: Arc::default(),
         };
         let mut running = JoinSet::new();
-        running.spawn(desk.run(stop.clone()));
+        running.spawn(committer.run(stop.clone()));
         running.spawn(cluster.clone().run(stop.clone()));
         running.spawn(controller.run(stop.clone()));
         let pace = Arc::new(Throttle::new(u64::MAX));

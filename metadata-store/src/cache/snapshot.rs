@@ -100,7 +100,7 @@ impl SnapshotBuilder {
         self.fits()
     }
 
-    /// Takes a revision of the watch. When it does not fit, the draft is spoilt.
+    /// Takes a revision of the watch. When it does not fit, the builder is spoilt.
     pub(super) fn apply(&mut self, revision: Revision) -> Result<(), Full> {
         let Revision { version, events } = revision;
         for Event { key, value, .. } in events {
@@ -152,11 +152,11 @@ mod tests {
 
     #[test]
     fn snapshot_that_was_taken_does_not_change() {
-        let mut draft = SnapshotBuilder::new(CacheLimits::default());
-        draft.apply(revision(1, vec![event("/a/1", Some("1")), event("/a2", Some("1"))])).unwrap();
-        let before = draft.snapshot();
-        draft.apply(revision(2, vec![event("/a/1", None), event("/a/2", Some("2"))])).unwrap();
-        let after = draft.snapshot();
+        let mut builder = SnapshotBuilder::new(CacheLimits::default());
+        builder.apply(revision(1, vec![event("/a/1", Some("1")), event("/a2", Some("1"))])).unwrap();
+        let before = builder.snapshot();
+        builder.apply(revision(2, vec![event("/a/1", None), event("/a/2", Some("2"))])).unwrap();
+        let after = builder.snapshot();
         let keys =
             |snapshot: &Snapshot| snapshot.under("/a/").map(|record| record.key.clone()).collect::<Vec<_>>();
         assert_eq!((keys(&before), before.version()), (vec!["/a/1".to_owned()], Version(1)));
@@ -166,10 +166,10 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_is_refused_with_the_bound() {
-        let mut draft = SnapshotBuilder::new(CacheLimits { records_max: 2, bytes_max: 20 });
-        draft.apply(revision(1, vec![event("/1", Some("123")), event("/2", Some("123"))])).unwrap();
-        draft.apply(revision(2, vec![event("/1", None), event("/3", Some("1234567890"))])).unwrap();
-        let full = draft.apply(revision(3, vec![event("/2", Some("12345678"))])).unwrap_err();
+        let mut builder = SnapshotBuilder::new(CacheLimits { records_max: 2, bytes_max: 20 });
+        builder.apply(revision(1, vec![event("/1", Some("123")), event("/2", Some("123"))])).unwrap();
+        builder.apply(revision(2, vec![event("/1", None), event("/3", Some("1234567890"))])).unwrap();
+        let full = builder.apply(revision(3, vec![event("/2", Some("12345678"))])).unwrap_err();
         assert_eq!(full.to_string(), "22 bytes exceed the cache's limit of 20; the cache is unchanged");
     }
 }

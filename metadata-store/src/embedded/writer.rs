@@ -66,7 +66,7 @@ impl Writer {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let revision = region.namespace(namespace.name).map_or(0, |info| info.revision);
         let (newest, seen) = watch::channel(Version(revision));
-        let desk = WriterState {
+        let state = WriterState {
             index: region.applied().index,
             history: History::default(),
             forgets: None,
@@ -75,7 +75,8 @@ impl Writer {
             namespace,
             newest,
         };
-        let thread = thread::Builder::new().name("metadata-writer".to_owned()).spawn(|| desk.run(waiting))?;
+        let thread =
+            thread::Builder::new().name("metadata-writer".to_owned()).spawn(|| state.run(waiting))?;
         let space = Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize));
         Ok(Writer { queue: Some(queue), space, newest: seen, timeout, thread: Some(thread) })
     }

@@ -1,6 +1,6 @@
 //! The on-disk log of each port's flows and denied packets.
 //!
-//! The program in the kernel notes it ([`prismnet_ebpf::Records`]), also while there is no process. A thread of the keeper's takes the notes every fifth
+//! The program in the kernel notes it ([`prismnet_ebpf::Records`]), also while there is no process. A thread of the reconciler's takes the notes every fifth
 //! of a second, gives them the names that people know, and appends them to files: one JSON object a line ([`Line`]). The API reads these files.
 //!
 //! # Invariants

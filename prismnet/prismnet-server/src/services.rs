@@ -2,7 +2,7 @@
 //!
 //! Each of them is decided by a pure function of who asks and what it says (`dhcp4`, `dhcp6`, `adverts`, `names`, `metadata`). Around these are ordinary
 //! sockets in a network namespace of the process's own ([`ServiceNamespace`]), where a peer's address says which port asks. Who that is, is in the [`GuestDirectory`], which
-//! the keeper writes. Nothing is remembered about guests, so a process that begins anew goes on at once.
+//! the reconciler writes. Nothing is remembered about guests, so a process that begins anew goes on at once.
 //!
 //! # What it refuses to do
 //! It gives no guest an address that is not its port's, and tells none a name that it could not reach. By it, guests reach nothing of the machine but

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// As the keeper's.
+/// As the expiry task's.
 const BEAT: Duration = Duration::from_millis(200);
 /// How late an end may be: it is learnt of with a beat, and decided with one.
 const LATE: Duration = Duration::from_millis(500);
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// As the keeper does it.
+    /// As the expiry task does it.
     fn beat(&mut self, answered: bool) {
         self.now += BEAT;
         while self.look() {}

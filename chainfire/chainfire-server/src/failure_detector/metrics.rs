@@ -1,8 +1,8 @@
-//! Counters of a court.
+//! Counters of a failure detector.
 
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
-/// What the court of this node has done, over all terms in which it led.
+/// What the failure detector of this node has done, over all terms in which it led.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metrics {
     pub(super) questions: Counter,

@@ -84,7 +84,7 @@ impl Maintenance for Api {
             raft_index: known.committed_index,
             raft_term: known.term,
             raft_applied_index: known.applied_index,
-            errors: self.troubles(&known),
+            errors: self.problems(&known),
             // What is in use is counted before it is compressed.
             db_size_in_use: signed(in_use.min(size)),
             is_learner: is_learner(&known),
@@ -184,7 +184,7 @@ impl Api {
     }
 
     /// What is wrong with this node, in words.
-    fn troubles(&self, known: &GroupStatus) -> Vec<String> {
+    fn problems(&self, known: &GroupStatus) -> Vec<String> {
         let removed = self.hosted.group.was_removed().then(|| REMOVED.to_owned());
         let leaderless = known.leader.is_none().then(|| refusal::NO_LEADER.message.into_owned());
         let quarantined = self.quarantine.reason().map(|reason| format!("{QUARANTINED}{reason}"));

@@ -34,14 +34,14 @@ async fn nothing_is_lost_when_two_processes_change_the_same() {
     let folder = TempDir::new().unwrap();
     let store = store(&folder).await;
     // Each has queues of its own, as two processes have.
-    let desks = [(); 2].map(|()| TransactionRunner::new(store.clone()));
+    let runners = [(); 2].map(|()| TransactionRunner::new(store.clone()));
     let add = async |runner: &TransactionRunner| {
         for _ in 0..20 {
             runner.edit("shop", &AddSize).await.unwrap();
         }
     };
-    tokio::join!(add(&desks[0]), add(&desks[1]));
-    let (made, version) = desks[0].edit("shop", &AddSize).await.unwrap();
+    tokio::join!(add(&runners[0]), add(&runners[1]));
+    let (made, version) = runners[0].edit("shop", &AddSize).await.unwrap();
     let (found, item) = read::<Item>(&store, KEY).await.unwrap().unwrap();
     assert_eq!((made, version, item.sizes.len()), (41, found, 41));
 }

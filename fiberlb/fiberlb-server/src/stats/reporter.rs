@@ -61,8 +61,8 @@ struct Reporter {
 
 /// Keeps the records of the machine of this name, until its last client is gone.
 pub(crate) fn tell(machine: &str, board: &Scoreboard, store: &FlareDbMetadataStore, context: &Context) {
-    let teller = Reporter::new(machine, board.clone(), store.clone(), context.takeover.clone());
-    context.tasks.spawn("statistics", teller.run(context.tasks.shutdown()));
+    let reporter = Reporter::new(machine, board.clone(), store.clone(), context.takeover.clone());
+    context.tasks.spawn("statistics", reporter.run(context.tasks.shutdown()));
 }
 
 impl Reporter {
@@ -207,10 +207,10 @@ mod tests {
         let board = Scoreboard::default();
         let (_, counters) = board.listener(listener, 0);
         counters.connections.add(clients);
-        let mut teller = Reporter::new(machine, board, store.clone(), Takeover::default());
-        teller.begin().await;
-        teller.ledger.look(teller.board.sums());
-        teller
+        let mut reporter = Reporter::new(machine, board, store.clone(), Takeover::default());
+        reporter.begin().await;
+        reporter.ledger.look(reporter.board.sums());
+        reporter
     }
 
     async fn until(machines: &Machines, listener: Uuid, clients: u64) {
@@ -231,10 +231,10 @@ mod tests {
         let (machines, listener) = (Machines::follow(&store, Verdicts::on(&[])), Uuid::now_v7());
         // The first machine is started again.
         for (machine, clients) in [("host-1", 3), ("host-2", 4), ("host-1", 5)] {
-            let mut teller = process(machine, &store, listener, clients).await;
-            assert!(teller.write().await.unwrap() > 0);
-            teller.ledger.look(teller.board.sums());
-            assert_eq!(teller.write().await.unwrap(), 0, "nothing has passed since");
+            let mut reporter = process(machine, &store, listener, clients).await;
+            assert!(reporter.write().await.unwrap() > 0);
+            reporter.ledger.look(reporter.board.sums());
+            assert_eq!(reporter.write().await.unwrap(), 0, "nothing has passed since");
         }
         until(&machines, listener, 12).await;
 

@@ -106,8 +106,8 @@ struct Reader<'a> {
     ttl_default: Option<u32>,
     ttl_last: Option<u32>,
     dialect: Dialect,
-    drafts: Vec<PendingSet>,
-    /// Where in `drafts` the set of an owner, in lower case, and a type is.
+    pending_sets: Vec<PendingSet>,
+    /// Where in `pending_sets` the set of an owner, in lower case, and a type is.
     places: HashMap<(Box<[u8]>, u16), usize>,
     records: usize,
     generated: u64,
@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
             ttl_default: None,
             ttl_last: None,
             dialect: Dialect::default(),
-            drafts: Vec::new(),
+            pending_sets: Vec::new(),
             places: HashMap::new(),
             records: 0,
             generated: 0,
@@ -276,7 +276,7 @@ impl<'a> Reader<'a> {
         if self.records > FILE_RECORDS_MAX {
             return Err(FileError::TooMany { line });
         }
-        self.draft(owner, rtype, ttl, data.into());
+        self.add_record(owner, rtype, ttl, data.into());
         Ok(())
     }
 
@@ -318,20 +318,20 @@ impl<'a> Reader<'a> {
         ttl
     }
 
-    fn draft(&mut self, owner: Name, rtype: u16, ttl: u32, data: Box<[u8]>) {
-        let next = self.drafts.len();
+    fn add_record(&mut self, owner: Name, rtype: u16, ttl: u32, data: Box<[u8]>) {
+        let next = self.pending_sets.len();
         let place = *self.places.entry((owner.as_wire().to_ascii_lowercase().into(), rtype)).or_insert(next);
-        match self.drafts.get_mut(place) {
-            Some(draft) => {
-                draft.ttl = draft.ttl.min(ttl);
-                draft.data.push(data);
+        match self.pending_sets.get_mut(place) {
+            Some(pending_set) => {
+                pending_set.ttl = pending_set.ttl.min(ttl);
+                pending_set.data.push(data);
             }
-            None => self.drafts.push(PendingSet { owner, rtype, ttl, data: vec![data] }),
+            None => self.pending_sets.push(PendingSet { owner, rtype, ttl, data: vec![data] }),
         }
     }
 
     fn finish(self) -> ZoneFile {
-        let mut sets: Vec<RrSet> = self.drafts.into_iter().map(PendingSet::finish).collect();
+        let mut sets: Vec<RrSet> = self.pending_sets.into_iter().map(PendingSet::finish).collect();
         sets.sort_by_cached_key(|set| (set.owner.canonical_key(), set.rtype));
         let records = sets.iter().map(|set| set.data.len()).sum();
         ZoneFile { sets, records, notes: self.notes.finish() }

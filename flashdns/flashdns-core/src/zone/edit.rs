@@ -31,7 +31,7 @@ pub(crate) struct Edit<'a> {
     /// What is changed; `None`: an empty zone.
     zone: Option<&'a Zone>,
     /// By name in lower case.
-    drafts: HashMap<Box<[u8]>, PendingNode, RandomState>,
+    pending_nodes: HashMap<Box<[u8]>, PendingNode, RandomState>,
     /// Sets that came less those that went.
     pub(crate) sets_added: isize,
 }
@@ -46,8 +46,8 @@ pub(crate) struct Edited {
 
 impl<'a> Edit<'a> {
     pub(crate) fn new(apex: &'a Name, zone: Option<&'a Zone>) -> Edit<'a> {
-        let mut edit = Edit { apex, zone, drafts: HashMap::default(), sets_added: 0 };
-        edit.draft(apex.as_wire());
+        let mut edit = Edit { apex, zone, pending_nodes: HashMap::default(), sets_added: 0 };
+        edit.pending_node(apex.as_wire());
         edit
     }
 
@@ -70,7 +70,7 @@ impl<'a> Edit<'a> {
     /// Returns whether a set was replaced.
     fn put(&mut self, set: &RrSet) -> Result<bool, ZoneError> {
         self.check(set)?;
-        let content = &mut self.draft(set.owner.as_wire()).content;
+        let content = &mut self.pending_node(set.owner.as_wire()).content;
         // The name's case can change as long as nothing else was built with it.
         if content.sets.iter().all(|(rtype, _)| *rtype == set.rtype) {
             content.name = set.owner.as_wire().into();
@@ -111,7 +111,7 @@ impl<'a> Edit<'a> {
         if !owner.is_within(self.apex) {
             return Err(ZoneError::OutOfZone { owner: owner.clone(), zone: self.apex.clone() });
         }
-        let content = &mut self.draft(owner.as_wire()).content;
+        let content = &mut self.pending_node(owner.as_wire()).content;
         if let Ok(at) = content.sets.binary_search_by_key(&rtype, |(rtype, _)| *rtype) {
             content.sets.remove(at);
             self.sets_added -= 1;
@@ -119,10 +119,10 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// The draft of a name, as the zone has it if it was not touched yet.
-    fn draft(&mut self, name: &[u8]) -> &mut PendingNode {
+    /// The pending node of a name, as the zone has it if it was not touched yet.
+    fn pending_node(&mut self, name: &[u8]) -> &mut PendingNode {
         let zone = self.zone;
-        self.drafts.entry(name.to_ascii_lowercase().into()).or_insert_with(|| {
+        self.pending_nodes.entry(name.to_ascii_lowercase().into()).or_insert_with(|| {
             let found = zone.and_then(|zone| zone.node(name));
             let fresh = || Content { name: name.into(), ..Content::default() };
             PendingNode { content: found.map_or_else(fresh, Content::of), existed: found.is_some() }
@@ -131,9 +131,9 @@ impl<'a> Edit<'a> {
 
     /// Settles which names exist and encodes every touched one, the deepest first.
     pub(crate) fn finish(mut self) -> Result<Vec<Edited>, ZoneError> {
-        let mut edited = Vec::with_capacity(self.drafts.len());
+        let mut edited = Vec::with_capacity(self.pending_nodes.len());
         let mut levels: Vec<Vec<Box<[u8]>>> = vec![Vec::new(); LABELS_MAX + 1];
-        for name in self.drafts.keys() {
+        for name in self.pending_nodes.keys() {
             levels[depth(name)].push(name.clone());
         }
         for at in (0..=LABELS_MAX).rev() {
@@ -150,15 +150,15 @@ impl<'a> Edit<'a> {
     /// Tells the parent if the name came or went; returns the parent if it was not touched before.
     fn settle(&mut self, name: &[u8]) -> Option<Box<[u8]>> {
         let apex = name.len() == self.apex.as_wire().len();
-        let draft = self.drafts.get(name)?;
-        let exists = draft.content.exists();
-        if apex || exists == draft.existed {
+        let pending_node = self.pending_nodes.get(name)?;
+        let exists = pending_node.content.exists();
+        if apex || exists == pending_node.existed {
             return None;
         }
-        let own = draft.content.name.clone();
+        let own = pending_node.content.name.clone();
         let (label, parent) = split_first(&own)?;
-        let fresh = !self.drafts.contains_key(&*parent.to_ascii_lowercase());
-        let content = &mut self.draft(parent).content;
+        let fresh = !self.pending_nodes.contains_key(&*parent.to_ascii_lowercase());
+        let content = &mut self.pending_node(parent).content;
         content.children = if exists { content.children + 1 } else { content.children.saturating_sub(1) };
         if label == b"*" {
             content.wildcard = exists;
@@ -168,7 +168,8 @@ impl<'a> Edit<'a> {
 
     fn encode(&mut self, name: Box<[u8]>) -> Result<Edited, ZoneError> {
         let apex = name.len() == self.apex.as_wire().len();
-        let content = self.drafts.remove(&name).map(|draft| draft.content).unwrap_or_default();
+        let content =
+            self.pending_nodes.remove(&name).map(|pending_node| pending_node.content).unwrap_or_default();
         let too_large = || ZoneError::NameTooLarge {
             owner: Name::from_wire(&name).unwrap_or_else(|_malformed| self.apex.clone()),
         };

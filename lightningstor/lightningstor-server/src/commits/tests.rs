@@ -29,10 +29,10 @@ fn put(key: &str, expected: Version, value: u64) -> Change {
 async fn innocent_changes_take_effect_beside_one_that_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let store = store(folder.path()).await;
-    let (commits, desk) = Commits::new(store.clone(), "tests");
+    let (commits, committer) = Commits::new(store.clone(), "tests");
     let stop = CancellationToken::new();
     let mut running = JoinSet::new();
-    running.spawn(desk.run(stop.clone()));
+    running.spawn(committer.run(stop.clone()));
     commits.commit(put("taken", Version::ABSENT, 0)).await.unwrap();
     let changes = (0..200).map(|number| {
         let key = if number % 10 == 3 { "taken".to_owned() } else { format!("new/{number}") };
@@ -56,9 +56,9 @@ async fn innocent_changes_take_effect_beside_one_that_is_refused() {
 async fn only_the_change_that_the_store_can_never_take_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let store = store(folder.path()).await;
-    let (commits, desk) = Commits::new(store.clone(), "tests");
+    let (commits, committer) = Commits::new(store.clone(), "tests");
     let mut running = JoinSet::new();
-    running.spawn(desk.run(CancellationToken::new()));
+    running.spawn(committer.run(CancellationToken::new()));
     let changes = (0..60).map(|number| {
         let mut change = put(&format!("new/{number}"), Version::ABSENT, number);
         let key = change.writes[0].key().to_owned();
@@ -82,9 +82,9 @@ async fn only_the_change_that_the_store_can_never_take_is_refused() {
 async fn no_update_of_one_key_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     let store = store(folder.path()).await;
-    let (commits, desk) = Commits::new(store.clone(), "tests");
+    let (commits, committer) = Commits::new(store.clone(), "tests");
     let mut running = JoinSet::new();
-    running.spawn(desk.run(CancellationToken::new()));
+    running.spawn(committer.run(CancellationToken::new()));
     let count = |_who: u32| async {
         for _ in 0..20 {
             let (mut expected, mut value) = (Version::ABSENT, 0);

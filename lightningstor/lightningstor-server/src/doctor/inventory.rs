@@ -31,7 +31,7 @@ struct DiskBlocks {
 #[derive(Debug)]
 pub(super) struct Inventory {
     disks: Disks,
-    shelves: Vec<DiskBlocks>,
+    listings: Vec<DiskBlocks>,
     /// The data that was told last. The rest of a long piece may follow.
     last: Option<DataId>,
 }
@@ -105,8 +105,8 @@ fn last_before(data: DataId) -> Option<BlockId> {
 impl Inventory {
     /// Those of all disks that have data.
     pub(super) fn new(disks: &Disks) -> Self {
-        let shelves = disks.cluster().view().with_data().map(DiskBlocks::new).collect();
-        Self { disks: disks.clone(), shelves, last: None }
+        let listings = disks.cluster().view().with_data().map(DiskBlocks::new).collect();
+        Self { disks: disks.clone(), listings, last: None }
     }
 
     /// The next pieces of data, so many at most; none: there are no more.
@@ -114,13 +114,13 @@ impl Inventory {
         let mut data = Vec::new();
         while data.len() < limit {
             let mut next: Option<DataId> = None;
-            for shelf in &mut self.shelves {
-                if let Some(first) = shelf.next_data(&self.disks).await {
+            for listing in &mut self.listings {
+                if let Some(first) = listing.next_data(&self.disks).await {
                     next = Some(next.map_or(first, |next| next.min(first)));
                 }
             }
             let Some(next) = next else { break };
-            self.shelves.iter_mut().for_each(|shelf| shelf.pass(next));
+            self.listings.iter_mut().for_each(|listing| listing.pass(next));
             if self.last.replace(next) != Some(next) {
                 data.push(next);
             }
@@ -130,7 +130,7 @@ impl Inventory {
 
     /// Disks that did not tell everything, and why.
     pub(super) fn silent(&self) -> BTreeMap<DiskId, String> {
-        self.shelves.iter().filter_map(|shelf| Some((shelf.disk, shelf.error.clone()?))).collect()
+        self.listings.iter().filter_map(|listing| Some((listing.disk, listing.error.clone()?))).collect()
     }
 }
 
@@ -169,9 +169,9 @@ pub(super) async fn left_over(disks: &Disks, data: &[DataId]) -> (Vec<DataId>, u
     let (mut is_there, mut bytes) = (vec![false; data.len()], 0);
     let with_data: Vec<_> = disks.cluster().view().with_data().collect();
     for disk in with_data {
-        let (mut shelf, mut shards, mut sizes) = (DiskBlocks::new(disk), 0_u64, Vec::new());
+        let (mut listing, mut shards, mut sizes) = (DiskBlocks::new(disk), 0_u64, Vec::new());
         for (at, data) in data.iter().enumerate() {
-            for block in shelf.blocks_of(disks, *data).await {
+            for block in listing.blocks_of(disks, *data).await {
                 (is_there[at], shards) = (true, shards + 1);
                 if sizes.len() < MEASURED_MAX
                     && let Ok(read) = in_time(disks.read(disk, block, 0..usize::MAX)).await

@@ -67,10 +67,10 @@ impl Doctor {
             .get(keys::ORPHANS, Version::ABSENT)
             .await?
             .map_or(Version::ABSENT, |found| found.version);
-        let (mut shelves, mut left) = (Inventory::new(&self.disks), BTreeSet::new());
+        let (mut listings, mut left) = (Inventory::new(&self.disks), BTreeSet::new());
         request.ids.sort_unstable();
         loop {
-            let mut unnamed = shelves.next(self.pieces_max).await;
+            let mut unnamed = listings.next(self.pieces_max).await;
             if unnamed.is_empty() {
                 return Ok(Orphans { objects, request, left, guard });
             }

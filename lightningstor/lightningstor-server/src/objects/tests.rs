@@ -10,7 +10,7 @@ use metadata_store::{MetadataStore as _, Write};
 use photon_projects::DEFAULT_PROJECT;
 use proptest::prelude::*;
 
-use super::{Condition, History, ObjectError, Objects, WantedObject, WantedPart};
+use super::{Condition, History, ObjectError, Objects, RequestedObject, RequestedPart};
 use crate::{
     blocks::Blocks,
     catalog::Bucket,
@@ -367,8 +367,8 @@ async fn object_has_all_its_parts_however_many_pages_they_fill() {
         let writes = numbers.map(put).collect();
         site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
     }
-    let wanted = |number| WantedPart { number, etag: None, checksum: None };
-    let object = |parts| WantedObject { parts, checksum: None, bytes: None };
+    let wanted = |number| RequestedPart { number, etag: None, checksum: None };
+    let object = |parts| RequestedObject { parts, checksum: None, bytes: None };
     let id = id.to_string();
     let missing = object((1..=2_500).map(wanted).collect());
     let refused = objects.complete(&own, "a", &id, &missing, &Condition::None).await;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use uuid::Uuid;
 
-pub(crate) use self::completion::{WantedObject, WantedPart};
+pub(crate) use self::completion::{RequestedObject, RequestedPart};
 use super::{Encryption, ObjectError, Objects, PendingUpload};
 use crate::{
     catalog::Bucket,

@@ -46,8 +46,8 @@ impl Cloud {
         let store = FlareDbMetadataStore::over(Arc::new(store));
         let (mut all, mut running) = (Vec::new(), JoinSet::new());
         for number in 0..processes {
-            let (commits, desk) = Commits::new(store.clone(), &format!("process-{number}"));
-            running.spawn(desk.run(CancellationToken::new()));
+            let (commits, committer) = Commits::new(store.clone(), &format!("process-{number}"));
+            running.spawn(committer.run(CancellationToken::new()));
             all.push(QuotaUsage::new(store.clone(), commits));
         }
         Self { store, processes: all, _running: running, _folder: folder }

@@ -32,8 +32,8 @@ impl Cloud {
         let store = FlareDbMetadataStore::over(Arc::new(store));
         let (mut commits, mut running) = (Vec::new(), JoinSet::new());
         for number in 0..processes {
-            let (process, desk) = Commits::new(store.clone(), &format!("process-{number}"));
-            running.spawn(desk.run(CancellationToken::new()));
+            let (process, committer) = Commits::new(store.clone(), &format!("process-{number}"));
+            running.spawn(committer.run(CancellationToken::new()));
             commits.push(process);
         }
         Self { store, processes: commits, _running: running, _folder: folder }

@@ -11,8 +11,8 @@ use super::*;
 
 const LIVES: u64 = 300;
 /// So long, something may fail. After that, the cloud has time to mend.
-const TROUBLE: Duration = Duration::from_secs(120);
-const PEACE: Duration = Duration::from_secs(60);
+const FAULT_PHASE: Duration = Duration::from_secs(120);
+const RECOVERY_PHASE: Duration = Duration::from_secs(60);
 const FAULTS_MAX: usize = 14;
 
 /// Lives through all faults, and returns how many guests have been started.
@@ -21,11 +21,11 @@ fn live(seed: u64) -> usize {
     let mut moment = |within: Duration| within.mul_f64(dice.random_range(0.0..1.0));
     let count = usize::try_from(seed).unwrap() % FAULTS_MAX;
     let mut faults: Vec<(Duration, Duration)> =
-        (0..count).map(|_| (moment(TROUBLE), moment(Duration::from_secs(30)))).collect();
+        (0..count).map(|_| (moment(FAULT_PHASE), moment(Duration::from_secs(30)))).collect();
     faults.sort_unstable();
-    let mut world = World::new(seed, TROUBLE);
+    let mut world = World::new(seed, FAULT_PHASE);
     let mut faults = faults.into_iter().peekable();
-    while world.now() < TROUBLE + PEACE {
+    while world.now() < FAULT_PHASE + RECOVERY_PHASE {
         while let Some((_, lasts)) = faults.next_if(|(at, _)| *at <= world.now()) {
             let (fault, machine) = (Fault::any(&mut dice), dice.random_range(0..MACHINES));
             world.fail(fault, machine, lasts);

@@ -44,9 +44,9 @@ async fn store_part(
 }
 
 async fn complete(objects: &Objects, bucket: &Bucket, id: &str, parts: u16) {
-    let parts = (1..=parts).map(|number| WantedPart { number, etag: None, checksum: None }).collect();
+    let parts = (1..=parts).map(|number| RequestedPart { number, etag: None, checksum: None }).collect();
     objects
-        .complete(bucket, "a", id, &WantedObject { parts, checksum: None, bytes: None }, &Condition::None)
+        .complete(bucket, "a", id, &RequestedObject { parts, checksum: None, bytes: None }, &Condition::None)
         .await
         .unwrap();
 }

@@ -26,7 +26,7 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 
 /// A part as the client that completes the upload names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct WantedPart {
+pub(crate) struct RequestedPart {
     pub(crate) number: u16,
     pub(crate) etag: Option<String>,
     pub(crate) checksum: Option<Sum>,
@@ -34,8 +34,8 @@ pub(crate) struct WantedPart {
 
 /// An object as the client that completes its upload expects it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct WantedObject {
-    pub(crate) parts: Vec<WantedPart>,
+pub(crate) struct RequestedObject {
+    pub(crate) parts: Vec<RequestedPart>,
     pub(crate) checksum: Option<Sum>,
     pub(crate) bytes: Option<u64>,
 }
@@ -47,7 +47,7 @@ impl Objects {
         bucket: &Bucket,
         key: &str,
         id: &str,
-        wanted: &WantedObject,
+        wanted: &RequestedObject,
         condition: &Condition,
     ) -> Result<(String, Option<Head>), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
@@ -82,7 +82,7 @@ impl Objects {
     }
 
     /// The ETag of the object that an upload has become, if it was these parts that made it.
-    async fn completed(&self, id: &str, parts: &[WantedPart]) -> Result<String, ObjectError> {
+    async fn completed(&self, id: &str, parts: &[RequestedPart]) -> Result<String, ObjectError> {
         let id: Uuid = id.parse().map_err(|_malformed| ObjectError::NoUpload)?;
         let found = self.store.get(&keys::ended_upload(id), Version::ABSENT).await?;
         let ended: EndedUploadRecord = found.ok_or(ObjectError::NoUpload)?.decode()?;
@@ -97,7 +97,7 @@ impl Objects {
     async fn assemble(
         &self,
         upload: &Upload,
-        wanted: &[WantedPart],
+        wanted: &[RequestedPart],
         counted: &mut Change,
     ) -> Result<Head, ObjectError> {
         // Docker's registry completes an upload without parts for an empty blob. If parts exist, an empty list is a mistake.
@@ -136,7 +136,7 @@ impl Objects {
     }
 }
 
-impl WantedObject {
+impl RequestedObject {
     /// Compares the object that the parts make with what the client expects.
     fn check(&self, head: &Head) -> Result<(), ObjectError> {
         let (found, kind) = (head.listed.bytes, head.listed.checksum());
@@ -152,7 +152,7 @@ impl WantedObject {
     }
 }
 
-impl WantedPart {
+impl RequestedPart {
     /// Whether this head is that of the wanted part.
     fn is(&self, head: &Head) -> bool {
         self.etag.as_ref().is_none_or(|etag| *etag == head.listed.etag())
@@ -164,7 +164,7 @@ impl WantedPart {
 }
 
 /// The ETag of an object of these parts, if each is named by its own.
-fn etag_of(parts: &[WantedPart]) -> Option<String> {
+fn etag_of(parts: &[RequestedPart]) -> Option<String> {
     let mut md5 = Md5::default();
     for part in parts {
         let digits = part.etag.as_deref()?;

@@ -32,7 +32,7 @@ use crate::{
         head::{ChecksumKind, STORAGE_CLASS},
         records::UploadRecord,
     },
-    objects::{PART_NUMBER_MAX, PendingUpload, Upload, WantedObject, WantedPart},
+    objects::{PART_NUMBER_MAX, PendingUpload, RequestedObject, RequestedPart, Upload},
     s3::{Address, hosts::root, opaque_headers},
 };
 
@@ -143,8 +143,8 @@ pub(super) async fn abort_multipart_upload(
     Ok(S3Response::new(AbortMultipartUploadOutput::default()))
 }
 
-fn wanted(part: &CompletedPart) -> S3Result<WantedPart> {
-    Ok(WantedPart {
+fn wanted(part: &CompletedPart) -> S3Result<RequestedPart> {
+    Ok(RequestedPart {
         number: number(part.part_number.unwrap_or_default())?,
         etag: part.e_tag.as_ref().map(|etag| etag.value().to_owned()),
         checksum: checksum_of(part)?,
@@ -171,7 +171,7 @@ pub(super) async fn complete_multipart_upload(
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
     let parts = parts.iter().map(wanted).collect::<S3Result<Vec<_>>>()?;
-    let wanted = WantedObject { parts, checksum, bytes };
+    let wanted = RequestedObject { parts, checksum, bytes };
     let (etag, head) =
         codec.objects.complete(&bucket, &input.key, &input.upload_id, &wanted, &condition).await?;
     let mut output = CompleteMultipartUploadOutput {
