@@ -81,7 +81,7 @@ mod tests {
     #[tokio::test]
     async fn failing_qemu_is_reported_with_its_exit_status() {
         let error = MachineTypes::find(Path::new("false")).await.unwrap_err();
-        let message = photon_runtime::errors::chain(&error).to_string();
+        let message = format!("{error:?}");
         assert!(message.contains("exit status: 1"), "{message}");
     }
 }
