@@ -12,6 +12,7 @@ mod failure;
 mod form;
 mod hosts;
 mod identity;
+mod keep_alive;
 mod metering;
 mod names;
 mod normalize;
@@ -22,11 +23,10 @@ mod proxies;
 use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, CONTENT_RANGE, EXPECT, HOST, VARY},
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri,
+    header::{CONNECTION, CONTENT_RANGE, HOST, VARY},
     request::Parts,
 };
-use http_body::Body as _;
 use lightningstor_sigv4::{AuthType, Caller, Endpoint, authenticate, authenticate_form, hex};
 use s3s::{
     S3Error, S3ErrorCode,
@@ -43,6 +43,7 @@ use self::{
     form::Form,
     hosts::Domains,
     identity::{Identity, Signature},
+    keep_alive::KeepAlive,
     metering::Named,
     payload::{Outcome, Payload},
 };
@@ -120,9 +121,9 @@ impl S3 {
         request.method == Method::GET && (is_location || bucket.is_empty())
     }
 
-    async fn answer(&self, request: Request<Body>) -> Response<s3s::Body> {
+    async fn answer(&self, mut request: Request<Body>) -> Response<s3s::Body> {
         let request_id = hex(&rand::random::<[u8; 8]>()).to_ascii_uppercase();
-        let (expects, sends_nothing) = (expects_leave(&request), request.body().is_end_stream());
+        let keep_alive = KeepAlive::track(&mut request);
         let page = Asked::of(request.method(), request.headers())
             .map(|asked| (asked, self.0.domains.bucket_of(request.uri(), request.headers())));
         let (told, answered) = match self.told_to_page(page) {
@@ -143,7 +144,7 @@ impl S3 {
         if let Some(region) = self.0.region.clone().filter(|_| response.status().is_client_error()) {
             response.headers_mut().insert("x-amz-bucket-region", region);
         }
-        if expects && (sends_nothing || !response.status().is_success()) {
+        if keep_alive.must_close(response.status()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
@@ -322,12 +323,6 @@ fn with_own_status(mut answer: Response<s3s::Body>) -> Response<s3s::Body> {
     }
     Document::take_place(&mut answer);
     answer
-}
-
-/// Whether a client waits for leave to send its payload. If it is answered without, botocore takes the status of that answer for
-/// the connection's next one as well, so that there must be none.
-fn expects_leave(request: &Request<Body>) -> bool {
-    request.version() <= Version::HTTP_11 && request.headers().contains_key(EXPECT)
 }
 
 /// HTTP/2 names the host elsewhere, but it is signed as a header.

@@ -140,11 +140,23 @@ def logged(text: str) -> str:
     return next(line for line in log.read_text().splitlines() if text in line)
 
 
+def connection_reuse(key: Key) -> None:
+    """A refusal before the body arrives closes the connection, and says so. Other responses keep it open."""
+    with socket.create_connection(("127.0.0.1", 9000), timeout=60) as connection:
+        connection.sendall(b"PUT /web?tagging HTTP/1.1\r\nHost: 127.0.0.1:9000\r\nContent-Length: 10\r\n\r\n")
+        response = connection.makefile("rb").read().lower()
+    assert response.startswith(b"http/1.1 403") and b"connection: close" in response, response
+    for method, body, status in [("GET", b"", 404), ("PUT", b"data", 200), ("DELETE", b"", 204)]:
+        kept = send(method, f"{S3}/web/reused", body=body, key=key)
+        equal((kept.status, kept.headers["Connection"]), (status, None))
+
+
 def main() -> None:
     cloud, key = start_cloud(), new_key()
     s3 = client(key)
     s3.create_bucket(Bucket="web")
     assert "/web" in logged("CreateBucket")
+    connection_reuse(key)
     headers(s3, key)
     for check in [replicate_to_another_bucket, multipart_uploads, conditional_deletes,
                   access.scoped_keys, access.public_acls, access.grants, docker_registry]:
