@@ -66,6 +66,8 @@ pub(crate) enum ReplicationError {
     CustomerKey,
     #[error("could not decrypt the target's secret key")]
     Secret(#[from] photon_runtime::SealingError),
+    #[error("the replication settings have changed")]
+    Reconfigured,
     #[error(transparent)]
     Client(#[from] lightningstor_client::OpenError),
     #[error(transparent)]

@@ -143,6 +143,10 @@ impl Worker {
         let key = &queued.key[keys::replication_queue(self.id).len()..];
         let path = keys::object(self.bucket.record.id, key);
         let current = store.get(&path, Version::ABSENT).await?;
+        // The supervisor replaces a reconfigured worker only later. Read after the object, this keeps newer changes from the old target.
+        if load(store, self.id).await?.is_none_or(|(_, record)| record.target != self.target) {
+            return Err(ReplicationError::Reconfigured);
+        }
         let (write, failed_since) = match Box::pin(self.transfer(client, key, current.as_ref())).await {
             Ok(()) => (Write::Delete { key: queued.key.clone() }, None),
             Err(error) => {
@@ -206,4 +210,46 @@ impl Worker {
 /// An error as one short line. Part of it comes from the target.
 fn describe(error: &ReplicationError) -> String {
     chain(error).to_string().replace(char::is_control, " ").chars().take(ERROR_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        placement::ErasureCode,
+        replication::{SEALING_PURPOSE, start},
+        test_cluster::TestCluster,
+    };
+
+    const BUCKET: &str = "data";
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn worker_with_outdated_settings_leaves_the_queue_alone() {
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let objects = cluster.objects();
+        objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
+        let bucket = async || objects.catalog.bucket_now(BUCKET).await.unwrap().unwrap();
+        // With `keeps_deleted`, a deletion is dequeued without contacting the target.
+        let target = Target {
+            endpoint: "http://target.invalid".to_owned(),
+            region: "us-east-1".to_owned(),
+            bucket: "offsite".to_owned(),
+            prefix: String::new(),
+            access_key: "key".to_owned(),
+            sealed_secret_key: objects.catalog.sealing().seal(SEALING_PURPOSE, "secret").unwrap(),
+            ca_pem: String::new(),
+            keeps_deleted: true,
+        };
+        start(&objects, &bucket().await, Target { keeps_deleted: false, ..target.clone() }).await.unwrap();
+        let bucket = bucket().await;
+        let id = bucket.record.replication.unwrap();
+        let writes = vec![enqueue(id, "deleted").unwrap()];
+        objects.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
+
+        let client = target.connect(objects.catalog.sealing()).unwrap();
+        let worker = Worker { objects, id, bucket, target, transfers: Arc::new(Semaphore::new(1)) };
+        assert!(matches!(worker.pass(&client).await, Err(ReplicationError::Reconfigured)));
+        let queue = cluster.store.scan(&keys::replication_queue(id), 0, None).await.unwrap();
+        assert_eq!(queue.records.len(), 1);
+    }
 }
