@@ -144,7 +144,7 @@ impl S3 {
         if let Some(region) = self.0.region.clone().filter(|_| response.status().is_client_error()) {
             response.headers_mut().insert("x-amz-bucket-region", region);
         }
-        if keep_alive.must_close(response.status()) {
+        if keep_alive.must_close(response.status()).await {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response

@@ -1,28 +1,31 @@
 //! Decides whether an HTTP/1 connection can be reused.
 //!
-//! The server closes a connection whose request body was not read to its end. The response must announce that, or the client
-//! sends its next request into the closing connection.
+//! The server closes a connection whose request body was not read to its end. So a small rest is drained. Otherwise the response
+//! announces the close, or the client would send its next request into the closing connection.
 
 use std::{
+    future::poll_fn,
+    mem,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use http::{Request, StatusCode, Version, header::EXPECT};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use tokio::{sync::oneshot, time::timeout};
 use tonic::{Status, body::Body};
+
+const DRAIN_BYTES_MAX: u64 = 256 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state of a request that decides about its connection.
 #[derive(Debug, Default)]
 pub(super) struct KeepAlive {
     expects_continue: bool,
-    /// `None` without a body.
-    is_read: Option<Arc<AtomicBool>>,
+    /// Receives the unread rest of the body. `None` without a body.
+    rest: Option<oneshot::Receiver<Body>>,
 }
 
 impl KeepAlive {
@@ -30,24 +33,51 @@ impl KeepAlive {
         if request.version() > Version::HTTP_11 {
             return Self::default();
         }
-        let is_read = (!request.body().is_end_stream()).then(Arc::<AtomicBool>::default);
-        if let Some(is_read) = is_read.clone() {
-            let body = std::mem::take(request.body_mut());
-            *request.body_mut() = Body::new(TrackedBody { body, is_read });
-        }
-        Self { expects_continue: request.headers().contains_key(EXPECT), is_read }
+        let rest = (!request.body().is_end_stream()).then(|| {
+            let ((owner, rest), body) = (oneshot::channel(), mem::take(request.body_mut()));
+            *request.body_mut() = Body::new(TrackedBody { body, owner: Some(owner) });
+            rest
+        });
+        Self { expects_continue: request.headers().contains_key(EXPECT), rest }
     }
 
-    pub(super) fn must_close(&self, status: StatusCode) -> bool {
+    pub(super) async fn must_close(self, status: StatusCode) -> bool {
         // If botocore expects `100 Continue` and gets a final status, it reuses that status for the connection's next response.
-        self.expects_continue && (self.is_read.is_none() || !status.is_success())
-            || self.is_read.as_ref().is_some_and(|is_read| !is_read.load(Ordering::Relaxed))
+        if self.expects_continue && (self.rest.is_none() || !status.is_success()) {
+            return true;
+        }
+        let Some(mut rest) = self.rest else { return false };
+        let Ok(body) = rest.try_recv() else { return true };
+        !body.is_end_stream() && !Box::pin(timeout(DRAIN_TIMEOUT, drain(body))).await.unwrap_or(false)
     }
 }
 
+/// Discards a body. Returns whether it ended within the limit.
+async fn drain(mut body: Body) -> bool {
+    let mut bytes = 0_u64;
+    while bytes.saturating_add(body.size_hint().lower()) <= DRAIN_BYTES_MAX {
+        match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+            Some(Ok(frame)) => bytes += frame.data_ref().map_or(0, Bytes::len) as u64,
+            Some(Err(_)) => return false,
+            None => return true,
+        }
+    }
+    false
+}
+
+/// A body that returns its unread rest when it is dropped, unless it has failed.
 struct TrackedBody {
     body: Body,
-    is_read: Arc<AtomicBool>,
+    owner: Option<oneshot::Sender<Body>>,
+}
+
+impl Drop for TrackedBody {
+    fn drop(&mut self) {
+        if let Some(owner) = self.owner.take() {
+            // The request may have been cancelled.
+            drop(owner.send(mem::take(&mut self.body)));
+        }
+    }
 }
 
 impl HttpBody for TrackedBody {
@@ -58,11 +88,13 @@ impl HttpBody for TrackedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        if frame.is_none() || self.body.is_end_stream() {
-            self.is_read.store(true, Ordering::Relaxed);
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        match frame {
+            Poll::Ready(None) => self.body = Body::empty(),
+            Poll::Ready(Some(Err(_))) => self.owner = None,
+            _ => {}
         }
-        Poll::Ready(frame)
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

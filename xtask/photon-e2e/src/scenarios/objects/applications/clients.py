@@ -141,7 +141,7 @@ def logged(text: str) -> str:
 
 
 def connection_reuse(key: Key) -> None:
-    """A refusal before the body arrives closes the connection, and says so. Other responses keep it open."""
+    """A refusal whose body never arrives closes the connection, and says so. Other responses keep it open."""
     with socket.create_connection(("127.0.0.1", 9000), timeout=60) as connection:
         connection.sendall(b"PUT /web?tagging HTTP/1.1\r\nHost: 127.0.0.1:9000\r\nContent-Length: 10\r\n\r\n")
         response = connection.makefile("rb").read().lower()
@@ -149,6 +149,8 @@ def connection_reuse(key: Key) -> None:
     for method, body, status in [("GET", b"", 404), ("PUT", b"data", 200), ("DELETE", b"", 204)]:
         kept = send(method, f"{S3}/web/reused", body=body, key=key)
         equal((kept.status, kept.headers["Connection"]), (status, None))
+    too_large_to_drain = send("PUT", f"{S3}/web/reused", body=bytes(MIB // 2))
+    equal((too_large_to_drain.status, too_large_to_drain.headers["Connection"]), (403, "close"))
 
 
 def main() -> None:
