@@ -227,7 +227,7 @@ mod tests {
     async fn worker_with_outdated_settings_leaves_the_queue_alone() {
         let cluster = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = cluster.objects();
-        objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
+        objects.create_bucket("shop", BUCKET, false).await.unwrap();
         let bucket = async || objects.catalog.bucket_now(BUCKET).await.unwrap().unwrap();
         // With `keeps_deleted`, a deletion is dequeued without contacting the target.
         let target = Target {
