@@ -75,8 +75,7 @@ impl fmt::Display for Payload {
 
 impl RaftPayload for Payload {
     type D = Command;
-    type NodeId = u64;
-    type Node = openraft::BasicNode;
+    type Membership = Membership;
 
     fn blank() -> Self {
         Self { record: record(Kind::Blank, &[]), membership: None }
@@ -160,12 +159,6 @@ impl RaftEntry for Entry {
         (&self.log_id.leader_id, self.log_id.index)
     }
 
-    fn set_log_id(&mut self, new: LogId) {
-        let mut record = BytesMut::from(std::mem::take(&mut self.record));
-        fill_header(&mut record, &new);
-        *self = Self { log_id: new, record: record.freeze() };
-    }
-
     fn get_membership(&self) -> Option<Membership> {
         // `decode` has read it once, and `new` made it from a membership.
         self.decode_membership().ok().flatten()
@@ -225,12 +218,5 @@ mod tests {
         let read = Entry::decode(entry.record().clone()).unwrap();
         assert_eq!(read.get_membership(), Some(membership));
         assert!(read.command().is_empty());
-    }
-
-    #[test]
-    fn new_log_id_is_in_the_record() {
-        let mut entry = Entry::new(log_id(1, 1, 1), Payload::blank());
-        entry.set_log_id(log_id(4, 5, 6));
-        assert_eq!(Entry::decode(entry.record().clone()).unwrap().log_id(), log_id(4, 5, 6));
     }
 }

@@ -111,7 +111,7 @@ impl Replica {
     pub(crate) async fn shutdown(&self) {
         self.stop.cancel();
         self.machine.end_waits();
-        if let Err(error) = self.raft.shutdown().await {
+        if let Err(error) = self.raft.try_shutdown().await {
             tracing::warn!(region_id = self.region_id, %error, "the Raft core did not shut down cleanly");
         }
         self.tasks.close();

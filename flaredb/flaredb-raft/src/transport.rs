@@ -26,8 +26,8 @@ use crate::{
 };
 
 pub(crate) type AppendEntries = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
-pub(crate) type AppendError = openraft::raft::StreamAppendError<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+pub(crate) type AppendError = openraft::raft::AppendError<TypeConfig>;
 
 /// Largest message on the wire: a piece of the log, which is a little more than one largest entry, or a chunk of
 /// a snapshot.
@@ -56,7 +56,7 @@ pub(crate) fn encode_result(result: &AppendResult) -> v1::AppendResponse {
     use v1::append_response::Result as Message;
     let result = match result {
         Ok(log_id) => Message::Matching(v1::Matching { log_id: log_id.as_ref().map(Into::into) }),
-        Err(AppendError::Conflict(log_id)) => Message::Conflict(log_id.into()),
+        Err(AppendError::Conflict { log_id, .. }) => Message::Conflict(log_id.into()),
         Err(AppendError::HigherVote(vote)) => Message::HigherVote(vote.into()),
     };
     v1::AppendResponse { result: Some(result), short_of_space: false }
@@ -66,7 +66,7 @@ pub(crate) fn decode_result(message: v1::AppendResponse) -> io::Result<AppendRes
     use v1::append_response::Result as Message;
     match message.result.ok_or_else(|| invalid("an append's answer is empty"))? {
         Message::Matching(matching) => Ok(Ok(matching.log_id.map(LogId::from))),
-        Message::Conflict(log_id) => Ok(Err(AppendError::Conflict(log_id.into()))),
+        Message::Conflict(log_id) => Ok(Err(AppendError::Conflict { log_id: log_id.into(), hint: None })),
         Message::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote.into()))),
     }
 }

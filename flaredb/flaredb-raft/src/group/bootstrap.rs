@@ -104,7 +104,9 @@ impl Group {
         let members: BTreeMap<u64, BasicNode> = members.collect();
         self.0.raft.initialize(members).await.map_err(|error| match error {
             RaftError::APIError(Refused::NotAllowed(_)) => InitializeError::AlreadyInitialized,
-            RaftError::APIError(Refused::NotInMembers(_)) => InitializeError::NotAMember,
+            RaftError::APIError(Refused::NotInMembers(_) | Refused::InvalidMembership(_)) => {
+                InitializeError::NotAMember
+            }
             RaftError::Fatal(_) => InitializeError::Stopped,
         })
     }

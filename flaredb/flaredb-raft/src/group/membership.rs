@@ -198,7 +198,8 @@ impl Group {
 /// Whether a learner has acknowledged nothing to this leader. It may still be waiting for a commit that does not need it
 /// ([`super::empty_replica`]). If a promotion made it necessary for a quorum, nothing would ever be committed again.
 fn is_blank_learner(metrics: &RaftMetrics<TypeConfig>, id: u64) -> bool {
-    let is_learner = metrics.membership_config.membership().learner_ids().any(|learner| learner == id);
+    let is_learner =
+        metrics.membership_config.membership().non_write_voter_ids().any(|learner| learner == id);
     is_learner
         && metrics.replication.as_ref().is_some_and(|matched| matched.get(&id).is_none_or(Option::is_none))
 }

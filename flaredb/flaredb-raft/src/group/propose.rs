@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use openraft::{
     base::BoxStream,
     errors::{ClientWriteError, Fatal, ForwardToLeader},
-    raft::WriteResult,
+    raft::{WriteOption, WriteResult},
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -99,7 +99,7 @@ async fn submit(replica: &Replica, proposals: Vec<Proposal>, place: OwnedSemapho
         return;
     }
     // Dropped answers say that the replica has stopped.
-    let Ok(written) = replica.raft.client_write_many(commands).await else { return };
+    let Ok(written) = replica.raft.client_write_many(commands, WriteOption::default()).await else { return };
     let stop = replica.stop.clone();
     replica.tasks.spawn(async move {
         tokio::select! {

@@ -17,10 +17,7 @@ use openraft::{
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption},
-    raft::{
-        AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-        VoteResponse,
-    },
+    raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse},
 };
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -297,7 +294,8 @@ impl Peer {
             route: Some(self.route()),
             vote: Some((&rpc.vote).into()),
             last_log_id: rpc.last_log_id.as_ref().map(Into::into),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
+            leadership_transfer_from: rpc.leadership_transfer_from.as_ref().map(Into::into),
         };
         let send = |request| async move {
             match pre_vote {
@@ -371,8 +369,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntries,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.heartbeat(rpc, option.soft_ttl()).await.map(Into::into)
+    ) -> Result<AppendResult, RpcError> {
+        self.heartbeat(rpc, option.soft_ttl()).await
     }
 
     fn stream_append<'s, S>(

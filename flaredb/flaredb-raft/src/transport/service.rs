@@ -37,6 +37,18 @@ fn vote_of(vote: Option<v1::Vote>) -> Result<Vote, Status> {
     vote.map(Vote::from).ok_or_else(|| missing("vote"))
 }
 
+/// The vote of the leader that asked a candidate to take over, if one did.
+///
+/// Earlier releases only flag the transfer. Their candidate campaigns in the term after its leader's, so the flag
+/// overrides the lease of that term and no other.
+fn transfer_source(request: &v1::VoteRequest, own_vote: Option<Vote>) -> Option<Vote> {
+    if let Some(leader) = request.leadership_transfer_from {
+        return Some(leader.into());
+    }
+    let leader_term = request.vote?.term.checked_sub(1)?;
+    own_vote.filter(|vote| request.leadership_transfer && vote.leader_id.term == leader_term)
+}
+
 impl Service {
     /// The replica that a message is for, if it takes part.
     fn replica(&self, route: Option<&v1::Route>) -> Result<Arc<Replica>, Status> {
@@ -82,10 +94,11 @@ impl Service {
         if let Some(answer) = replica.newcomer.refuse_vote(message.route.as_ref()) {
             return Ok(Response::new(answer));
         }
+        let transfer_from = transfer_source(&message, replica.region_log.vote());
         let (from, log_end) = (message.route.map(|route| route.from), message.last_log_id.map(LogId::from));
         let removed = from.is_some_and(|from| replica.machine.has_removed(from, log_end));
         let mut request = VoteRequest::new(vote_of(message.vote)?, log_end);
-        request.leadership_transfer = message.leadership_transfer;
+        request.leadership_transfer_from = transfer_from;
         // Whoever leads a region alone has no vote in another one of the same name.
         let leads_alone = replica.leads_alone();
         let answer = match pre_vote || leads_alone {
@@ -160,9 +173,8 @@ impl RaftTransport for Service {
         let message = request.into_inner();
         let replica = self.follower(message.route.as_ref())?;
         let request = decode_append(message).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let matching = request.prev_log_id;
         let result = replica.raft.append_entries(request).await;
-        let answer = answer(&replica, result.map(|result| result.into_stream_result(matching, matching)))?;
+        let answer = answer(&replica, result)?;
         let short_of_space = replica.log.space().is_short();
         Ok(Response::new(v1::AppendResponse { short_of_space, ..answer }))
     }

@@ -278,7 +278,7 @@ async fn requests_end_as_soon_as_nobody_waits_for_their_answers() {
     let option = RPCOption::new(Duration::from_secs(5));
     let mut answers = peer.stream_append(requests.boxed(), option).await.unwrap();
     let conflict = answers.next().await;
-    assert!(matches!(conflict, Some(Ok(Err(AppendError::Conflict(_))))), "{conflict:?}");
+    assert!(matches!(conflict, Some(Ok(Err(AppendError::Conflict { .. })))), "{conflict:?}");
     drop(answers);
     assert_eq!(Arc::strong_count(&held), 1, "the follower's side still reads them");
     leader.node.shutdown().await;
