@@ -61,6 +61,8 @@ impl NodeConfig {
 /// word of its leader: openraft lets a leader's lease (`election_max`) run out before it starts the random wait.
 /// The defaults therefore fail over in 0.6 to 0.8 seconds, and four heartbeats in a row must be lost before anybody
 /// doubts a leader that lives.
+///
+/// Slow disks need no other values: the deadlines of votes, appends and transfers grow with the measured sync latency.
 #[derive(Clone, Debug)]
 pub struct Timing {
     /// Time between two heartbeats.

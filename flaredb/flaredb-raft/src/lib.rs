@@ -22,6 +22,7 @@ extern crate self as flaredb_raft;
 
 mod codec;
 mod config;
+mod election;
 mod entry;
 mod error;
 mod fatal;
@@ -38,6 +39,7 @@ mod recovery;
 pub mod simulation;
 mod space;
 mod state_machine;
+mod sync_latency;
 mod transport;
 mod types;
 

@@ -12,9 +12,14 @@ use prometheus_client::{
     registry::Registry,
 };
 
+use crate::sync_latency::SyncLatency;
+
 /// Counters of one node. Clones count together.
 #[derive(Clone, Debug)]
-pub struct Metrics(Arc<Values>);
+pub struct Metrics {
+    values: Arc<Values>,
+    pub(crate) sync_latency: Arc<SyncLatency>,
+}
 
 /// The values, for those who read them directly.
 #[derive(Debug)]
@@ -47,7 +52,7 @@ pub struct Values {
 
 impl Default for Metrics {
     fn default() -> Self {
-        Self(Arc::new(Values {
+        let values = Arc::new(Values {
             sync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
             sync_entries: Histogram::new(exponential_buckets(1.0, 2.0, 14)),
             log_bytes: Counter::default(),
@@ -60,7 +65,8 @@ impl Default for Metrics {
             snapshots_sent: Counter::default(),
             snapshots_installed: Counter::default(),
             log_full: Counter::default(),
-        }))
+        });
+        Self { values, sync_latency: Arc::default() }
     }
 }
 
@@ -68,7 +74,7 @@ impl std::ops::Deref for Metrics {
     type Target = Values;
 
     fn deref(&self) -> &Values {
-        &self.0
+        &self.values
     }
 }
 

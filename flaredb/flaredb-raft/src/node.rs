@@ -108,7 +108,7 @@ fn raft_config(config: &NodeConfig) -> Result<Arc<Config>, OpenError> {
         enable_pre_vote: Some(true),
         // A restored leader could serve reads from a state machine that a power cut has set back.
         enable_leader_restore: Some(false),
-        // A voter may come back with an empty disk; see `group::newcomer` for why that takes nothing back.
+        // openraft sees only the reversions of replicas that are being rebuilt; see `transport::reversion`.
         allow_log_reversion: Some(true),
         // A leader that reaches its followers but does not hear them falls silent, so that they may elect.
         quorum_loss_probe_interval: Some(2 * millis(config.timing.election_max)),

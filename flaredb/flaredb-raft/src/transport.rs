@@ -12,6 +12,7 @@ pub(crate) mod forward;
 pub(crate) mod incoming;
 mod optional_peers;
 pub(crate) mod outgoing;
+mod reversion;
 pub(crate) mod revocable;
 pub(crate) mod route;
 pub(crate) mod service;
@@ -59,7 +60,7 @@ pub(crate) fn encode_result(result: &AppendResult) -> v1::AppendResponse {
         Err(AppendError::Conflict { log_id, .. }) => Message::Conflict(log_id.into()),
         Err(AppendError::HigherVote(vote)) => Message::HigherVote(vote.into()),
     };
-    v1::AppendResponse { result: Some(result), short_of_space: false }
+    v1::AppendResponse { result: Some(result), ..Default::default() }
 }
 
 pub(crate) fn decode_result(message: v1::AppendResponse) -> io::Result<AppendResult> {

@@ -26,8 +26,8 @@ pub(crate) const MADE_TO_FAIL: &str = "it was made to fail";
 pub(crate) struct Disk {
     files: Mutex<BTreeMap<PathBuf, Arc<File>>>,
     dice: Mutex<SeededRng>,
-    /// Longest write, in milliseconds.
-    write_ms_max: Mutex<u64>,
+    /// Shortest and longest write, in milliseconds.
+    write_ms: Mutex<(u64, u64)>,
     /// Whether the next sync fails.
     fails: Arc<AtomicBool>,
 }
@@ -125,7 +125,7 @@ impl Disk {
         Arc::new(Self {
             files: Mutex::default(),
             dice: Mutex::new(dice),
-            write_ms_max: Mutex::new(4),
+            write_ms: Mutex::new((0, 4)),
             fails: Arc::default(),
         })
     }
@@ -160,7 +160,12 @@ impl Disk {
 
     /// Makes the disk slower or faster.
     pub(crate) fn set_write_ms_max(&self, write_ms_max: u64) {
-        *lock(&self.write_ms_max) = write_ms_max;
+        *lock(&self.write_ms) = (0, write_ms_max);
+    }
+
+    /// Makes every write take this long.
+    pub(crate) fn set_sync_ms(&self, sync_ms: u64) {
+        *lock(&self.write_ms) = (sync_ms, sync_ms);
     }
 
     pub(crate) fn mount(self: &Arc<Self>) -> Arc<Mount> {
@@ -238,8 +243,8 @@ impl SimulatedDisk for Mount {
     }
 
     fn write_delay(&self) -> Duration {
-        let write_ms_max = *lock(&self.disk.write_ms_max);
-        Duration::from_millis(lock(&self.disk.dice).within(0, write_ms_max))
+        let (shortest, longest) = *lock(&self.disk.write_ms);
+        Duration::from_millis(lock(&self.disk.dice).within(shortest, longest))
     }
 }
 

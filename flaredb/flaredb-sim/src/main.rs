@@ -22,6 +22,7 @@
 //! members, an upgrade to the newest format of the state. In the end all faults stop, the power of all nodes is cut once
 //! more, and within bounded time a write must succeed and all members must agree. After some runs, a backup from the middle
 //! of the run is restored into a new cluster, whose clients know more of the old one than the backup does (`restore`).
+//! Some runs also lose their leader while syncs stay slow, and must elect and keep another (`slow_syncs`).
 //!
 //! What must hold at every step is in `judge` (log matching, leader completeness, state machine order, purged ≤ flushed
 //! ≤ applied ≤ committed); what is acknowledged must be on a quorum of disks at that moment, which `durable` looks at;
@@ -46,6 +47,7 @@ mod restore;
 mod rng;
 mod run;
 mod seeds;
+mod slow_syncs;
 mod trace;
 mod wire;
 mod world;

@@ -172,7 +172,8 @@ impl Nemesis {
             32..38 => self.stop(world, target),
             38..58 => self.partition(world, target),
             58..68 => self.pause(world, target),
-            68..78 => self.spoil(world),
+            68..76 => self.spoil(world),
+            76..78 => self.slow_all_disks(world),
             78..81 => self.slow_disk(world, target),
             81..83 => self.fail_sync(world, target),
             83..85 => self.change(world, Change::Transfer),
@@ -289,6 +290,13 @@ impl Nemesis {
     fn slow_disk(&mut self, world: &mut World, at: usize) {
         world.hosts[at].disk().set_write_ms_max(self.dice.within(20, 200));
         self.later(world, 200, 1500, End::QuickDisk(at));
+    }
+
+    fn slow_all_disks(&mut self, world: &World) {
+        for (at, host) in world.hosts.iter().enumerate() {
+            host.disk().set_sync_ms(self.dice.within(150, 600));
+            self.later(world, 1000, 3000, End::QuickDisk(at));
+        }
     }
 
     /// A follower misses so much that the log no longer has it.

@@ -21,6 +21,7 @@ use crate::{
     oracle::{Held, Oracle},
     restore::Backup,
     rng::SeededRng,
+    slow_syncs,
     trace::Trace,
     world::World,
 };
@@ -139,6 +140,10 @@ impl Run {
             host.start()?;
         }
         recover(world)?;
+        if world.judge.is_content() && self.dice.permille(400) {
+            slow_syncs::check_failover(world, &mut self.dice)?;
+            recover(world)?;
+        }
         let held = hold(world)?;
         self.revisions = held.revisions.len();
         let ops = self.history.ops();

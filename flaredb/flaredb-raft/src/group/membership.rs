@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::{
     BasicNode, ChangeMembers, RaftMetrics,
     async_runtime::watch::WatchReceiver as _,
-    errors::{ClientWriteError, RaftError},
+    errors::{ChangeMembershipError, ClientWriteError, RaftError},
     raft::{ClientWriteResponse, Precondition},
 };
 
@@ -42,6 +42,17 @@ fn changed(written: Written) -> Result<(), ChangeError> {
     })
 }
 
+/// Whether a change was refused for a reason that passes by itself: it was based on an outdated membership, or a new
+/// leader's first entry is still being synced.
+fn is_premature(written: &Written) -> bool {
+    let Err(RaftError::APIError(error)) = written else { return false };
+    matches!(
+        error,
+        ClientWriteError::PreconditionFailed(_)
+            | ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_))
+    )
+}
+
 impl Group {
     /// Adds a node that replicates and does not vote. It must host the region already. Leader only; returns when
     /// the change is committed, not when the node has caught up.
@@ -59,7 +70,8 @@ impl Group {
     /// [`ChangeError::Lagging`] while it has not caught up; see [`ChangeError`].
     pub async fn promote(&self, id: u64) -> Result<(), ChangeError> {
         // A learner that was just added gets a moment for its first answer.
-        let wait = self.0.raft.wait(Some(self.0.timing().election_max * 3));
+        let timeout = self.0.metrics.sync_latency.extend(self.0.timing().election_max * 3);
+        let wait = self.0.raft.wait(Some(timeout));
         drop(wait.metrics(|metrics| !is_blank_learner(metrics, id), "a learner's first answer").await);
         self.check_caught_up(id)?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
@@ -125,7 +137,7 @@ impl Group {
     async fn wait_for_leader_other_than(&self, old: u64) -> Result<u64, ChangeError> {
         let mut leadership = self.watch_leadership();
         let led = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != old));
-        let led = tokio::time::timeout(self.0.timing().election_max * 3, led).await;
+        let led = tokio::time::timeout(self.0.network.transfer_timeout(), led).await;
         let led = led.map_err(|_late| ChangeError::Indeterminate)?;
         led.map_err(|_closed| ChangeError::Stopped)?.leader.ok_or(ChangeError::Indeterminate)
     }
@@ -187,7 +199,7 @@ impl Group {
                     |now: &RaftMetrics<TypeConfig>| *now.membership_config.log_id() >= Some(response.log_id);
                 drop(self.0.raft.wait(None).metrics(is_shown, "the changed membership").await);
             }
-            if !matches!(written, Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) {
+            if !is_premature(&written) {
                 return changed(written);
             }
             metrics.changed().await.map_err(|_closed| ChangeError::Stopped)?;

@@ -16,6 +16,7 @@ use prost::Message as _;
 use super::{Engine, engine::Bounds, sizes::Sizes};
 use crate::{
     codec::invalid,
+    election::ElectionBackoff,
     entry::Entry,
     proto::v1,
     simulation,
@@ -37,6 +38,8 @@ pub(crate) struct RegionLog {
     cache_bytes_max: usize,
     bounds: Bounds,
     state: RwLock<State>,
+    /// Driven by the votes that this log saves.
+    pub(crate) election: ElectionBackoff,
 }
 
 struct State {
@@ -141,7 +144,13 @@ impl RegionLog {
             committed_unwritten: false,
             missed,
         };
-        Ok(Self { id, cache_bytes_max, bounds, state: RwLock::new(state) })
+        Ok(Self {
+            id,
+            cache_bytes_max,
+            bounds,
+            state: RwLock::new(state),
+            election: ElectionBackoff::default(),
+        })
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
@@ -189,7 +198,7 @@ impl RegionLog {
         next(self.read().committed.as_ref())
     }
 
-    /// The last vote that is on disk.
+    /// The last vote that is on disk. Its `committed` flag may still be on the way there.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.read().vote
     }

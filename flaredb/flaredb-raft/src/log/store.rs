@@ -16,7 +16,7 @@ use openraft::{
     LogState, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     region::RegionLog,
@@ -142,9 +142,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let started = Instant::now();
+        let confirms_saved =
+            vote.committed && self.region.vote().is_some_and(|saved| saved.leader_id == vote.leader_id);
+        if confirms_saved {
+            self.region.set_vote(*vote);
+        }
         let (done, written) = oneshot::channel();
         self.writer.send(Write::Vote { region: Arc::clone(&self.region), vote: *vote, done }).await?;
-        written.await.map_err(io::Error::other)?
+        // That the saved candidate has won is no new promise, and it reaches the disk before any of that leader's entries.
+        // Waiting would block the Raft core, and on a slow disk the new leader's lease would expire before its first heartbeat.
+        if !confirms_saved {
+            written.await.map_err(io::Error::other)??;
+        }
+        self.region.election.vote_saved(*vote, started.elapsed(), Instant::now());
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

@@ -172,7 +172,8 @@ fn new(engine: Arc<Engine>, fatal: FatalHook, metrics: Metrics) -> (WriterHandle
     let (queue, waiting) = mpsc::channel(QUEUE_WRITES_MAX);
     let budget = Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize));
     let space = Space::default();
-    let writer = Writer { engine, waiting, fatal, metrics, space: space.clone(), failed: false };
+    let writer =
+        Writer { engine, waiting, fatal, metrics, space: space.clone(), failed: false, is_simulated: false };
     (WriterHandle { queue, budget, space }, writer)
 }
 
@@ -183,6 +184,8 @@ struct Writer {
     metrics: Metrics,
     space: Space,
     failed: bool,
+    /// Syncs take as long as the simulated disk says, whatever the real clock shows.
+    is_simulated: bool,
 }
 
 impl Writer {
@@ -198,10 +201,15 @@ impl Writer {
     }
 
     async fn run_simulated(mut self, disk: Arc<dyn SimulatedDisk>) {
+        self.is_simulated = true;
         while let Some(first) = self.waiting.recv().await {
             let writes = self.gather(first);
             let stop = writes.iter().any(|write| matches!(write, Write::Stop));
-            tokio::time::sleep(disk.write_delay()).await;
+            let delay = disk.write_delay();
+            tokio::time::sleep(delay).await;
+            if writes.iter().any(Write::needs_sync) {
+                self.metrics.sync_latency.record(delay);
+            }
             self.write(writes);
             if stop {
                 return;
@@ -275,6 +283,9 @@ impl Writer {
     fn count(&self, writes: &[Write], started: Instant) {
         let entries: usize = writes.iter().map(Write::entries).sum();
         let bytes: usize = writes.iter().map(Write::bytes).sum();
+        if !self.is_simulated {
+            self.metrics.sync_latency.record(started.elapsed());
+        }
         self.metrics.syncs.inc();
         self.metrics.sync_seconds.observe(started.elapsed().as_secs_f64());
         self.metrics.log_entries.inc_by(entries as u64);

@@ -17,7 +17,10 @@ use photon_dial::Endpoint;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-use super::{MESSAGE_BYTES_MAX, followers::Followers, optional_peers::OptionalPeers, route::Route};
+use super::{
+    MESSAGE_BYTES_MAX, followers::Followers, optional_peers::OptionalPeers, reversion::ReversionGuard,
+    route::Route,
+};
 use crate::{
     config::{Connector, Timing, Way},
     proto::v1::raft_transport_client::RaftTransportClient,
@@ -55,6 +58,7 @@ pub(crate) struct Addresses {
     silent: watch::Sender<BTreeSet<u64>>,
     pub(crate) followers: Followers,
     pub(super) spares: OptionalPeers,
+    pub(super) reversions: ReversionGuard,
     /// Those that said that their disk is full or about to be.
     short: Mutex<BTreeSet<u64>>,
     /// Whether one of them said that this node is none of them any more. Ids are never used again, so that is for good.
@@ -124,7 +128,7 @@ pub(crate) struct Channels {
 
 impl Channels {
     pub(crate) fn new(connector: Connector, timing: &Timing) -> Self {
-        // A vote goes there and back within this time. A connection that takes longer has lost a packet, which TCP would repeat
+        // A pre-vote goes there and back within this time. A connection that takes longer has lost a packet, which TCP would repeat
         // only after a second.
         Self { connector, connect_timeout: timing.election_min, open: Mutex::default() }
     }

@@ -84,6 +84,21 @@ impl Network {
         }
     }
 
+    /// How long a leadership transfer may take.
+    pub(crate) fn transfer_timeout(&self) -> Duration {
+        self.metrics.sync_latency.extend(3 * self.timing.election_max)
+    }
+
+    /// Leaves the next election to the target of a leadership transfer.
+    pub(crate) fn yield_to_transfer(&self) {
+        self.log.election.transfer_started(self.metrics.sync_latency.latest(), Instant::now());
+    }
+
+    /// Whether a running election is still given time to finish.
+    pub(super) fn withholds_pre_votes(&self) -> bool {
+        self.log.election.is_paused(&self.timing, Instant::now())
+    }
+
     /// Asks the leader for a read index.
     pub(crate) async fn read_index(&self, leader: u64, endpoint: &str) -> Result<u64, Status> {
         let mut client = self
@@ -180,14 +195,19 @@ impl Peer {
 
     async fn heartbeat(&self, rpc: AppendEntries, timeout: Duration) -> Result<AppendResult, RpcError> {
         let mut client = self.client(Lane::Control)?;
+        let term = rpc.vote.leader_id.term;
+        // A heartbeat names the last entry that the follower has acknowledged, which covers snapshots.
+        self.network.addresses.reversions.acknowledge(self.target, term, position(rpc.prev_log_id.as_ref()));
         let message = encode_append(rpc, Some(self.route()));
         let send = |request| async move { client.heartbeat(request).await };
         let sent = Instant::now();
         let answer = self.call(RPCTypes::AppendEntries, timeout, message, send).await;
-        self.network.note(self.target, answer.as_ref().err());
-        let answer = answer?;
-        self.network.addresses.note_space(self.target, answer.short_of_space);
-        self.answered(answer, Some(sent))
+        let result = answer.and_then(|answer| {
+            self.network.addresses.note_space(self.target, answer.short_of_space);
+            self.answered(answer, term, Some(sent))
+        });
+        self.network.note(self.target, result.as_ref().err());
+        result
     }
 
     /// A heartbeat whose answer is held back if reads can do without this peer.
@@ -204,12 +224,41 @@ impl Peer {
     }
 
     /// Reads an answer to an append, and notes that the peer followed this node when it got it.
-    fn answered(&self, answer: v1::AppendResponse, sent: Option<Instant>) -> Result<AppendResult, RpcError> {
+    fn answered(
+        &self,
+        answer: v1::AppendResponse,
+        term: u64,
+        sent: Option<Instant>,
+    ) -> Result<AppendResult, RpcError> {
+        let rebuilding = answer.rebuilding;
         let result = decode_result(answer).map_err(unreachable)?;
+        self.check_reversion(&result, term, rebuilding)?;
         if let (Some(sent), false) = (sent, matches!(result, Err(AppendError::HigherVote(_)))) {
             self.network.addresses.followers.note(self.target, sent);
         }
         Ok(result)
+    }
+
+    fn check_reversion(
+        &self,
+        result: &AppendResult,
+        term: u64,
+        rebuilding: Option<bool>,
+    ) -> Result<(), RpcError> {
+        let guard = &self.network.addresses.reversions;
+        let peer = self.target;
+        match result {
+            Ok(matching) => guard.acknowledge(peer, term, position(matching.as_ref())),
+            Err(AppendError::Conflict { log_id, .. }) => {
+                let lost = position(Some(log_id));
+                if !guard.allows_conflict(peer, term, lost, rebuilding) {
+                    let reason = format!("node {peer} has lost acknowledged entry {lost} and must rejoin");
+                    return Err(unreachable(reason));
+                }
+            }
+            Err(AppendError::HigherVote(_)) => {}
+        }
+        Ok(())
     }
 
     /// Ends the stream to a peer that is so far behind that the log would become too long: openraft purges nothing that it
@@ -228,7 +277,7 @@ impl Peer {
         }
     }
 
-    async fn open_stream<S>(&self, input: S) -> Result<Answers, RpcError>
+    async fn open_stream<S>(&self, term: u64, input: S) -> Result<Answers, RpcError>
     where
         S: Stream<Item = AppendEntries> + OptionalSend + Unpin + 'static,
     {
@@ -245,7 +294,7 @@ impl Peer {
         let opened = tokio::time::timeout(stall_timeout, client.append(requests)).await;
         let opened = opened.map_err(|_late| self.late(RPCTypes::AppendEntries, stall_timeout))?;
         let opened = opened.map_err(|status| self.failed(RPCTypes::AppendEntries, stall_timeout, &status))?;
-        Ok(Answers { stream: opened.into_inner(), unanswered, stall_timeout, _requests: lender })
+        Ok(Answers { stream: opened.into_inner(), term, unanswered, _requests: lender })
     }
 
     /// Sends a snapshot; returns the peer's vote.
@@ -326,8 +375,9 @@ enum Appending<S> {
 /// The answers on an append stream.
 struct Answers {
     stream: Streaming<v1::AppendResponse>,
+    /// The leader's term.
+    term: u64,
     unanswered: Unanswered,
-    stall_timeout: Duration,
     /// They end with the answers.
     _requests: Revoker<AppendEntries>,
 }
@@ -337,9 +387,11 @@ impl Answers {
     async fn next(&mut self, peer: &Peer) -> Option<Result<AppendResult, RpcError>> {
         let mut owed = false;
         loop {
-            match tokio::time::timeout(self.stall_timeout, self.stream.message()).await {
+            let Network { metrics, timing, .. } = &peer.network;
+            let stall_timeout = metrics.sync_latency.extend(timing.append_stall_timeout);
+            match tokio::time::timeout(stall_timeout, self.stream.message()).await {
                 Ok(Ok(Some(answer))) => {
-                    let result = peer.answered(answer, self.unanswered.answered());
+                    let result = peer.answered(answer, self.term, self.unanswered.answered());
                     return Some(result.and_then(|result| peer.waited_for(result)));
                 }
                 // openraft would take the end for an answer, and send again what it has sent last, however old that is.
@@ -351,10 +403,10 @@ impl Answers {
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => {
-                    return Some(Err(peer.failed(RPCTypes::AppendEntries, self.stall_timeout, &status)));
+                    return Some(Err(peer.failed(RPCTypes::AppendEntries, stall_timeout, &status)));
                 }
                 Err(_late) if owed => {
-                    return Some(Err(peer.late(RPCTypes::AppendEntries, self.stall_timeout)));
+                    return Some(Err(peer.late(RPCTypes::AppendEntries, stall_timeout)));
                 }
                 Err(_late) => owed = !self.unanswered.is_empty(),
             }
@@ -396,7 +448,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Appending::Not(mut input) => {
                     // openraft delays its first request after a failure, so nothing is dialled before it comes.
                     let first = input.next().await?;
-                    match peer.open_stream(stream::iter([first]).chain(input)).await {
+                    let term = first.vote.leader_id.term;
+                    match peer.open_stream(term, stream::iter([first]).chain(input)).await {
                         Ok(answers) => Box::new(answers),
                         Err(error) => return Some((Err(error), Appending::Ended)),
                     }
@@ -414,9 +467,25 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(rpc, option.soft_ttl(), false).await
+        let Network { log, metrics, timing, region_id, .. } = &self.network;
+        // openraft's deadline leaves no time for the voter's sync, but it accepts later responses.
+        let timeout = metrics.sync_latency.extend(log.election.vote_timeout(timing));
+        let _pending = log.election.vote_requested(self.target);
+        let started = Instant::now();
+        let response = self.ask_vote(rpc, timeout, false).await;
+        let waited = started.elapsed();
+        if waited >= timing.election_min && matches!(response, Ok(_) | Err(RpcError::Timeout(_))) {
+            tracing::warn!(
+                region_id,
+                peer = self.target,
+                ?waited,
+                answered = response.is_ok(),
+                "slow vote: the peer must sync its vote first; check its disk and the network"
+            );
+        }
+        response
     }
 
     async fn pre_vote(
@@ -424,6 +493,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.network.withholds_pre_votes() || self.network.log.election.awaits_vote(self.target) {
+            return Err(unreachable("the previous election may still succeed"));
+        }
         self.ask_vote(rpc, option.soft_ttl(), true).await
     }
 
@@ -452,8 +524,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        self.network.yield_to_transfer();
         let mut client = self.client(Lane::Control)?;
         let message = v1::TransferLeaderRequest {
             route: Some(self.route()),
@@ -462,7 +535,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             last_log_id: rpc.last_log_id().map(Into::into),
         };
         let send = |request| async move { client.transfer_leader(request).await };
-        let answer = self.call(RPCTypes::TransferLeader, option.soft_ttl(), message, send).await?;
+        let answer =
+            self.call(RPCTypes::TransferLeader, self.network.transfer_timeout(), message, send).await?;
         match answer.rejected.is_empty() {
             true => Ok(Ok(())),
             false => Err(unreachable(answer.rejected)),

@@ -6,10 +6,11 @@
 use std::{pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, TryFutureExt as _, future, stream};
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{AppendResult, decode_append, encode_result, forward};
+use super::{AppendError, AppendResult, decode_append, encode_result, forward};
 use crate::{
     group::{Group, Replica},
     node::Regions,
@@ -106,9 +107,10 @@ impl Service {
             false => replica.raft.vote(request).await,
         };
         let answer = answer.map_err(stopped)?;
+        let withheld = pre_vote && replica.network.withholds_pre_votes();
         Ok(Response::new(v1::VoteResponse {
             vote: Some((&answer.vote).into()),
-            granted: answer.vote_granted && !leads_alone,
+            granted: answer.vote_granted && !leads_alone && !withheld,
             last_log_id: answer.last_log_id.as_ref().map(Into::into),
             removed,
             voters: if pre_vote { replica.voters() } else { Vec::new() },
@@ -131,20 +133,24 @@ fn append_all(
         request.inspect_err(|error| tracing::debug!(%error, "an append stream ended")).ok()
     });
     let requests = requests.take_while(|request| future::ready(request.is_some())).filter_map(future::ready);
+    let rebuilding = replica.region_log.lacks_missed();
     let results = replica.raft.stream_append(requests).boxed();
     let replica = Arc::clone(replica);
-    results.map(move |result| answer(&replica, result)).boxed()
+    results.map(move |result| answer(&replica, result, rebuilding)).boxed()
 }
 
+/// `rebuilding` is the state before the request was handled: the rebuild may have finished since the conflict.
 fn answer(
     replica: &Replica,
     result: Result<AppendResult, impl ToString>,
+    rebuilding: bool,
 ) -> Result<v1::AppendResponse, Status> {
     let result = result.map_err(stopped)?;
-    if !matches!(result, Err(super::AppendError::HigherVote(_))) {
+    if !matches!(result, Err(AppendError::HigherVote(_))) {
         replica.heard_from_leader();
     }
-    Ok(encode_result(&result))
+    let rebuilding = matches!(result, Err(AppendError::Conflict { .. })).then_some(rebuilding);
+    Ok(v1::AppendResponse { rebuilding, ..encode_result(&result) })
 }
 
 #[tonic::async_trait]
@@ -173,8 +179,9 @@ impl RaftTransport for Service {
         let message = request.into_inner();
         let replica = self.follower(message.route.as_ref())?;
         let request = decode_append(message).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let rebuilding = replica.region_log.lacks_missed();
         let result = replica.raft.append_entries(request).await;
-        let answer = answer(&replica, result)?;
+        let answer = answer(&replica, result, rebuilding)?;
         let short_of_space = replica.log.space().is_short();
         Ok(Response::new(v1::AppendResponse { short_of_space, ..answer }))
     }
@@ -202,7 +209,15 @@ impl RaftTransport for Service {
         let from = vote_of(message.from_leader)?;
         let request =
             TransferLeaderRequest::<TypeConfig>::new(from, message.to, message.last_log_id.map(Into::into));
-        let answer = replica.raft.handle_transfer_leader(request).await.map_err(stopped)?;
+        replica.network.yield_to_transfer();
+        let deadline = Instant::now() + replica.network.transfer_timeout();
+        let answer = loop {
+            // Each call waits one minimum election timeout for the leader's last entries to be synced.
+            match replica.raft.handle_transfer_leader(request.clone()).await.map_err(stopped)? {
+                Err(TransferLeaderError::LogNotFlushed { .. }) if Instant::now() < deadline => {}
+                answer => break answer,
+            }
+        };
         let rejected = answer.err().map(|reason| reason.to_string()).unwrap_or_default();
         Ok(Response::new(v1::TransferLeaderResponse { rejected }))
     }

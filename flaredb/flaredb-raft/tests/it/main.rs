@@ -11,3 +11,4 @@ mod journal;
 mod membership;
 mod refusal;
 mod sharing;
+mod slow_disks;

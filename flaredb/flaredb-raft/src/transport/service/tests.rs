@@ -100,6 +100,21 @@ async fn message_that_is_not_for_this_node_is_refused_by_every_rpc() {
     fixture.node.shutdown().await;
 }
 
+#[test]
+fn transfer_flag_of_an_earlier_release_overrides_only_the_previous_terms_lease() {
+    let leader = Vote::new_committed(4, 2);
+    let newer_leader = Vote::new_committed(5, 1);
+    let mut request = v1::VoteRequest { vote: Some((&Vote::new(5, 3)).into()), ..Default::default() };
+    assert_eq!(transfer_source(&request, Some(leader)), None);
+
+    request.leadership_transfer = true;
+    assert_eq!(transfer_source(&request, Some(leader)), Some(leader));
+    assert_eq!(transfer_source(&request, Some(newer_leader)), None);
+
+    request.leadership_transfer_from = Some((&leader).into());
+    assert_eq!(transfer_source(&request, Some(newer_leader)), Some(leader));
+}
+
 /// The state that a snapshot of two commands has.
 fn state() -> v1::HostState {
     let log_id = LogId::new(CommittedLeaderId { term: 1, node_id: 2 }, 8);
