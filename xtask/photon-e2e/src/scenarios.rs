@@ -21,6 +21,7 @@ mod kills;
 mod leaders;
 mod leases;
 pub(crate) mod migration;
+mod mixed_versions;
 pub(crate) mod networks;
 mod nixos;
 mod objects;

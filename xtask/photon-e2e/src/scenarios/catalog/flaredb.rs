@@ -17,6 +17,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    12 faults::dead_node_is_replaced_under_load "root ip nft curl" exclusive,
     Full Flaredb   600 faults::flaredb_holds_what_services_wrote_under_every_fault "root ip nft strace curl qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb    30 leaders::no_write_is_lost_when_the_leader_is_killed_twenty_times_under_64_writers "" timed exclusive,
+    Full Flaredb   900 mixed_versions::mixed_cluster_elects_transfers_changes_members_and_sends_snapshots "root ip curl git jq" exclusive,
     Full Flaredb   120 overload::ten_times_the_clients_are_refused_or_served_for_a_minute "" timed exclusive,
     Full Flaredb   900 replaced_disks::flaredb_loses_nothing_when_a_hundred_disks_are_replaced "",
     Full Flaredb   600 replaced_disks::node_outlives_twenty_kills_while_it_installs_a_snapshot "",

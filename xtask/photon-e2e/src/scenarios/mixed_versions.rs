@@ -1,0 +1,30 @@
+//! A cluster in the middle of an upgrade from the last release that used a prerelease of openraft.
+
+use std::{env, os::unix::fs::symlink, path::Path, process::Command};
+
+use anyhow::{Context as _, Result};
+
+use super::{
+    Run,
+    scripts::script,
+    suites::{done, kept},
+};
+
+const THIRD_RELEASE: &str = "f51685106a89f3ed66e7b97fc10cbc04c222d14b";
+
+pub(super) async fn mixed_cluster_elects_transfers_changes_members_and_sends_snapshots(
+    run: Run,
+) -> Result<()> {
+    let release = kept("flaredb-f5168510", install_release)?;
+    symlink(release, run.folder.join("release"))?;
+    script(run, "mixed_versions/flaredb.sh").await
+}
+
+fn install_release(folder: &Path) -> Result<()> {
+    let checkout = env::var("PHOTON_CHECKOUT").context("`cargo xtask e2e` says where the repository is")?;
+    let mut install = Command::new("cargo");
+    install.args(["install", "--debug", "--locked", "--root=.", "--rev", THIRD_RELEASE]);
+    install.args(["--git", &format!("file://{checkout}"), "flaredb-server"]);
+    install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    done(folder, &mut install).map(drop)
+}
