@@ -7,8 +7,12 @@ let
   shared = lib.filter (section: mentions (lib.toUpper service) section || !mentions names section) (
     split "\n#+ " (builtins.readFile ../docs/reference/configuration.md)
   );
-  pages = lib.filter (name: builtins.match "${service}.*[.]md" name != null) (lib.attrNames (builtins.readDir ../docs/guides));
-  texts = map (name: builtins.readFile (../docs/guides + "/${name}")) pages ++ shared;
+  pages =
+    dir:
+    map (name: builtins.readFile (dir + "/${name}")) (
+      lib.filter (name: builtins.match "${service}.*[.]md" name != null) (lib.attrNames (builtins.readDir dir))
+    );
+  texts = pages ../docs/guides ++ pages ../docs/reference ++ shared;
 
   # Links lead nowhere from NixOS's manual.
   unlinked =

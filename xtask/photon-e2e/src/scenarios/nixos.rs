@@ -109,7 +109,7 @@ impl Nix {
         let (flake, _) = behind.split_once("```").context("the guide's flake has no end")?;
         let stand_in = format!("path:{}", self.stand_in.display());
         Ok(flake
-            .replace("git+URL?dir=nix", &self.flake)
+            .replace("git+file:///srv/photoncloud?dir=nix", &self.flake)
             .replace("github:NixOS/nixpkgs/nixos-unstable", &stand_in))
     }
 }

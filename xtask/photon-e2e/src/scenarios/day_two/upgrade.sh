@@ -1,5 +1,5 @@
 #!/bin/bash
-# Three voters of the second release are upgraded as install.md says, under load and with a guest each.
+# Three voters of the second release are upgraded as upgrading.md says, under load and with a guest each.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
