@@ -1,6 +1,7 @@
 //! Checks the sources and licences of dependencies against `deny.toml`, without its tool.
 //!
-//! `cargo deny` reads the same file and checks more (advisories, duplicates); it is run as well where it is installed.
+//! Where `cargo deny` is installed, it checks the same rules too. Advisories need the network and change
+//! without a commit, so the scheduled and release workflows check them instead.
 
 use std::{collections::BTreeMap, fs, process::Command};
 
