@@ -13,6 +13,9 @@ pub(crate) struct Options {
     /// Nodes of FlareDB and of ChainFire. Chosen when the data folder is made; later starts keep the number.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: Option<u16>,
+    /// Where the five services keep their records. Chosen when the data folder is made. Default: flaredb.
+    #[arg(long, value_name = "BACKEND", value_parser = ["flaredb", "chainfire"])]
+    metadata: Option<String>,
     /// Build with optimizations.
     #[arg(long)]
     release: bool,
@@ -39,6 +42,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     photon.arg("up").arg("--data").arg(workspace::checkout().join(&options.data));
     if let Some(nodes) = options.nodes {
         photon.arg("--nodes").arg(nodes.to_string());
+    }
+    if let Some(backend) = &options.metadata {
+        photon.arg("--metadata").arg(backend);
     }
     Err(photon.exec()).context("photon cannot be started")
 }
