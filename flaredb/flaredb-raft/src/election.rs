@@ -4,8 +4,8 @@
 //! during both, so on slow disks each election would be interrupted by the next. Every timed election starts with a
 //! pre-vote, and this module withholds those:
 //!
-//! - After it saves a vote or hears of a leadership transfer, a replica neither requests nor grants pre-votes for a while.
-//!   The pause grows with the sync latency, and doubles with each term that ends without a leader.
+//! - After it saves a vote or hears of a leadership transfer, a replica neither requests nor grants pre-votes for a
+//!   while. The pause grows with the sync latency, and doubles with each term that ends without a leader.
 //! - A candidate requests no pre-vote from a peer whose vote it still awaits. A dead peer delays none of the others.
 //!
 //! To Raft these are lost messages, which are always safe. The first election after a leader fails is not delayed.

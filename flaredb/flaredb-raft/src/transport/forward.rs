@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future, stream};
+use prost::Message as _;
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
 
@@ -147,7 +148,25 @@ pub(crate) fn propose_all(
     let proposals = proposals.flat_map(|message| stream::iter(message.proposals));
     let outcomes = proposals.map(move |proposal| propose(group.clone(), proposal));
     let outcomes = outcomes.buffer_unordered(UNDER_WAY_MAX).ready_chunks(MESSAGE_PROPOSALS_MAX);
-    outcomes.map(|outcomes| Ok(v1::ForwardResponse { outcomes })).boxed()
+    outcomes.flat_map(|outcomes| stream::iter(pack(outcomes, COMMAND_BYTES_MAX))).map(Ok).boxed()
+}
+
+/// Packs outcomes into messages of about `bytes_max`. A larger outcome gets a message of its own.
+fn pack(outcomes: Vec<v1::ForwardedOutcome>, bytes_max: usize) -> Vec<v1::ForwardResponse> {
+    let mut messages: Vec<v1::ForwardResponse> = Vec::new();
+    let mut message_bytes = 0;
+    for outcome in outcomes {
+        let bytes = outcome.encoded_len();
+        message_bytes += bytes;
+        match messages.last_mut() {
+            Some(message) if message_bytes <= bytes_max => message.outcomes.push(outcome),
+            _ => {
+                messages.push(v1::ForwardResponse { outcomes: vec![outcome] });
+                message_bytes = bytes;
+            }
+        }
+    }
+    messages
 }
 
 async fn propose(group: Group, proposal: v1::ForwardedProposal) -> v1::ForwardedOutcome {
@@ -177,5 +196,19 @@ fn decode(outcome: Option<Outcome>) -> Result<Bytes, ProposeError> {
             Ok(v1::ForwardFailure::Unspecified) | Err(_) => ProposeError::Indeterminate,
         }),
         None => Err(ProposeError::Indeterminate),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_outcomes_are_split_across_messages() {
+        let outcome =
+            |bytes| v1::ForwardedOutcome { id: 1, outcome: Some(Outcome::Answer(vec![0; bytes].into())) };
+        let messages = pack([400, 400, 400, 2_000, 10, 10].map(outcome).into(), 1_000);
+        let counts: Vec<usize> = messages.iter().map(|message| message.outcomes.len()).collect();
+        assert_eq!(counts, [2, 1, 1, 2]);
     }
 }

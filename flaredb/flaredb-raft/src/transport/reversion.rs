@@ -1,9 +1,9 @@
 //! Lets a follower's log revert only while its replica is being rebuilt.
 //!
-//! A follower that lacks entries which it acknowledged may have forgotten votes too, so it must not count again before it
-//! has rejoined (see [`crate::group::empty_replica`]). openraft can refuse a reversion only by a debug assertion in the
-//! leader. So it is configured to accept all of them, and the transport hides the ones that are not allowed: to openraft,
-//! such a follower is unreachable.
+//! A follower that lacks entries which it acknowledged may have forgotten votes too, so it must not count again
+//! before it has rejoined (see [`crate::group::empty_replica`]). openraft can refuse a reversion only by a debug
+//! assertion in the leader. So it is configured to accept all of them, and the transport hides the ones that are
+//! not allowed: to openraft, such a follower is unreachable.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,8 @@ impl ReversionGuard {
 
     /// Whether a follower may report that it lacks the entry at `position`.
     ///
-    /// Earlier releases do not say whether they are `rebuilding`. They are trusted, or a replaced disk would never be filled.
+    /// Earlier releases do not say whether they are `rebuilding`. They are trusted, or a replaced disk would
+    /// never be filled.
     pub(super) fn allows_conflict(
         &self,
         peer: u64,

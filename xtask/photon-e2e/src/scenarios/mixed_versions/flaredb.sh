@@ -140,6 +140,14 @@ for check in check_transfer check_election check_snapshot; do
     $check 1 2
     $check 2 1
 done
+
+# A follower of this version forwards a generated client's write to a leader of the release.
+transfer_to 1
+curl -fsS -m 30 --cacert "$FLAREDB_CA" -H "Authorization: Bearer $(cat "$FLAREDB_TOKEN_FILE")" -H 'Content-Type: application/json' \
+    -d '{"namespace": "notes", "writes": [{"key": "Y3VybA==", "put": "MQ=="}]}' "$(url 2)/photon.flaredb.v1.KvCas/Commit"
+records=$((records + 1))
+verify
+
 check_membership 1 4
 check_membership 2 5
 echo "both versions serve all $records records" > notes
