@@ -123,6 +123,7 @@ pub(crate) fn packages(release: bool) -> Result<()> {
     let folder = output_folder(release)?;
     let (photon, version) = (build_photon(release)?, env!("CARGO_PKG_VERSION"));
     let made = package::write(&photon, workspace::root(), version, &folder.join("package"))?;
+    println!("# checksums: {}", made.package.with_file_name(package::CHECKSUMS).display());
     println!("apt install {}", made.package.display());
     println!("tar -xzf {} -C /usr/local --strip-components=1", made.tarball.display());
     Ok(())

@@ -210,7 +210,7 @@ pub(crate) fn header(kind: EntryType, mode: u32, owner: u32) -> Header {
     header
 }
 
-fn sha256(bytes: &[u8]) -> String {
+pub(crate) fn sha256(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
 

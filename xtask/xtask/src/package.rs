@@ -6,6 +6,8 @@
 
 mod archive;
 mod control;
+mod manual;
+mod notices;
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +18,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use crate::{image::stripped, process::output};
+use crate::{
+    image::{sha256, stripped},
+    process::output,
+};
 
 /// What the program is called, and its other names, by each of which it is that server.
 const PHOTON: &str = "photon";
@@ -24,6 +29,9 @@ const SERVERS: [&str; 7] =
     ["chainfire", "fiberlb", "flaredb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
 /// This one has no command line.
 const GUARD: &str = "plasmavmc-guard";
+
+/// The file beside the package and the tarball that `sha256sum --check` reads.
+pub const CHECKSUMS: &str = "SHA256SUMS";
 
 /// Shells, and where they look for the completions of a program.
 const SHELLS: [(&str, &str, &str); 3] = [
@@ -68,7 +76,14 @@ pub fn write(photon: &Path, sources: &Path, version: &str, folder: &Path) -> Res
     let tree = tree(photon, sources, folder)?;
     let tarball = archive::tarball(&tree, version, folder)?;
     let package = archive::package(&tree, &control::of(photon, &tree, version)?, version, folder)?;
+    fs::write(folder.join(CHECKSUMS), checksum_line(&package)? + &checksum_line(&tarball)?)?;
     Ok(Made { package, tarball })
+}
+
+fn checksum_line(file: &Path) -> Result<String> {
+    let digest = sha256(&fs::read(file)?);
+    let name = file.file_name().unwrap_or_default();
+    Ok(format!("{digest}  {}\n", name.display()))
 }
 
 fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
@@ -84,24 +99,18 @@ fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
         let text = fs::read(&unit).with_context(|| format!("{} cannot be read", unit.display()))?;
         tree.insert(format!("lib/systemd/system/{name}.service"), Entry::Text(text));
     }
-    let manual =
-        ["docs", "docs/development", "docs/guides", "docs/openapi", "docs/operations", "docs/reference"];
-    for (from, to) in
-        manual.map(|folder| (folder, folder)).into_iter().chain([("nix/monitoring", "monitoring")])
-    {
-        for entry in fs::read_dir(sources.join(from))? {
-            let entry = entry?;
-            if entry.file_type()?.is_file() {
-                tree.insert(
-                    format!("share/doc/{PHOTON}/{to}/{}", entry.file_name().display()),
-                    Entry::Text(fs::read(entry.path())?),
-                );
-            }
+    let doc = format!("share/doc/{PHOTON}");
+    for file in manual::files(sources)? {
+        tree.insert(format!("{doc}/{}", file.display()), Entry::Text(fs::read(sources.join(&file))?));
+    }
+    for entry in fs::read_dir(sources.join("nix/monitoring"))? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() {
+            let path = format!("{doc}/monitoring/{}", entry.file_name().display());
+            tree.insert(path, Entry::Text(fs::read(entry.path())?));
         }
     }
-    for name in ["README.md", "CHANGELOG.md"] {
-        tree.insert(format!("share/doc/{PHOTON}/{name}"), Entry::Text(fs::read(sources.join(name))?));
-    }
+    tree.insert(format!("{doc}/THIRD-PARTY-NOTICES"), Entry::Text(notices::render(sources)?.into_bytes()));
     add_help(&mut tree, photon, folder)?;
     Ok(tree)
 }
@@ -151,11 +160,20 @@ mod tests {
         };
         let (first, second) = (made(), made());
         assert!(first == second);
+        let mut verify = Command::new("sha256sum");
+        verify.args(["--check", "--strict", CHECKSUMS]).current_dir(folder.join("made"));
+        assert_eq!(output(&mut verify).unwrap().lines().count(), 2);
         if let Ok(listed) = Command::new("dpkg-deb").arg("--contents").arg(&first.0.package).output() {
             let text = String::from_utf8(listed.stdout).unwrap();
-            for file in
-                ["usr/bin/photon", "usr/bin/flaredb -> photon", "usr/lib/systemd/system/flaredb.service"]
-            {
+            for file in [
+                "usr/bin/photon",
+                "usr/bin/flaredb -> photon",
+                "usr/lib/systemd/system/flaredb.service",
+                "usr/share/doc/photon/THIRD-PARTY-NOTICES",
+                "usr/share/doc/photon/CHANGELOG.md",
+                "usr/share/doc/photon/docs/images/console.png",
+                "usr/share/doc/photon/flaredb/README.md",
+            ] {
                 assert!(text.contains(file), "{file} is missing in\n{text}");
             }
         }
