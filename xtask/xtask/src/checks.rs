@@ -1,20 +1,22 @@
-//! `cargo xtask test`: the stages of each tier, and the summary of a run.
+//! `cargo xtask lint` and `cargo xtask test`: their stages, and the summary of a run.
 //!
-//! A run stops when format, clippy or the build fails. After any other failure the remaining stages still run.
+//! A run stops when clippy or the build fails. After any other failure the remaining stages still run.
 
 mod cargo;
 mod crates;
+mod scenarios;
+#[cfg(test)]
+mod tests;
 
 use std::{
     ffi::OsString,
-    fs,
     hash::{BuildHasher as _, RandomState},
     process::Command,
     sync::LazyLock,
     time::Instant,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use xtask::{
     needs,
@@ -23,9 +25,20 @@ use xtask::{
     summary::{self, Outcome, Status},
 };
 
-use crate::{heavy, progress, setup, tidy, workspace};
+use crate::{heavy, progress, relay, setup, tidy, workspace};
 
-/// Which checks to run.
+/// Which static checks to run.
+#[derive(Debug, Args)]
+pub(crate) struct LintOptions {
+    /// Only this stage, or those whose name contains this: format, scripts, web, ebpf, clippy, docs, tidy.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    stage: String,
+    /// Fail if a check is skipped, as CI does.
+    #[arg(long)]
+    strict: bool,
+}
+
+/// Which tests to run.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// How much to test.
@@ -34,8 +47,8 @@ pub(crate) struct Options {
     /// Only the tests and scenarios of this service.
     #[arg(long, value_enum)]
     service: Option<Service>,
-    /// Only this stage, or those whose name contains this: format, scripts, web, clippy, build, tidy, ebpf, tests, doc tests, docs,
-    /// simulation, e2e; planted in the full tier; gossip in the perf tier.
+    /// Only this stage, or those whose name contains this: build, tests, doc tests, simulation, e2e;
+    /// planted in the full tier; gossip in the perf tier. The stages of `lint` are accepted too.
     #[arg(long, default_value = "", hide_default_value = true)]
     stage: String,
     /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this.
@@ -61,6 +74,9 @@ impl Options {
 
     /// The command that runs one stage again.
     fn command(&self, stage: &str) -> String {
+        if lint_stages().iter().any(|lint| lint.name == stage) {
+            return format!("cargo xtask lint --stage {stage}");
+        }
         format!("cargo xtask test --tier {} --seed {} --stage '{stage}'", self.tier, self.seed())
     }
 }
@@ -81,8 +97,23 @@ struct Stage {
     action: Action,
 }
 
-/// The stages of a tier, cheap ones first.
-fn stages(options: &Options) -> Vec<Stage> {
+/// The static checks, cheap ones first. Tidy builds the binaries, to read their flags and settings.
+fn lint_stages() -> Vec<Stage> {
+    use Action::{Check, Required};
+    let stage = |name, needs, action| Stage { name, is_chosen: true, needs, action };
+    vec![
+        stage("format", &["cargo-fmt"], Check(|_| cargo::format())),
+        stage("scripts", &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
+        stage("web", &["node", "npm"], Check(|_| web())),
+        stage("ebpf", tidy::EBPF_NEEDS, Check(|_| tidy::ebpf())),
+        stage("clippy", &["cargo-clippy"], Required(|_| cargo::clippy())),
+        stage("docs", &[], Check(|_| cargo::docs())),
+        stage("tidy", &[], Check(|_| tidy::workspace_rules())),
+    ]
+}
+
+/// The stages of a tier, cheap ones first. `--stage` can also select a static check.
+fn test_stages(options: &Options) -> Vec<Stage> {
     use Action::{Check, Required, Suite};
     let stage = |name, is_chosen, needs, action| Stage { name, is_chosen, needs, action };
     let (is_perf, is_unfiltered) = (options.tier == Tier::Perf, options.filter.is_empty());
@@ -90,19 +121,13 @@ fn stages(options: &Options) -> Vec<Stage> {
     let simulates = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
     let gossips = is_perf && is_unfiltered && options.covers(Service::Chainfire);
     let plants = is_whole && options.tier != Tier::Gate;
-    let mut stages = vec![
-        stage("format", is_whole, &["cargo-fmt"], Required(|_| cargo::format())),
-        stage("scripts", is_whole, &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
-        stage("web", is_whole, &["node", "npm"], Check(|_| web())),
-        stage("clippy", is_whole, &["cargo-clippy"], Required(|_| cargo::clippy())),
+    let mut stages = if is_whole && !options.stage.is_empty() { lint_stages() } else { Vec::new() };
+    stages.extend([
         stage("build", true, &[], Required(|options| crates::build(options).map(drop))),
-        stage("tidy", is_whole, &[], Check(|_| tidy::workspace_rules())),
-        stage("ebpf", is_whole, tidy::EBPF_NEEDS, Check(|_| tidy::ebpf())),
         stage("tests", true, &[], Suite("crate tests", crates::run)),
         stage("doc tests", is_whole, &[], Check(|_| cargo::doc_tests())),
-        stage("docs", is_whole, &[], Check(|_| cargo::docs())),
         stage("simulation", simulates, &[], Check(simulation)),
-        stage("e2e", true, &[], Suite("scenarios", scenarios)),
+        stage("e2e", true, &[], Suite("scenarios", scenarios::run)),
         stage(
             "planted",
             plants,
@@ -115,54 +140,44 @@ fn stages(options: &Options) -> Vec<Stage> {
             &["root", "ip", "nft", "serf"],
             Check(|_| heavy::e2e(&words("gossip --release"))),
         ),
-    ];
+    ]);
     stages.retain(|stage| stage.is_chosen);
     stages
 }
 
-/// Runs the stages and prints the summary.
-///
-/// # Errors
-/// When nothing matches the options, a check failed, or one was skipped in a strict run.
-#[expect(clippy::print_stdout, reason = "the report is this command's result")]
-pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut stages = stages(options);
+/// Runs the static checks.
+pub(crate) fn lint(options: LintOptions) -> Result<()> {
+    let LintOptions { stage, strict } = options;
+    let options =
+        Options { tier: Tier::Gate, service: None, stage, filter: String::new(), seed: None, strict };
+    run(lint_stages(), &options)
+}
+
+/// Runs the tests of a tier.
+pub(crate) fn test(options: &Options) -> Result<()> {
+    run(test_stages(options), options)
+}
+
+/// Keeps the stage named `pattern`, or else those whose name contains it.
+fn select(mut stages: Vec<Stage>, pattern: &str) -> Result<Vec<Stage>> {
     let names: Vec<_> = stages.iter().map(|stage| stage.name).collect();
-    let is_exact = names.contains(&options.stage.as_str());
-    stages.retain(
-        |stage| if is_exact { stage.name == options.stage } else { stage.name.contains(&options.stage) },
-    );
-    ensure!(
-        !stages.is_empty(),
-        "no stage has {:?} in its name; they are: {}",
-        options.stage,
-        names.join(", ")
-    );
+    let is_exact = names.contains(&pattern);
+    stages.retain(|stage| if is_exact { stage.name == pattern } else { stage.name.contains(pattern) });
+    ensure!(!stages.is_empty(), "no stage has {pattern:?} in its name; they are: {}", names.join(", "));
+    Ok(stages)
+}
+
+/// Runs the stages and prints the summary.
+#[expect(clippy::print_stdout, reason = "the report is this command's result")]
+fn run(stages: Vec<Stage>, options: &Options) -> Result<()> {
+    let stages = select(stages, &options.stage)?;
     if options.stage != "format" {
         setup::run(setup::Scope::Build)?;
     }
     workspace::enter_mirror()?;
-    let (mut outcomes, mut timings, mut slowest) = (Vec::new(), Vec::new(), String::new());
-    let mut matched = 0;
-    for stage in stages {
-        let (whole, parts) = stage.run(options)?;
-        let has_failed = matches!(whole.status, Status::Failed(_));
-        timings.push(whole.clone());
-        matched += parts.len();
-        match stage.action {
-            Action::Suite(title, _) if !has_failed => {
-                slowest += &summary::slowest(title, &parts);
-                outcomes.extend(parts);
-            }
-            _ => outcomes.push(whole),
-        }
-        if has_failed && matches!(stage.action, Action::Required(_)) {
-            progress::say("the remaining stages were not run");
-            break;
-        }
-    }
+    let Report { outcomes, slowest, matched } = run_stages(&stages, options)?;
     workspace::keep_updated_expectations()?;
-    println!("{slowest}{}{}", summary::slowest("stages", &timings), summary::render(&outcomes));
+    println!("{slowest}{}", summary::render(&outcomes));
     ensure!(summary::is_success(&outcomes, false), "checks failed");
     ensure!(summary::is_success(&outcomes, options.strict), "checks were skipped, which --strict forbids");
     ensure!(
@@ -173,10 +188,51 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+#[derive(Default)]
+struct Report {
+    outcomes: Vec<Outcome>,
+    /// Each suite's table of slowest checks.
+    slowest: String,
+    /// The number of checks in all suites.
+    matched: usize,
+}
+
+fn run_stages(stages: &[Stage], options: &Options) -> Result<Report> {
+    let mut report = Report::default();
+    for stage in stages {
+        let (whole, parts) = progress::stage(stage.name, || stage.run(options))?;
+        progress::say(&result_line(&whole, &parts));
+        let has_failed = matches!(whole.status, Status::Failed(_));
+        report.matched += parts.len();
+        match stage.action {
+            Action::Suite(title, _) if !has_failed => {
+                report.slowest += &summary::slowest(title, &parts);
+                report.outcomes.extend(parts);
+            }
+            _ => report.outcomes.push(whole),
+        }
+        if has_failed && matches!(stage.action, Action::Required(_)) {
+            progress::say("the remaining stages were not run");
+            break;
+        }
+    }
+    Ok(report)
+}
+
+fn result_line(stage: &Outcome, parts: &[Outcome]) -> String {
+    let (label, detail) = match &stage.status {
+        Status::Failed(error) => ("FAIL", error.clone()),
+        Status::Skipped(missing) => ("skip", format!("needs {}", missing.join(", "))),
+        Status::Passed if parts.is_empty() => ("ok", String::new()),
+        Status::Passed if summary::is_success(parts, false) => ("ok", summary::counts(parts)),
+        Status::Passed => ("FAIL", summary::counts(parts)),
+    };
+    progress::stage_line(label, &stage.name, stage.wall, &detail)
+}
+
 impl Stage {
     /// Returns the stage's own outcome, and those of a suite's checks.
     fn run(&self, options: &Options) -> Result<(Outcome, Vec<Outcome>)> {
-        progress::say(&format!("── {}", self.name));
         let (started, cpu_before) = (Instant::now(), children_cpu());
         let missing = needs::missing(self.needs)?;
         let result = match self.action {
@@ -199,7 +255,7 @@ fn web() -> Result<()> {
     let scratch = tempfile::tempdir()?;
     let console = scratch.path().join("console");
     xtask::web::stage(workspace::root(), &console)?;
-    workspace::run(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(console))
+    relay::run_quietly(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(console))
 }
 
 fn words(line: &str) -> Vec<OsString> {
@@ -207,28 +263,16 @@ fn words(line: &str) -> Vec<OsString> {
 }
 
 fn simulation(options: &Options) -> Result<()> {
+    let simulate = |line: &str| relay::run_quietly(&mut heavy::sim_command(&words(line))?);
     let (seeds, points) = if options.tier == Tier::Gate { (50, 1_000) } else { (300, 10_000) };
-    heavy::sim(&words(&format!("--seeds {seeds} --from {}", options.seed())))?;
-    heavy::sim(&words(&format!("power-cut --points {points} --seed {}", options.seed())))?;
+    simulate(&format!("--seeds {seeds} --from {}", options.seed()))?;
+    simulate(&format!("power-cut --points {points} --seed {}", options.seed()))?;
     if options.tier != Tier::Gate {
-        heavy::sim(&words("--plant all --seeds 200"))?;
+        simulate("--plant all --seeds 200")?;
     }
     Ok(())
 }
 
 fn planted(options: &Options) -> Result<()> {
     heavy::e2e(&words(&format!("--plant all --seed {}", options.seed())))
-}
-
-fn scenarios(options: &Options) -> Result<Vec<Outcome>> {
-    let results = tempfile::NamedTempFile::new()?;
-    let mut arguments = words(&format!("--tier {} --seed {}", options.tier, options.seed()));
-    arguments.extend(options.service.map(|service| format!("--service={service}").into()));
-    arguments.extend([
-        format!("--filter={}", options.filter).into(),
-        "--results".into(),
-        results.path().into(),
-    ]);
-    heavy::e2e(&arguments)?;
-    serde_json::from_slice(&fs::read(results.path())?).context("the scenarios left no results")
 }

@@ -15,13 +15,19 @@ pub(crate) fn e2e(arguments: &[OsString]) -> Result<()> {
     if let Some(place) = arguments.iter().position(|argument| argument == "--plant") {
         return plant(&[&arguments[..place], &arguments[place + 1..]].concat());
     }
+    workspace::run(&mut e2e_command(arguments)?)
+}
+
+/// Builds the scenarios, and returns the command that runs them.
+pub(crate) fn e2e_command(arguments: &[OsString]) -> Result<Command> {
     let (release, others): (Vec<_>, Vec<_>) =
         arguments.iter().cloned().partition(|argument| argument == "--release");
     let is_perf = others.iter().any(|argument| argument == "--tier=perf")
         || others.windows(2).any(|pair| pair == ["--tier", "perf"]);
     let is_list = others.iter().any(|argument| argument == "--list");
     let mut harness = harness(!is_list && (is_perf || !release.is_empty()))?;
-    workspace::run(harness.arg("run").args(others).current_dir(workspace::root()))
+    harness.arg("run").args(others).current_dir(workspace::root());
+    Ok(harness)
 }
 
 /// Builds servers with bugs in them, and sees whether the scenarios find each.
@@ -57,6 +63,11 @@ pub(crate) fn bench(arguments: &[OsString]) -> Result<()> {
 /// # Errors
 /// When a seed failed, a planted bug was not found, or nothing could be built.
 pub(crate) fn sim(arguments: &[OsString]) -> Result<()> {
+    workspace::run(&mut sim_command(arguments)?)
+}
+
+/// Builds the simulation, and returns the command that runs it.
+pub(crate) fn sim_command(arguments: &[OsString]) -> Result<Command> {
     let mut cargo = workspace::cargo()?;
     cargo.args(["build", "--locked", "--workspace", "--bin=flaredb-sim"]);
     if arguments.iter().any(|argument| argument.to_string_lossy().starts_with("--plant")) {
@@ -64,7 +75,9 @@ pub(crate) fn sim(arguments: &[OsString]) -> Result<()> {
     }
     workspace::run(&mut cargo)?;
     let program = workspace::target().join("debug/flaredb-sim");
-    workspace::run(Command::new(program).args(arguments).current_dir(workspace::root()))
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir(workspace::root());
+    Ok(command)
 }
 
 /// Builds the servers and `photon-e2e`, and returns the command that starts it.

@@ -8,6 +8,7 @@ mod checks;
 mod heavy;
 mod mirror;
 mod progress;
+mod relay;
 mod rocksdb;
 mod setup;
 mod tidy;
@@ -23,7 +24,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(
     bin_name = "cargo xtask",
-    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask test\n  cargo xtask test --tier full --service flashdns\n  cargo xtask e2e --list\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask bench flaredb --json bench.json"
+    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask lint\n  cargo xtask test\n  cargo xtask test --tier full --service flashdns\n  cargo xtask e2e --list\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask bench flaredb --json bench.json"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -48,7 +49,9 @@ enum Verb {
         #[arg(long)]
         debug: bool,
     },
-    /// Run the gate, which CI runs, or another tier. Checks that lack root or a program are skipped and listed.
+    /// Run the static checks: format, script and web linters, clippy, docs, eBPF objects and tidy.
+    Lint(checks::LintOptions),
+    /// Run the tests of the gate, or of another tier. Tests that lack root or a program are skipped and listed.
     Test(checks::Options),
     /// Run clusters of real processes, break them, and look whether anything was lost.
     ///
@@ -117,7 +120,8 @@ fn run(verb: Verb) -> Result<()> {
             prepare(setup::Scope::Build)?;
             binaries::packages(!debug)
         }
-        Verb::Test(options) => checks::run(&options),
+        Verb::Lint(options) => checks::lint(options),
+        Verb::Test(options) => checks::test(&options),
         Verb::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
         Verb::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
         Verb::Tidy { record: true } => {

@@ -161,21 +161,22 @@ pub fn package(program: &str) -> Option<&'static str> {
     lookup(PROGRAMS, program)
 }
 
-/// The commands that provide missing needs.
+/// The command line that provides all missing needs.
 pub fn remedy(missing: &[String]) -> String {
+    if missing.iter().any(|need| need == ROOT) {
+        return "cargo xtask setup && cargo xtask test  # as root".to_owned();
+    }
     let install = |command, table| {
         let mut names: Vec<_> = missing.iter().filter_map(|need| lookup(table, need)).collect();
         names.sort_unstable();
         names.dedup();
         (!names.is_empty()).then(|| format!("{command} {}", names.join(" ")))
     };
-    let root = missing.iter().any(|need| need == ROOT);
     let commands = [
         install("rustup component add", &COMPONENTS[..]),
         install("sudo apt-get install --no-install-recommends", PROGRAMS),
-        root.then(|| "cargo xtask test, as root".to_owned()),
     ];
-    commands.into_iter().flatten().collect::<Vec<_>>().join("; then ")
+    commands.into_iter().flatten().collect::<Vec<_>>().join(" && ")
 }
 
 /// `PATH` for tests. Debian keeps servers such as `nsd` in folders that only root's `PATH` has.
@@ -200,10 +201,15 @@ mod tests {
     }
 
     #[test]
-    fn remedy_names_each_package_once_and_root_last() {
+    fn remedy_is_one_command_line() {
         assert_eq!(
-            remedy(&["root", "qemu-img", "dig", "qemu-io"].map(str::to_owned)),
-            "sudo apt-get install --no-install-recommends bind9-dnsutils qemu-utils; then cargo xtask test, as root"
+            remedy(&["cargo-fmt", "qemu-img", "dig", "qemu-io"].map(str::to_owned)),
+            "rustup component add rustfmt && \
+             sudo apt-get install --no-install-recommends bind9-dnsutils qemu-utils"
+        );
+        assert_eq!(
+            remedy(&["dig", "root"].map(str::to_owned)),
+            "cargo xtask setup && cargo xtask test  # as root"
         );
     }
 }

@@ -1,8 +1,77 @@
 //! Progress messages. They go to stderr, so that stdout holds only results.
+//!
+//! While a stage runs, a terminal shows its status in one line. A log gets that line once a minute.
 
-use std::{io::IsTerminal as _, time::Duration};
+use std::{
+    io::IsTerminal as _,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        mpsc::{RecvTimeoutError, sync_channel},
+    },
+    thread,
+    time::Duration,
+};
 
 use indicatif::{ProgressBar, ProgressStyle};
+
+const TICK: Duration = Duration::from_millis(120);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The status line of the running stage.
+fn current() -> MutexGuard<'static, Option<ProgressBar>> {
+    static CURRENT: Mutex<Option<ProgressBar>> = Mutex::new(None);
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `work` with a status line, which [`set_status`] updates.
+pub(crate) fn stage<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
+    let line = ProgressBar::new_spinner().with_prefix(name);
+    if let Ok(style) = ProgressStyle::with_template("{spinner:4} {prefix:10} {elapsed:>7}  {wide_msg}") {
+        line.set_style(style);
+    }
+    line.enable_steady_tick(TICK);
+    *current() = Some(line.clone());
+    let log = || {
+        if line.is_hidden() {
+            say(&stage_line("...", name, line.elapsed(), &line.message()));
+        }
+    };
+    let result = with_heartbeat(LOG_INTERVAL, log, work);
+    *current() = None;
+    line.finish_and_clear();
+    result
+}
+
+/// Calls `beat` at each interval until `work` returns.
+fn with_heartbeat<T>(interval: Duration, beat: impl Fn() + Send, work: impl FnOnce() -> T) -> T {
+    thread::scope(|scope| {
+        let (_running, finished) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while finished.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                beat();
+            }
+        });
+        work()
+    })
+}
+
+/// Formats the status or the result of a stage.
+pub(crate) fn stage_line(label: &str, name: &str, elapsed: Duration, detail: &str) -> String {
+    let minutes = elapsed.as_secs() / 60;
+    let seconds = elapsed.as_secs() % 60;
+    let line = format!("{label:4} {name:10} {minutes:4}:{seconds:02}  {detail}");
+    line.trim_end().to_owned()
+}
+
+pub(crate) fn is_in_stage() -> bool {
+    current().is_some()
+}
+
+pub(crate) fn set_status(status: String) {
+    if let Some(line) = &*current() {
+        line.set_message(status);
+    }
+}
 
 /// A progress bar over `steps`; where there is no terminal, one line that says what begins.
 pub(crate) fn bar(what: &str, steps: usize) -> ProgressBar {
@@ -15,12 +84,28 @@ pub(crate) fn bar(what: &str, steps: usize) -> ProgressBar {
         bar.set_style(style);
     }
     bar.set_message(what.to_owned());
-    bar.enable_steady_tick(Duration::from_millis(120));
+    bar.enable_steady_tick(TICK);
     bar
 }
 
-/// One line for the person in front of it.
+/// Prints a message above the status line.
 #[expect(clippy::print_stderr, reason = "this is a command line tool, and stderr is where it talks")]
-pub(crate) fn say(line: &str) {
-    eprintln!("{line}");
+pub(crate) fn say(message: &str) {
+    match &*current() {
+        Some(line) => line.suspend(|| eprintln!("{message}")),
+        None => eprintln!("{message}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeat_repeats_until_the_work_returns() {
+        let (sender, beats) = sync_channel(0);
+        let beat = move || sender.send(()).unwrap_or_default();
+        let work = move || beats.iter().take(3).count();
+        assert_eq!(with_heartbeat(Duration::from_millis(1), beat, work), 3);
+    }
 }

@@ -1,6 +1,6 @@
 //! Results of checks, and the summary that ends a run: the slowest checks, the skips, and how to repeat each failure.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -62,27 +62,35 @@ pub fn slowest(title: &str, outcomes: &[Outcome]) -> String {
     if rows.is_empty() { String::new() } else { format!("\nSlowest {title}:\n{}\n", rows.join("\n")) }
 }
 
-/// The skips by cause, then the failures, then the counts.
+/// The skips with the command that enables them all, then the failures, then the counts.
 pub fn render(outcomes: &[Outcome]) -> String {
-    let mut skips = BTreeMap::<_, Vec<_>>::new();
-    let (mut passed, mut failures) = (0, Vec::new());
+    let mut skips = String::new();
+    let mut failures = String::new();
+    let mut all_missing = Vec::new();
     for Outcome { name, status, repeat, .. } in outcomes {
         match status {
-            Status::Passed => passed += 1,
-            Status::Skipped(missing) => skips.entry(missing).or_default().push(name.as_str()),
+            Status::Passed => {}
+            Status::Skipped(missing) => {
+                skips += &format!("    {name} (needs {})\n", missing.join(", "));
+                all_missing.extend_from_slice(missing);
+            }
             Status::Failed(output) => {
-                failures
-                    .push(format!("\nFailed: {name}\n    {}\n  repeat with: {repeat}\n", excerpt(output)));
+                failures += &format!("\nFailed: {name}\n    {}\n  repeat with: {repeat}\n", excerpt(output));
             }
         }
     }
-    let skips = skips.into_iter().map(|(missing, names)| {
-        let (cause, remedy) = (missing.join(", "), needs::remedy(missing));
-        format!("\nSkipped without {cause}:\n    {}\n  enable with: {remedy}\n", names.join("\n    "))
-    });
-    let (failed, skipped) = (failures.len(), outcomes.len() - passed - failures.len());
-    let counts = format!("\n{passed} passed, {failed} failed, {skipped} skipped");
-    skips.chain(failures).chain([counts]).collect()
+    if !skips.is_empty() {
+        skips = format!("\nSkipped:\n{skips}  enable all with: {}\n", needs::remedy(&all_missing));
+    }
+    format!("{skips}{failures}\n{}", counts(outcomes))
+}
+
+/// For example, `3 passed, 1 failed, 0 skipped`.
+pub fn counts(outcomes: &[Outcome]) -> String {
+    let passed = outcomes.iter().filter(|outcome| outcome.status == Status::Passed).count();
+    let failed = outcomes.iter().filter(|outcome| matches!(outcome.status, Status::Failed(_))).count();
+    let skipped = outcomes.len() - passed - failed;
+    format!("{passed} passed, {failed} failed, {skipped} skipped")
 }
 
 /// The lines from the first panic or error on; else the last ones.
@@ -105,14 +113,18 @@ mod tests {
     }
 
     #[test]
-    fn skip_is_listed_with_its_remedy_and_fails_only_a_strict_run() {
-        let outcomes =
-            [outcome("a", Status::Passed, 1), outcome("b", Status::Skipped(vec!["nsd".to_owned()]), 0)];
+    fn skips_share_one_remedy_and_fail_only_a_strict_run() {
+        let outcomes = [
+            outcome("a", Status::Passed, 1),
+            outcome("b", Status::Skipped(vec!["nsd".to_owned()]), 0),
+            outcome("c", Status::Skipped(vec!["jq".to_owned(), "nsd".to_owned()]), 0),
+        ];
         assert!(is_success(&outcomes, false) && !is_success(&outcomes, true));
         assert_eq!(
             render(&outcomes),
-            "\nSkipped without nsd:\n    b\n  enable with: sudo apt-get install --no-install-recommends nsd\n\
-             \n1 passed, 0 failed, 1 skipped"
+            "\nSkipped:\n    b (needs nsd)\n    c (needs jq, nsd)\n  \
+             enable all with: sudo apt-get install --no-install-recommends jq nsd\n\
+             \n1 passed, 0 failed, 2 skipped"
         );
     }
 

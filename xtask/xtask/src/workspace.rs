@@ -5,7 +5,7 @@
 use std::{
     env,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, ExitStatus},
     sync::{LazyLock, OnceLock},
 };
 
@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, bail};
 use cargo_metadata::{Metadata, MetadataCommand, Package};
 use xtask::cache;
 
-use crate::mirror::Mirror;
+use crate::{mirror::Mirror, progress, relay};
 
 /// Locked until this process ends.
 static MIRROR: OnceLock<Mirror> = OnceLock::new();
@@ -87,6 +87,12 @@ pub(crate) fn cargo() -> Result<Command> {
         }
     }
     cargo.envs(build_environment()?).env("CARGO_TARGET_DIR", target());
+    if progress::is_in_stage() {
+        // The relay reads the progress bar, which cargo otherwise draws only on a terminal.
+        cargo.env("CARGO_TERM_PROGRESS_WHEN", "always");
+        cargo.env("CARGO_TERM_PROGRESS_WIDTH", "120");
+        cargo.env("CARGO_TERM_COLOR", "never");
+    }
     Ok(cargo)
 }
 
@@ -95,9 +101,18 @@ pub(crate) fn cargo() -> Result<Command> {
 /// # Errors
 /// When it cannot be started or does not end with 0.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
+    if progress::is_in_stage() {
+        return relay::run(command, relay::classify_cargo);
+    }
     let name = command.get_program().to_string_lossy().into_owned();
     let status = command.status().with_context(|| format!("{name} cannot be started"))?;
+    check_status(command, status)
+}
+
+/// Turns an unsuccessful exit into an error that names the command.
+pub(crate) fn check_status(command: &Command, status: ExitStatus) -> Result<()> {
     if !status.success() {
+        let name = command.get_program().display();
         let arguments: Vec<_> = command.get_args().map(|word| word.to_string_lossy()).collect();
         bail!("`{name} {}` failed ({status})", arguments.join(" "));
     }

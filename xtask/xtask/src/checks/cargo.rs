@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 
-use crate::workspace;
+use crate::{relay, workspace};
 
 /// The arguments of [`clippy`] behind `--`, as `cargo clippy` hands them over.
 const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
@@ -17,7 +17,8 @@ pub(super) fn format() -> Result<()> {
 }
 
 pub(super) fn doc_tests() -> Result<()> {
-    cargo(&["test", "--locked", "--workspace", "--doc", "--no-fail-fast", "--quiet"])
+    let arguments = ["test", "--locked", "--workspace", "--doc", "--no-fail-fast"];
+    relay::run_quietly(workspace::cargo()?.args(arguments))
 }
 
 fn cargo(arguments: &[&str]) -> Result<()> {
@@ -25,17 +26,7 @@ fn cargo(arguments: &[&str]) -> Result<()> {
 }
 
 pub(super) fn clippy() -> Result<()> {
-    cargo(&[
-        "clippy",
-        "--locked",
-        "--workspace",
-        "--all-targets",
-        "--keep-going",
-        "--quiet",
-        "--",
-        "-D",
-        "warnings",
-    ])
+    cargo(&["clippy", "--locked", "--workspace", "--all-targets", "--keep-going", "--", "-D", "warnings"])
 }
 
 /// What `cargo clippy` starts in place of rustc, if it is installed.
@@ -53,7 +44,7 @@ pub(super) fn docs() -> Result<()> {
     if let Some(driver) = clippy_driver() {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
     }
-    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items", "--quiet"]);
+    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items"]);
     workspace::run(
         cargo.arg("--keep-going").env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"),
     )

@@ -4,8 +4,10 @@
 
 use std::{
     collections::BTreeMap,
+    io::BufReader,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -22,7 +24,7 @@ use xtask::{
 };
 
 use super::Options;
-use crate::{progress, workspace};
+use crate::{progress, relay, workspace};
 
 const DEADLINE: Duration = Duration::from_secs(420);
 
@@ -81,9 +83,9 @@ pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
         // With fewer packages, dependencies would get other features and be compiled again.
         cargo.args(["--workspace", "--bins"]);
     }
-    let built = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
-    ensure!(built.status.success(), "the build failed");
-    for message in Message::parse_stream(built.stdout.as_slice()) {
+    let messages = tempfile::NamedTempFile::new()?;
+    relay::run_with_stdout(&mut cargo, Some(messages.reopen()?), relay::classify_cargo)?;
+    for message in Message::parse_stream(BufReader::new(messages)) {
         if let Message::CompilerArtifact(artifact) = message?
             && artifact.profile.test
             && let Some((_, executables)) =
@@ -103,18 +105,19 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
         jobs.extend(jobs_of(&package, &executables, options, logs.path())?);
     }
     jobs.retain(|job| job.name.contains(&options.filter));
-    let bar = progress::bar("running crate tests", jobs.len());
+    let total = jobs.len();
+    let finished = AtomicUsize::new(0);
     // They spend a third of their time waiting for disks and timers.
     let slots = (runner::default_slots() * 3 / 2).min(runner::SLOTS_MAX);
     let outcomes = runner::run(jobs, slots, |outcome, output| {
-        bar.inc(1);
-        bar.suspend(|| match &outcome.status {
+        let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
+        progress::set_status(format!("{count}/{total} tests"));
+        match &outcome.status {
             Status::Failed(output) => progress::say(&format!("FAIL {}\n{output}", outcome.name)),
             Status::Passed if options.tier == Tier::Perf => progress::say(output.trim()),
             _ => {}
-        });
+        }
     });
-    bar.finish_and_clear();
     logs.disable_cleanup(!xtask::summary::is_success(&outcomes, false));
     Ok(outcomes)
 }
