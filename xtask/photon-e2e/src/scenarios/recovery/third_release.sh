@@ -57,8 +57,8 @@ update() {
 }
 
 check_dns() {
-    photon dns zone export example.org | normalize_zone > zone
-    normalize_zone < "$released/example.org.zone" | diff - zone >&2
+    photon dns zone export example.org | normalize_zone > exported.zone
+    normalize_zone < "$released/example.org.zone" | diff - exported.zone >&2
     awk '{ printf "trust-anchors { example.org. static-key %s %s %s \"%s\"; };\n", $1, $2, $3, $4 }' \
         "$released/example.org.ksk" > anchor
     eventually prints '; fully validated' delv @127.0.0.1 -p 5300 -a anchor +root=example.org www.example.org
