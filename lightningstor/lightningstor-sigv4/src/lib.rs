@@ -85,5 +85,5 @@ pub use crate::{
     request::Request,
     scope::{Endpoint, Scope},
     sign::Signer,
-    uri::{decode_value, encode_path, encode_value},
+    uri::{aws_uri_encode, decode_value, encode_path, encode_value},
 };

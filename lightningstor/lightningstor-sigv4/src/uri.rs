@@ -15,18 +15,23 @@ pub(crate) enum Part {
     Query,
 }
 
+/// SigV4's `UriEncode`: every byte except letters, digits and `-_.~` becomes `%XX` in upper case. A slash is encoded only
+/// if `encode_slash` is true, as in a query; paths keep their slashes.
+pub fn aws_uri_encode(input: &str, encode_slash: bool) -> String {
+    let part = if encode_slash { Part::Query } else { Part::Path };
+    let mut text = String::with_capacity(input.len());
+    input.bytes().for_each(|byte| put(&mut text, byte, part));
+    text
+}
+
 /// A key as the path of a request line: `photos/a b.jpg` is `photos/a%20b.jpg`.
 pub fn encode_path(path: &str) -> String {
-    let mut text = String::with_capacity(path.len());
-    path.bytes().for_each(|byte| put(&mut text, byte, Part::Path));
-    text
+    aws_uri_encode(path, false)
 }
 
 /// A name or a value as a query has it: `a b/c` is `a%20b%2Fc`.
 pub fn encode_value(value: &str) -> String {
-    let mut text = String::with_capacity(value.len());
-    value.bytes().for_each(|byte| put(&mut text, byte, Part::Query));
-    text
+    aws_uri_encode(value, true)
 }
 
 /// The canonical form of what arrived.
@@ -100,6 +105,13 @@ mod tests {
         assert_eq!(encode_path("photos/a b+%.jpg"), "photos/a%20b%2B%25.jpg");
         assert_eq!(decode_value("a%20b%2Fc").as_deref(), Some("a b/c"));
         assert_eq!(decode_value("%FF"), None);
+    }
+
+    #[test]
+    fn aws_uri_encode_keeps_only_unreserved_characters() {
+        let input = "aZ0-_.~/ +*%\u{fc}";
+        assert_eq!(aws_uri_encode(input, false), "aZ0-_.~/%20%2B%2A%25%C3%BC");
+        assert_eq!(aws_uri_encode(input, true), "aZ0-_.~%2F%20%2B%2A%25%C3%BC");
     }
 
     #[test]
