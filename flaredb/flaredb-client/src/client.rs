@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use flaredb_proto::CLIENT_HEADER;
 use photon_dial::{Attempt, Pool, Retries, Route, Safety, until_answered};
 use tonic::{
     Request, Response, Status,
@@ -184,6 +185,8 @@ impl RdbClient {
     /// A request with the caller's credentials.
     pub(crate) fn request<T>(&self, message: T, timeout: Option<Duration>) -> Request<T> {
         let mut request = Request::new(message);
+        // Asks followers for a redirect, so that later writes take one hop and can share a stream.
+        request.metadata_mut().insert(CLIENT_HEADER, MetadataValue::from_static("1"));
         if let Some(authorization) = &self.shared.authorization {
             request.metadata_mut().insert("authorization", authorization.clone());
         }

@@ -1,7 +1,7 @@
 //! FlareDB's client: it finds the leader, follows redirects, gives every call a deadline, and retries only what cannot
 //! take effect twice.
 //!
-//! Start from [`RdbClient`]. What it promises:
+//! Start from [`RdbClient`]; [`RdbClient::namespace`] binds it to one namespace. What it promises:
 //!
 //! - **A write that may have happened is never reported as one that failed**: that is [`Error::Indeterminate`], and it
 //!   alone. [`Error::Unavailable`] means that nothing was written.
@@ -25,6 +25,7 @@ mod error;
 mod into_bytes;
 mod maintenance;
 mod moves;
+pub mod namespaced;
 mod namespaces;
 mod outcome;
 mod pipeline;

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use flaredb_proto::resolve_namespace;
 
 /// The newest token of each namespace. It holds no more entries than there were namespaces spoken to.
 #[derive(Debug, Default)]
@@ -18,12 +19,14 @@ pub(crate) struct Sessions(Mutex<HashMap<String, Bytes>>);
 impl Sessions {
     /// The token to read with; empty when nothing was seen yet.
     pub(crate) fn of(&self, namespace: &str) -> Bytes {
+        let namespace = resolve_namespace(namespace);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(namespace).cloned().unwrap_or_default()
     }
 
     /// Takes the token of an answer to a read that was asked for with `sent`. A server answers such a read with all that
     /// `sent` stands for. So if it says less, the log that `sent` is from is no more, because the cluster was restored.
     pub(crate) fn note_answer(&self, namespace: &str, sent: &Bytes, token: &Bytes) {
+        let namespace = resolve_namespace(namespace);
         if !token.is_empty() && token.len() == sent.len() && token < sent {
             let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(known) = sessions.get_mut(namespace).filter(|known| **known == *sent) {
@@ -36,6 +39,7 @@ impl Sessions {
 
     /// Takes a token that an answer carried.
     pub(crate) fn note(&self, namespace: &str, token: &Bytes) {
+        let namespace = resolve_namespace(namespace);
         if token.is_empty() {
             return;
         }
@@ -66,6 +70,14 @@ mod tests {
         sessions.note("n", &Bytes::new());
         assert_eq!(sessions.of("n"), "1009");
         assert_eq!(sessions.of("other"), "");
+    }
+
+    #[test]
+    fn empty_name_shares_the_default_session() {
+        let sessions = Sessions::default();
+        sessions.note("", &Bytes::from_static(b"1005"));
+        assert_eq!(sessions.of("default"), "1005");
+        assert_eq!(sessions.of(""), "1005");
     }
 
     #[test]

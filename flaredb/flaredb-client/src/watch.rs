@@ -66,6 +66,7 @@ impl RdbClient {
             namespace: namespace.to_owned(),
             prefix: prefix.into_bytes(),
             from_revision: from,
+            fragment: false,
         };
         check::accept(validate::watch(&request))?;
         if from == 0 {
@@ -212,7 +213,7 @@ mod tests {
 
     fn response(revision: u64, progress: bool) -> WatchResponse {
         let events = if progress { Vec::new() } else { vec![WatchEvent::default()] };
-        WatchResponse { revision, events }
+        WatchResponse { revision, events, fragment: false }
     }
 
     #[test]

@@ -9,6 +9,18 @@ pub mod validate;
 
 pub use prefix::prefix_end;
 
+/// The namespace that every cluster has.
+pub const DEFAULT_NAMESPACE: &str = "default";
+
+/// The request metadata of a client that follows `NotLeader` redirects and accepts responses of 64 MiB. Followers do not
+/// forward its writes. The value is ignored.
+pub const CLIENT_HEADER: &str = "flaredb-client";
+
+/// Returns the namespace that a data call addresses: [`DEFAULT_NAMESPACE`] if the name is empty.
+pub fn resolve_namespace(name: &str) -> &str {
+    if name.is_empty() { DEFAULT_NAMESPACE } else { name }
+}
+
 /// Version 1 of the API.
 #[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated; documented in the protobuf files")]
 pub mod v1 {

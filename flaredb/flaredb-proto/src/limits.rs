@@ -12,8 +12,10 @@ pub const BATCH_OPS_MAX: usize = 1_024;
 pub const GET_KEYS_MAX: usize = 256;
 /// Bytes of values after which such a call is answered, whatever else it asks for.
 pub const GET_BYTES_ENOUGH: usize = 1 << 20;
-/// Largest page of a scan, unless its first record alone is larger.
-pub const SCAN_BYTES_MAX: usize = 8 << 20;
+/// Largest message that gRPC clients accept by default.
+pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// Most bytes of keys and values in a page of a scan. The encoded page stays below [`RESPONSE_BYTES_MAX`].
+pub const SCAN_BYTES_MAX: usize = 3 << 20;
 /// Most records in a page of a scan.
 pub const SCAN_RECORDS_MAX: usize = 1_024;
 /// Most bytes of values that the conflicts of one batch report.

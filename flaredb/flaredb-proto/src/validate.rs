@@ -8,6 +8,7 @@ use crate::{
         BATCH_BYTES_MAX, BATCH_OPS_MAX, GET_KEYS_MAX, IDEMPOTENCY_ID_BYTES_MAX, KEY_BYTES_MAX,
         NAMESPACE_BYTES_MAX, VALUE_BYTES_MAX,
     },
+    resolve_namespace,
     v1::{
         BeginImportRequest, CasDeleteRequest, CasRequest, CommitRequest, Compare, CreateNamespaceRequest,
         GetManyRequest, GetRequest, ImportRequest, NamespaceMode, RawDeleteRequest, RawGetRequest,
@@ -91,7 +92,7 @@ pub fn namespace(name: &str) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn cas(request: &CasRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)?;
     idempotency_id(&request.idempotency_id)
@@ -102,7 +103,7 @@ pub fn cas(request: &CasRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn cas_delete(request: &CasDeleteRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     if request.expected_version == 0 {
         return invalid("expected_version", "0", "the version of a record, from 1");
@@ -115,7 +116,7 @@ pub fn cas_delete(request: &CasDeleteRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn get(request: &GetRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
@@ -124,7 +125,7 @@ pub fn get(request: &GetRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn get_many(request: &GetManyRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     let keys = request.keys.len();
     if !(1..=GET_KEYS_MAX).contains(&keys) {
         return invalid("keys", format!("{keys} keys"), format!("1 to {GET_KEYS_MAX}"));
@@ -137,7 +138,7 @@ pub fn get_many(request: &GetManyRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn scan(request: &ScanRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)?;
     match &request.fold {
@@ -152,7 +153,7 @@ pub fn scan(request: &ScanRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn commit(request: &CommitRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     idempotency_id(&request.idempotency_id)?;
     let operations = request.compares.len() + request.writes.len();
     if operations > BATCH_OPS_MAX {
@@ -208,7 +209,7 @@ fn written_once(writes: &[Write]) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn watch(request: &WatchRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     bytes_max("prefix", request.prefix.len(), KEY_BYTES_MAX)
 }
 
@@ -217,7 +218,7 @@ pub fn watch(request: &WatchRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn raw_put(request: &RawPutRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)
 }
@@ -227,7 +228,7 @@ pub fn raw_put(request: &RawPutRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn raw_get(request: &RawGetRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
@@ -236,7 +237,7 @@ pub fn raw_get(request: &RawGetRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn raw_scan(request: &RawScanRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)
 }
@@ -246,7 +247,7 @@ pub fn raw_scan(request: &RawScanRequest) -> Checked {
 /// # Errors
 /// The first field that is not accepted.
 pub fn raw_delete(request: &RawDeleteRequest) -> Checked {
-    namespace(&request.namespace)?;
+    namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 

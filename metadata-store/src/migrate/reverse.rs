@@ -98,7 +98,7 @@ impl Migration {
         revisions: Vec<WatchResponse>,
     ) -> Result<Option<Mark>, MigrateError> {
         let mut changes = Changes::new();
-        for WatchResponse { revision, events } in revisions {
+        for WatchResponse { revision, events, .. } in revisions {
             changes.extend(events.into_iter().map(|event| (event.key, event.value)));
             mark.reached = revision.max(mark.reached);
         }

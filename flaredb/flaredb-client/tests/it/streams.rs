@@ -21,7 +21,7 @@ fn page(keys: &[&'static str], next_key: &'static str) -> Step {
 
 fn revision(revision: u64) -> WatchResponse {
     let event = WatchEvent { key: "/a/k".into(), value: Some("v".into()), previous_version: 0 };
-    WatchResponse { revision, events: vec![event] }
+    WatchResponse { revision, events: vec![event], fragment: false }
 }
 
 fn cut(revisions: impl IntoIterator<Item = u64>) -> Step {
@@ -64,7 +64,7 @@ async fn scan_whose_revision_is_forgotten_on_the_way_ends_with_that_error() {
 
 #[tokio::test]
 async fn watch_resumes_behind_what_it_has_delivered_without_gap_or_repetition() {
-    let progress = WatchResponse { revision: 8, events: Vec::new() };
+    let progress = WatchResponse { revision: 8, ..WatchResponse::default() };
     let quiet = Step::Watch(vec![revision(7), progress], Some(Status::unknown("connection reset")));
     let node = Node::start([cut([5, 6]), cut([]), cut([6, 7]), quiet, cut([9])]).await;
     let watch = client(&[&node]).watch("n", "/a/", 5).await.unwrap();
@@ -76,7 +76,8 @@ async fn watch_resumes_behind_what_it_has_delivered_without_gap_or_repetition() 
 
 #[tokio::test]
 async fn watch_ends_where_it_would_go_on_in_an_older_history() {
-    let restored = Step::Watch(vec![WatchResponse { revision: 3, events: Vec::new() }, revision(8)], None);
+    let restored =
+        Step::Watch(vec![WatchResponse { revision: 3, ..WatchResponse::default() }, revision(8)], None);
     let node = Node::start([cut([5, 6]), restored]).await;
     let mut watch = client(&[&node]).watch("n", "/a/", 5).await.unwrap();
     for expected in [5, 6] {

@@ -45,6 +45,7 @@ impl Feed for Responses {
             namespace: STRONG.to_owned(),
             prefix: watched.prefix.clone().into(),
             from_revision: watched.next(),
+            fragment: false,
         };
         let channel: Channel = self.endpoints.get(slot)?.connect().await.ok()?;
         let service = InterceptedService::new(channel, self.token.clone());
