@@ -42,6 +42,17 @@ pub enum Backend {
     Chainfire,
 }
 
+impl Backend {
+    /// Its value in `metadata.backend`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Embedded => "embedded",
+            Self::Flaredb => "flaredb",
+            Self::Chainfire => "chainfire",
+        }
+    }
+}
+
 /// `[metadata.tls]`: files, all PEM.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

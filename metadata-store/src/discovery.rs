@@ -5,12 +5,15 @@
 
 use std::time::Duration;
 
-use chainfire_client::{Client, Registry};
+use chainfire_client::{Client, Error, Registry};
 use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 use flaredb_client::RdbClient;
 use tokio::time::sleep;
 
-use crate::{Namespace, OpenError, StoreError, chainfire};
+use crate::{
+    Backend, Location, Namespace, OpenError, SERVICES, StoreError,
+    chainfire::{self, gate},
+};
 
 /// The name under which FlareDB's nodes are registered.
 const FLAREDB: &str = "flaredb";
@@ -28,6 +31,34 @@ pub(crate) async fn flaredb(chainfire: Client) -> Result<Vec<String>, OpenError>
     match endpoints.is_empty() {
         true => Err(StoreError::unavailable("no node of FlareDB is registered that may be called").into()),
         false => Ok(endpoints),
+    }
+}
+
+/// FlareDB's endpoints from the registry, or else from a migration's gate. Keys that the caller may not read are skipped.
+pub(crate) async fn known_flaredb(client: &Client) -> Result<Option<Vec<String>>, OpenError> {
+    let registry = Registry::new(client.clone());
+    if let Some((catalog, _)) = if_permitted(registry.of_service(FLAREDB).await)? {
+        let endpoints: Vec<_> = catalog.instances().map(|instance| instance.address.clone()).collect();
+        if !endpoints.is_empty() {
+            return Ok(Some(endpoints));
+        }
+    }
+    for service in SERVICES {
+        let request = RangeRequest { key: gate::key(&service), ..RangeRequest::default() };
+        if let Some(response) = if_permitted(client.range(request).await)?
+            && let Some(gate) = response.kvs.first()
+            && let Ok(Location { backend: Backend::Flaredb, endpoints }) = serde_json::from_slice(&gate.value)
+        {
+            return Ok(Some(endpoints));
+        }
+    }
+    Ok(None)
+}
+
+fn if_permitted<T>(result: Result<T, Error>) -> Result<Option<T>, OpenError> {
+    match result {
+        Err(Error::Denied { .. }) => Ok(None),
+        result => result.map(Some).map_err(chainfire::refused_config),
     }
 }
 

@@ -5,6 +5,7 @@
 //! ([`writer`]); reads and watches go beside it, straight to the engine.
 
 mod history;
+mod raw;
 mod read;
 mod watch;
 mod writer;
@@ -19,10 +20,11 @@ use flaredb_proto::v1::{
     CasCommit, CompactHistory, CreateNamespaceRequest, NamespaceMode, flare_request::Command,
 };
 
+pub(crate) use self::raw::RawStore;
 use self::writer::Writer;
 use crate::{
-    Cause, Commit, MetadataStore, Namespace, OpenError, Page, Record, Scan, StoreError, Token, Version,
-    Watch, check, wire,
+    Cause, Commit, Location, MetadataStore, Namespace, OpenError, Page, Record, Scan, StoreError, Token,
+    Version, Watch, check, wire,
 };
 
 /// The only region: nothing is sharded on one machine.
@@ -50,20 +52,18 @@ impl EmbeddedStore {
     /// Opens the store in `folder`, which is made if it is not there. One process at a time can have it open.
     ///
     /// # Errors
-    /// When another process has it open, it is damaged, or it is another service's.
+    /// When another process has it open, it is damaged, it is another service's, or an offline copy has closed it.
     pub async fn open(
         folder: &Path,
         namespace: Namespace,
         timeout: Duration,
     ) -> Result<EmbeddedStore, OpenError> {
-        let path = folder.to_owned();
-        let wrong = |source| OpenError::Folder { path: folder.to_owned(), source };
-        let opened = tokio::task::spawn_blocking(move || open(&path)).await;
-        let region = opened.map_err(|died| wrong(died.into()))?.map_err(wrong)?;
-        let writer =
-            Writer::start(region.clone(), namespace, timeout).map_err(|error| wrong(error.into()))?;
+        let RawStore { region, reads, writer } = RawStore::open(folder, namespace, timeout).await?;
         let info = own_namespace(&region, &writer, namespace).await?;
-        let reads = read::Gate::new(timeout);
+        if let Some(redirect) = info.away() {
+            let to = Location::from_redirect(&redirect.endpoints);
+            return Err(OpenError::Moved { service: namespace.name.to_owned(), to });
+        }
         Ok(EmbeddedStore(Arc::new(Inner { namespace, id: info.id, region, reads, writer })))
     }
 
@@ -113,7 +113,7 @@ async fn own_namespace(region: &Region, writer: &Writer, own: Namespace) -> Resu
             key_prefix: own.prefix.into(),
             ..CreateNamespaceRequest::default()
         };
-        writer.create(create).await?;
+        writer.change_namespace(Command::CreateNamespace(create)).await?;
     }
     let problem = |problem: String| OpenError::Namespace { name: own.name.to_owned(), problem };
     let info = region.namespace(own.name).ok_or_else(|| problem("it was not created".to_owned()))?;

@@ -203,4 +203,27 @@ pub enum OpenError {
     /// The store did not answer as needed.
     #[error("the metadata store cannot be used")]
     Store(#[from] StoreError),
+    /// The store is empty, and the service's records are in another.
+    #[error("{message}")]
+    EmptyStore {
+        /// Where the records are, and what to do.
+        message: String,
+    },
+    /// The store is empty, and the one that the service used before cannot be checked now.
+    #[error("{message}")]
+    Unverified {
+        /// The cause, and what to do.
+        message: String,
+    },
+    /// The store is the source of an offline copy, or the target of an unfinished one.
+    #[error(
+        "the records of {service} are in {to}; set [metadata] to that store. If `photon migrate copy` was \
+         interrupted, run it again"
+    )]
+    Moved {
+        /// The service's name.
+        service: String,
+        /// The other store of the copy.
+        to: Location,
+    },
 }

@@ -17,8 +17,8 @@ use futures::StreamExt as _;
 use tokio::task::JoinSet;
 
 use crate::{
-    Backend, Commit, ConfigIssue, Credentials, Event, IdempotencyId, Location, MetadataStore, Namespace,
-    OpenError, Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, fold, wire,
+    Commit, ConfigIssue, Credentials, Event, IdempotencyId, Location, MetadataStore, Namespace, OpenError,
+    Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, fold, wire,
 };
 
 /// A service's metadata in a FlareDB cluster. Clones share the connections.
@@ -188,7 +188,7 @@ fn read_failed(error: Error) -> StoreError {
             StoreError::Denied { what: message }
         }
         Error::Moved { namespace: service, endpoints, .. } => {
-            StoreError::Moved { service, to: Location { backend: Backend::Chainfire, endpoints } }
+            StoreError::Moved { service, to: Location::from_redirect(&endpoints) }
         }
         Error::WrongMode { namespace, mode } => {
             StoreError::invalid("namespace", format!("{namespace}, which is {mode}"), "a strong one")

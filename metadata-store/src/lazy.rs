@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// First and longest pause after the backend could not be opened.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+pub(crate) const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 /// What a service reads and writes through, whatever stands behind it. Clones are of the same store.
 #[derive(Clone, Default)]

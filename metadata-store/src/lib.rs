@@ -13,6 +13,7 @@
 //! - A [`StoreError`] tells "it did not happen" from "it may have happened".
 //!
 //! A service's records may be moved from ChainFire to FlareDB while it works: [`migrate`]. What [`open()`] returns follows them.
+//! [`migrate::offline`] copies between any two backends, and [`StoreGuard`] refuses a store that lacks the records.
 //!
 //! Every backend passes the suite in [`conformance`], and the suite fails every backend of `tests/it/broken` that
 //! breaks one promise.
@@ -20,6 +21,7 @@
 //! # What it refuses to do
 //! It retries no write of unknown outcome by itself, and it has no store that forgets at the end of the process.
 
+mod bound;
 mod cache;
 mod chainfire;
 mod check;
@@ -34,8 +36,10 @@ mod error;
 mod flaredb;
 mod fold;
 mod follow;
+mod guard;
 mod lazy;
 mod location;
+pub mod maintenance;
 pub mod migrate;
 mod moving;
 mod namespace;
@@ -48,6 +52,7 @@ mod store;
 mod token;
 mod wire;
 
+pub use bound::{BoundStore, ChainFireBackend, ClusterBackend, FlareDbBackend, NamespaceOwner};
 pub use cache::{Cache, CacheLimits, Snapshot, Staleness};
 pub use chainfire::ChainFireStore;
 pub use flaredb_proto::prefix_end;
@@ -60,6 +65,7 @@ pub use entity::{Entity, UpgradeError, decode, encode};
 pub use error::{Cause, Conflict, Found, OpenError, StoreError};
 pub use flaredb::FlareDbStore;
 pub use follow::{Follow, Lost, Update};
+pub use guard::{ACCEPT_EMPTY_FILE, StoreGuard};
 pub use lazy::LazyStore;
 pub use location::Location;
 pub use namespace::{Namespace, SERVICES};

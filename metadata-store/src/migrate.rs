@@ -31,6 +31,7 @@ mod lock;
 #[cfg(test)]
 mod model;
 mod monitor;
+pub mod offline;
 mod phase;
 mod plan;
 mod recovery;
@@ -64,7 +65,7 @@ use self::{
     steps::Observer,
     target::Target,
 };
-use crate::Namespace;
+use crate::{Backend, Location, Namespace, chainfire::gate};
 
 /// After a cluster was away, before it is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -113,8 +114,28 @@ impl Migration {
                 phase => phase?,
             };
             let known = namespace.and_then(|namespace| namespace.r#move);
+            if let (Phase::Copying | Phase::Closed | Phase::Returning, Some(known)) = (phase, &known) {
+                self.reject_third_store(&known.endpoints, closed.is_some()).await?;
+            }
             return Ok(Seen { phase, closed, opened_at: known.map_or(0, |known| known.opened_at) });
         }
+    }
+
+    /// After an offline copy to a third store, both clusters are closed, as in an interrupted cutover.
+    /// Resuming that would reopen outdated records.
+    async fn reject_third_store(&self, redirect: &[String], has_gate: bool) -> Result<(), MigrateError> {
+        let mut third = Some(Location::from_redirect(redirect)).filter(|to| to.backend != Backend::Chainfire);
+        if third.is_none() && has_gate {
+            let record = self.source.record(gate::key(&self.source.namespace)).await?;
+            let location = record.and_then(|record| serde_json::from_slice::<Location>(&record.value).ok());
+            third = location.filter(|to| to.backend != Backend::Flaredb);
+        }
+        let Some(third) = third else { return Ok(()) };
+        Err(MigrateError::Target(flaredb_client::Error::Invalid {
+            field: "service".to_owned(),
+            found: format!("{}, whose records are in {third},", self.source.namespace.name),
+            accepted: "a service on these two clusters; use photon migrate copy".to_owned(),
+        }))
     }
 
     /// How far the move is, in numbers.

@@ -97,7 +97,8 @@ impl MovingStore {
             let home = self.0.home.load_full();
             match ask(Arc::clone(&home)).await {
                 Err(StoreError::Moved { to, service }) => {
-                    if Instant::now() >= deadline {
+                    // An embedded store belongs to the one process that is configured for it.
+                    if to.backend == Backend::Embedded || Instant::now() >= deadline {
                         return Err(StoreError::Moved { to, service });
                     }
                     let followed = timeout_at(deadline, self.follow(&home, to)).await;

@@ -114,8 +114,8 @@ pub async fn open(
     Ok(Arc::new(MovingStore::new(Home { place, store, credentials }, namespace, timeout, others)))
 }
 
-/// Opens a namespace that all services read, in the FlareDB where a service has its own. It is not made where it is not there:
-/// that is [`OpenError::Namespace`].
+/// Opens a namespace that all services read, in FlareDB. A service on ChainFire finds FlareDB through the registry
+/// or a migration's gate. If there is no FlareDB or no such namespace, the error is [`OpenError::Namespace`].
 ///
 /// # Errors
 /// Those of [`open()`].
@@ -125,8 +125,11 @@ pub async fn open_shared(
     credentials: Credentials,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     config.validate()?;
+    if config.backend == Backend::Chainfire {
+        return Box::pin(open_shared_from_chainfire(config, namespace, credentials)).await;
+    }
     if config.backend != Backend::Flaredb {
-        let (found, accepted) = (format!("{:?}", config.backend), "flaredb, for what services share");
+        let (found, accepted) = (format!("{:?}", config.backend), "a cluster, for what services share");
         return Err(ConfigIssue { field: "backend", found, accepted: accepted.to_owned() }.into());
     }
     let credentials = credentials.overridden(config)?;
@@ -139,6 +142,31 @@ pub async fn open_shared(
     Ok(Arc::new(open(discovery::flaredb(chainfire.clone()).await?).await?.following(chainfire)))
 }
 
+async fn open_shared_from_chainfire(
+    config: &MetadataConfig,
+    namespace: Namespace,
+    own: Credentials,
+) -> Result<Arc<dyn MetadataStore>, OpenError> {
+    let configured = own.clone().overridden(config)?;
+    let timeout = Duration::from_millis(config.timeout_ms);
+    let chainfire = chainfire::connect(config.endpoints.clone(), timeout, configured.clone()).await?;
+    let Some(endpoints) = discovery::known_flaredb(&chainfire).await? else {
+        let problem = "ChainFire knows of no FlareDB cluster".to_owned();
+        return Err(OpenError::Namespace { name: namespace.name.to_owned(), problem });
+    };
+    // The same choice as for following a migration.
+    let credentials = if own.ca_pem.is_some() { own } else { configured };
+    let store = FlareDbStore::open(endpoints, timeout, credentials, namespace, false).await?;
+    Ok(Arc::new(store.following(chainfire)))
+}
+
+/// Fails unless `dir` holds an embedded store, since opening it would create one.
+pub(crate) fn require_store(dir: &Path) -> Result<(), OpenError> {
+    // Every RocksDB directory has this file.
+    let found = fs::metadata(dir.join("CURRENT"));
+    found.map(drop).map_err(|error| OpenError::Folder { path: dir.to_owned(), source: error.into() })
+}
+
 #[cfg(feature = "embedded")]
 async fn embedded(
     config: &MetadataConfig,
@@ -146,7 +174,8 @@ async fn embedded(
     timeout: Duration,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     let folder = config.data_dir.clone().unwrap_or_default();
-    Ok(Arc::new(EmbeddedStore::open(&folder, namespace, timeout).await?))
+    let store = EmbeddedStore::open(&folder, namespace, timeout).await?;
+    crate::maintenance::serve(store, &folder)
 }
 
 #[cfg(not(feature = "embedded"))]

@@ -16,6 +16,7 @@ use chainfire_proto::{
     },
     mvccpb::KeyValue,
 };
+use sha2::{Digest as _, Sha256};
 
 use super::{markers::Marker, newest, record, revision, version};
 use crate::{Commit, Found, StoreError, Version, Write};
@@ -64,11 +65,37 @@ pub(super) fn request(commit: &Commit, gate: Bytes, marker: Option<Marker>) -> T
     txn.success = commit.writes.iter().map(write).collect();
     if let Some(Marker { key, lease }) = marker {
         txn.compare.push(at_revision(key.clone(), 0));
-        txn.failure.push(read(key.clone(), true));
-        let put = PutRequest { key, lease, ..PutRequest::default() };
+        txn.failure.push(read(key.clone(), false));
+        let put = PutRequest { key, lease, value: digest(commit), ..PutRequest::default() };
         txn.success.push(RequestOp { request: Some(Request::RequestPut(put)) });
     }
     txn
+}
+
+/// A marker's value, which tells a retry from another commit with the same id. Its encoding must not change.
+fn digest(commit: &Commit) -> Bytes {
+    let mut hasher = Sha256::new();
+    let mut field = |tag: u8, bytes: &[u8]| {
+        hasher.update([tag]);
+        hasher.update((bytes.len() as u64).to_be_bytes());
+        hasher.update(bytes);
+    };
+    for compare in &commit.compares {
+        field(b'c', compare.key.as_bytes());
+        field(b'v', &compare.version.0.to_be_bytes());
+    }
+    for prefix in &commit.nothing_under {
+        field(b'n', prefix.as_bytes());
+    }
+    for write in &commit.writes {
+        field(b'w', write.key().as_bytes());
+        if let Write::Put { value, .. } = write {
+            field(b'p', value);
+        }
+    }
+    // Hexadecimal, because operators list these keys in a terminal.
+    let hash = hasher.finalize();
+    format!("{:032x}", u128::from_be_bytes(std::array::from_fn(|index| hash[index]))).into()
 }
 
 /// The transaction that reads a record where it is, or else the gate.
@@ -155,6 +182,10 @@ pub(super) fn carried(commit: &Commit, answer: TxnResponse) -> Result<Carried, S
     let gate = reads.next().unwrap_or_else(|| Err(nonsense(commit)))?;
     let marker: Option<KeyValue> = reads.next().transpose()?.flatten();
     if let Some(marker) = marker {
+        // Markers of earlier releases are empty.
+        if !marker.value.is_empty() && marker.value != digest(commit) {
+            return Err(StoreError::invalid("idempotency_id", "the id of a different commit", "a new id"));
+        }
         return Ok(Carried::At(version(marker.mod_revision)));
     }
     if let Some(gate) = gate {
@@ -212,9 +243,18 @@ mod tests {
         let txn = request(&commit(1), "/g".into(), Some(Marker { key: "/m".into(), lease: 3 }));
         assert_eq!((txn.compare.len(), txn.success.len(), txn.failure.len()), (3, 2, 3));
         assert_eq!(txn.compare[1..], [at_revision("/g".into(), 0), at_revision("/m".into(), 0)]);
-        assert_eq!(txn.failure[2], read("/m".into(), true));
+        assert_eq!(txn.failure[2], read("/m".into(), false));
         let Some(Request::RequestPut(put)) = &txn.success[1].request else { panic!("{txn:?}") };
         assert_eq!((&put.key[..], put.lease), (&b"/m"[..], 3));
+    }
+
+    #[test]
+    fn marker_of_a_different_commit_is_rejected() {
+        let marker = |commit| at("/m", 7).map(|marker| KeyValue { value: digest(&commit), ..marker });
+
+        assert_eq!(judged(1, vec![None, None, marker(commit(1))]).unwrap(), Carried::At(Version(7)));
+        let reused = judged(1, vec![None, None, marker(commit(2))]);
+        assert!(matches!(reused, Err(StoreError::Invalid { field: "idempotency_id", .. })), "{reused:?}");
     }
 
     #[test]

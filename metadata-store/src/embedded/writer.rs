@@ -14,8 +14,7 @@ use std::{
 use bytes::Bytes;
 use flaredb_engine::{Applied, EngineError, Entry, Region};
 use flaredb_proto::v1::{
-    CompactHistory, CreateNamespaceRequest, FlareRequest, Refused, flare_request::Command,
-    flare_response::Outcome, refused::Reason,
+    CompactHistory, FlareRequest, Refused, flare_request::Command, flare_response::Outcome, refused::Reason,
 };
 use prost::Message as _;
 use tokio::{
@@ -100,9 +99,9 @@ impl Writer {
         }
     }
 
-    /// Creates a namespace.
-    pub(super) async fn create(&self, create: CreateNamespaceRequest) -> Result<(), StoreError> {
-        match self.outcome(Command::CreateNamespace(create), None).await? {
+    /// Applies a command that returns the namespace.
+    pub(super) async fn change_namespace(&self, command: Command) -> Result<(), StoreError> {
+        match self.outcome(command, None).await? {
             Outcome::Namespace(_) => Ok(()),
             Outcome::Refused(refused) => Err(refusal(refused)),
             _ => Err(unexpected()),

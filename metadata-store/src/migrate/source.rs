@@ -228,7 +228,7 @@ impl Source {
 }
 
 /// That a key is there, whenever it was written.
-fn closed(key: Bytes) -> Compare {
+pub(super) fn closed(key: Bytes) -> Compare {
     use chainfire_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
     Compare {
         result: CompareResult::Greater.into(),

@@ -5,5 +5,7 @@
 mod broken;
 mod cached;
 mod embedded;
+mod guard;
 mod harness;
 mod kill;
+mod offline;

@@ -1,0 +1,64 @@
+//! Tests of the embedded store's admin socket and fence.
+
+use std::{path::Path, sync::Arc};
+
+use futures::StreamExt as _;
+
+use super::*;
+use crate::{Credentials, MetadataConfig, MetadataStore, Namespace, Version};
+
+const NAMESPACE: Namespace = Namespace { name: "test", prefix: "/test/" };
+
+async fn open(dir: &Path) -> Arc<dyn MetadataStore> {
+    let config = MetadataConfig { data_dir: Some(dir.to_owned()), ..MetadataConfig::default() };
+    crate::open(&config, NAMESPACE, Credentials::default()).await.unwrap()
+}
+
+#[tokio::test]
+async fn admin_shares_an_open_store_with_a_long_path() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("x".repeat(200));
+    let service = open(&dir).await;
+    let admin = EmbeddedAdmin::connect(&dir, NAMESPACE).await.unwrap();
+
+    admin.create("/test/a", "1".into()).await.unwrap();
+    admin.create("/test/a", "2".into()).await.unwrap_err();
+    admin.create("/other/a", "2".into()).await.unwrap_err();
+
+    let record = service.fetch("/test/a").await.unwrap();
+    assert_eq!(record.value, "1");
+    assert_eq!(admin.fetch("/test/a").await.unwrap(), record);
+    assert_eq!(admin.read(Bytes::new()).await.unwrap(), [record]);
+}
+
+#[tokio::test]
+async fn service_never_sees_a_partial_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let service = open(dir.path()).await;
+    let version = service.create("/test/a", "1".into()).await.unwrap();
+    let mut watch = service.watch("/test/", version.next()).await.unwrap();
+    let admin = EmbeddedAdmin::connect(dir.path(), NAMESPACE).await.unwrap();
+
+    admin.fence().await.unwrap();
+    admin.write(vec![Write::Delete { key: "/test/a".to_owned() }]).await.unwrap();
+    assert!(watch.next().await.unwrap().unwrap_err().is_passing());
+    assert!(service.fetch("/test/a").await.unwrap_err().is_passing());
+    assert!(service.create("/test/b", "1".into()).await.unwrap_err().is_passing());
+    admin.release().await.unwrap();
+
+    let resumed = service.watch("/test/", version.next()).await;
+    assert!(matches!(resumed, Err(StoreError::TooOld { .. })));
+    assert_eq!(service.get("/test/a", Version::ABSENT).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn fence_of_a_stopped_service_holds_when_it_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let admin = EmbeddedAdmin::connect(dir.path(), NAMESPACE).await.unwrap();
+    admin.fence().await.unwrap();
+    drop(admin);
+
+    let service = open(dir.path()).await;
+
+    assert!(service.fetch("/test/a").await.unwrap_err().is_passing());
+}

@@ -1,0 +1,86 @@
+//! Which stores a starting service accepts.
+
+use std::{fs, path::Path, sync::Arc};
+
+use metadata_store::{
+    ACCEPT_EMPTY_FILE, Credentials, MetadataConfig, MetadataStore, Namespace, SERVICES, StoreGuard,
+};
+use tokio::sync::mpsc;
+
+const NAMESPACE: Namespace = SERVICES[0];
+const RESOURCE: &str = "/fiberlb/pools/a";
+
+fn guard(dir: &Path, store: &str) -> StoreGuard {
+    let config = MetadataConfig { data_dir: Some(dir.join(store)), ..MetadataConfig::default() };
+    StoreGuard::new(config, NAMESPACE, dir)
+}
+
+/// Returns the store, the refusal, or the first reason to wait.
+async fn start(guard: StoreGuard) -> Result<Arc<dyn MetadataStore>, String> {
+    let open =
+        |config, credentials| async move { metadata_store::open(&config, NAMESPACE, credentials).await };
+    let credentials = Credentials::default();
+    let (sender, mut reasons) = mpsc::channel(1);
+    let opening = guard.open(open, &credentials, |error| drop(sender.try_send(format!("waiting: {error}"))));
+    tokio::select! {
+        result = opening => result.map_err(|error| error.to_string()),
+        Some(reason) = reasons.recv() => Err(reason),
+    }
+}
+
+async fn start_and_create(dir: &Path, store: &str, key: &str) {
+    start(guard(dir, store)).await.unwrap().create(key, "{}".into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn empty_store_is_refused_until_overridden() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    // A node's report neither binds the service to a store nor makes that store acceptable.
+    start_and_create(dir, "new", "/fiberlb/machines/a").await;
+    start_and_create(dir, "old", RESOURCE).await;
+
+    for _attempt in 0..2 {
+        let refusal = start(guard(dir, "new")).await.unwrap_err();
+        assert!(refusal.contains("photon migrate copy fiberlb --from embedded:"), "{refusal}");
+        assert!(refusal.ends_with(ACCEPT_EMPTY_FILE), "{refusal}");
+    }
+
+    fs::write(dir.join(ACCEPT_EMPTY_FILE), "").unwrap();
+    start(guard(dir, "new")).await.unwrap();
+    assert!(!dir.join(ACCEPT_EMPTY_FILE).exists());
+    start(guard(dir, "new").with_local_data(|| true)).await.unwrap();
+}
+
+#[tokio::test]
+async fn store_may_change_its_address() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    start(guard(dir, "a")).await.unwrap();
+    fs::rename(dir.join("a"), dir.join("b")).unwrap();
+    start_and_create(dir, "b", RESOURCE).await;
+    fs::rename(dir.join("b"), dir.join("c")).unwrap();
+    start(guard(dir, "c")).await.unwrap().fetch(RESOURCE).await.unwrap();
+    fs::rename(dir.join("c"), dir.join("d")).unwrap();
+
+    let reason = start(guard(dir, "typo")).await.unwrap_err();
+
+    assert!(reason.starts_with("waiting: ") && reason.contains("cannot be checked"), "{reason}");
+}
+
+#[tokio::test]
+async fn released_data_directory_accepts_only_a_used_store() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    let store = start(guard(dir, "used")).await.unwrap();
+    let version = store.create(RESOURCE, "{}".into()).await.unwrap();
+    store.compare_and_delete(RESOURCE, version).await.unwrap();
+    drop(store);
+    fs::remove_file(dir.join("metadata-store.json")).unwrap();
+
+    for _attempt in 0..2 {
+        let refusal = start(guard(dir, "new").with_local_data(|| true)).await.unwrap_err();
+        assert!(refusal.contains("shows that it had records"), "{refusal}");
+    }
+    start(guard(dir, "used").with_local_data(|| true)).await.unwrap();
+}
