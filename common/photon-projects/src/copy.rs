@@ -55,9 +55,9 @@ struct Records {
 }
 
 impl Projects {
-    /// Follows the records in the FlareDB where a service has its own. With another backend there is the first project alone.
+    /// Follows the records in FlareDB, also for a service on ChainFire. The embedded backend has only the default project.
     pub fn follow(config: &MetadataConfig, context: &Context) -> Self {
-        if config.backend != Backend::Flaredb {
+        if config.backend == Backend::Embedded {
             return Self::new(Known::Alone);
         }
         let (projects, stop) = (Self::new(Known::Unread), context.tasks.shutdown());

@@ -37,5 +37,5 @@ pub use self::{
     machine::{JoinError, Machine, MachineKeys, Newcomer, Ticket},
     project::{DEFAULT_ACCOUNT, DEFAULT_PROJECT, Project},
     records::{Grant, NAMESPACE, TokenRecord},
-    store::attach,
+    store::{attach, attach_guarded},
 };

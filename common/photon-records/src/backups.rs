@@ -62,7 +62,13 @@ impl<'a> BackupHolds<'a> {
         loop {
             let page = self.store.scan(&self.prefix, 0, token.as_ref()).await?;
             for record in page.records {
-                holds.push(record.decode()?);
+                let mut hold: BackupHold = record.decode()?;
+                // A hold is written after its revision, unless it came from a store with higher
+                // revisions. Deletions here cannot be compared with those, so it covers them all.
+                if hold.revision >= record.version.0 {
+                    hold.revision = 0;
+                }
+                holds.push(hold);
             }
             token = page.next;
             if token.is_none() {
@@ -116,6 +122,27 @@ impl<'a> BackupHolds<'a> {
 mod tests {
     use super::*;
     use crate::unix_ms;
+
+    #[tokio::test]
+    async fn hold_from_a_store_with_higher_revisions_covers_new_deletions() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = crate::examples::store(&dir).await;
+        let holds = BackupHolds::new(&store, "/shop/");
+        let copied = BackupHold {
+            name: "copied".to_owned(),
+            location: String::new(),
+            created_unix_ms: 1,
+            revision: 1 << 40,
+            is_incomplete: false,
+        };
+        let version = store.create(&holds.key("copied"), encode(&copied).unwrap()).await.unwrap();
+        holds.create("local", "", 2).await.unwrap();
+
+        let (listed, revision) = holds.list().await.unwrap();
+
+        assert!(listed[0].covers(Uuid::new_v4(), revision.next()));
+        assert_eq!(listed[1].revision, version.0);
+    }
 
     #[test]
     fn hold_covers_what_was_created_before_it_and_deleted_after_it() {

@@ -8,9 +8,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use metadata_store::{MetadataConfig, Namespace, StoreGuard, Version};
 use photon_runtime::WholeFile;
 
 use crate::DesiredState;
+
+/// The guard of a service whose checkpoint in `data_dir` shows whether it has had records.
+pub fn store_guard<W: DesiredState>(
+    config: MetadataConfig,
+    namespace: Namespace,
+    data_dir: &Path,
+) -> StoreGuard {
+    let checkpoint = Checkpoint(data_dir.join(W::FILE));
+    StoreGuard::new(config, namespace, data_dir).with_local_data(move || checkpoint.has_records::<W>())
+}
 
 /// Where the checkpoint of this machine is.
 #[derive(Debug, Clone)]
@@ -30,6 +41,12 @@ impl Checkpoint {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    pub(crate) fn has_records<W: DesiredState>(&self) -> bool {
+        let Ok(Some(mut state)) = self.load::<W>() else { return false };
+        state.set_version(Version::ABSENT);
+        state.save().ok() != W::default().save().ok()
     }
 
     /// Writes a checkpoint in place of the last one.

@@ -31,6 +31,7 @@ mod scan;
 mod transaction;
 
 pub use backups::{BackupHold, BackupHolds};
+pub use checkpoint::store_guard;
 pub use clock::unix_ms;
 pub use desired_state::{DesiredState, Plan};
 pub use failure::{CommitError, PageError, code};

@@ -57,7 +57,7 @@ use crate::{
     certificates::{Unsealed, Vault},
     cloud::Cloud,
     config::Ports,
-    metadata::{FlareDbMetadataStore, keys::Kind},
+    metadata::{ServiceStore, keys::Kind},
     quota::QuotaError,
     spec::{Invalid, quoted},
 };
@@ -214,7 +214,7 @@ pub(crate) struct Editor {
 }
 
 impl Editor {
-    pub(crate) fn new(store: FlareDbMetadataStore, reserved: Vec<Ports>) -> Self {
+    pub(crate) fn new(store: ServiceStore, reserved: Vec<Ports>) -> Self {
         Self {
             runner: TransactionRunner::new(store),
             reserved: reserved.into(),

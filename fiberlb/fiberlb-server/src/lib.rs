@@ -63,4 +63,5 @@ mod workers;
 pub use acme::AcmeConfig;
 pub use addresses::{BgpConfig, NeighborConfig};
 pub use config::{Config, NodeConfig, OctaviaConfig, Ports};
+pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::FiberLb;

@@ -12,7 +12,7 @@ use photon_registry::Verdicts;
 use uuid::Uuid;
 
 use crate::{
-    metadata::{FlareDbMetadataStore, keys, records::MachineRecord},
+    metadata::{ServiceStore, keys, records::MachineRecord},
     stats,
     workers::Sums,
 };
@@ -35,7 +35,7 @@ impl Deref for Machines {
 }
 
 impl Machines {
-    pub(crate) fn follow(store: &FlareDbMetadataStore, verdicts: Verdicts) -> Self {
+    pub(crate) fn follow(store: &ServiceStore, verdicts: Verdicts) -> Self {
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
         let machines = photon_records::Machines::follow(store, keys::MACHINES, is_dead);
         let stats = Arc::new(Cache::start(Arc::new(store.clone()), keys::STATS, CacheLimits::default()));

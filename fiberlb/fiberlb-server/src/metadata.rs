@@ -1,9 +1,10 @@
 //! FiberLB's part of the metadata store: its namespace, its keys and records.
 //!
-//! [`FlareDbMetadataStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
 
 pub(crate) mod acme;
 pub(crate) mod addresses;
+pub(crate) mod backends;
 pub(crate) mod handling;
 pub(crate) mod keys;
 pub(crate) mod networks;
@@ -18,4 +19,4 @@ use metadata_store::{LazyStore, Namespace};
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: keys::PREFIX };
 
 /// FiberLB's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LazyStore;
+pub(crate) type ServiceStore = LazyStore;

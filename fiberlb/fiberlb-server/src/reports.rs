@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         addresses::RouterRecord,
         keys,
         records::{MachineRecord, Remark},
@@ -163,7 +163,7 @@ impl Reports {
         (name, node): (&str, String),
         listen: IpAddr,
         api_url: String,
-        store: &FlareDbMetadataStore,
+        store: &ServiceStore,
         context: &Context,
     ) {
         let record = move |seen: &Seen| MachineRecord {

@@ -31,11 +31,12 @@ use crate::{
     certificates::Vault,
     cloud::Cloud,
     config::{Config, NodeConfig, OctaviaConfig},
+    desired_state::DesiredState,
     editor::Editor,
     informer::Informer,
     kernel,
     machines::Machines,
-    metadata::{FlareDbMetadataStore, NAMESPACE, keys},
+    metadata::{NAMESPACE, ServiceStore, backends, keys},
     plan::Plan,
     reconciler::Reconciler,
     reports::Reports,
@@ -86,13 +87,15 @@ impl Service for FiberLb {
             Some(octavia) => Some(open_port(octavia, &context).await?),
             None => None,
         };
-        let store = FlareDbMetadataStore::default();
+        let store = ServiceStore::default();
         let vault = Arc::new(Vault::read(config.sealing_keys_file.as_deref())?);
         let node = config.node.as_ref();
         let board = node.map(|node| balance(node, &config, &store, &vault, &context)).transpose()?;
         let cloud = Cloud::new(&config, &context)?;
         let projects = Projects::follow(&config.metadata, &context);
-        photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
+        let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
+            .with_registry(&config.registry.endpoints);
+        photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let machines = Machines::follow(&store, verdicts);
@@ -132,7 +135,7 @@ fn of_metadata(issue: ConfigIssue) -> ConfigError {
 fn balance(
     node: &NodeConfig,
     config: &Config,
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     vault: &Arc<Vault>,
     context: &Context,
 ) -> Result<(Scoreboard, NodeTraffic), StartError> {

@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::{
     metadata::{
-        FlareDbMetadataStore, decode, keys,
+        ServiceStore, decode, keys,
         records::{ChangeRecord, DoneRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
         unknown_fields::keep_unknown_fields,
     },
@@ -46,7 +46,7 @@ const READS_MAX: usize = 16;
 /// Changes zones in the metadata store.
 #[derive(Debug, Clone)]
 pub struct Editor {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     queues: Arc<[Mutex<()>; QUEUES]>,
 }
 
@@ -140,12 +140,12 @@ pub struct NewZone {
 
 impl Editor {
     /// An editor of what is in `store`.
-    pub fn new(store: FlareDbMetadataStore) -> Editor {
+    pub fn new(store: ServiceStore) -> Editor {
         Editor { store, queues: Arc::new(std::array::from_fn(|_| Mutex::new(()))) }
     }
 
     /// The store that it edits.
-    pub fn store(&self) -> &FlareDbMetadataStore {
+    pub fn store(&self) -> &ServiceStore {
         &self.store
     }
 

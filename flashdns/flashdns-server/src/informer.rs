@@ -28,14 +28,14 @@ use self::{
 use crate::{
     checkpoint::{Checkpoint, CheckpointError, CheckpointStore},
     clock,
-    metadata::{FlareDbMetadataStore, keys},
+    metadata::{ServiceStore, keys},
     serving_status::ServingStatus,
 };
 
 /// Follows the store for the data plane.
 #[derive(Debug)]
 pub(crate) struct Informer {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     follow: Follow,
     publisher: Publisher,
     served: ServingStatus,
@@ -64,7 +64,7 @@ enum Next {
 
 impl Informer {
     pub(crate) fn new(
-        store: FlareDbMetadataStore,
+        store: ServiceStore,
         publisher: Publisher,
         served: ServingStatus,
         checkpoints: CheckpointStore,

@@ -48,4 +48,5 @@ mod udp;
 
 pub use config::{Config, DnsConfig};
 pub use listen::ListenError;
+pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::FlashDns;

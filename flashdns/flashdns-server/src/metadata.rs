@@ -1,9 +1,10 @@
 //! FlashDNS's part of the metadata store: its namespace, its keys and records, and the backend behind them.
 //!
-//! [`FlareDbMetadataStore`] is what the rest of the crate reads and writes through. Which backend stands behind it is
+//! [`ServiceStore`] is what the rest of the crate reads and writes through. Which backend stands behind it is
 //! `[metadata] backend`; nothing else in the crate can tell the difference. While none is there, the data plane goes on with
 //! what it has.
 
+pub(crate) mod backends;
 pub mod keys;
 pub mod records;
 pub(crate) mod settings;
@@ -19,7 +20,11 @@ pub const NAMESPACE: Namespace = Namespace { name: "flashdns", prefix: PREFIX };
 pub const PREFIX: &str = keys::PREFIX;
 
 /// FlashDNS's metadata store, whatever the backend, and before there is one.
-pub type FlareDbMetadataStore = LazyStore;
+pub type ServiceStore = LazyStore;
+
+/// The former name of [`ServiceStore`].
+#[deprecated(note = "use `ServiceStore` for any backend, or `flashdns_server::FlareDbMetadataStore`")]
+pub type FlareDbMetadataStore = ServiceStore;
 
 /// The value of a record.
 ///

@@ -18,7 +18,7 @@ use flashdns_proto::{
         zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
     },
 };
-use metadata_store::ConfigIssue;
+use metadata_store::{ConfigIssue, StoreGuard};
 use photon_projects::Projects;
 use photon_registry::About;
 use photon_runtime::{
@@ -37,7 +37,7 @@ use crate::{
     editor::Editor,
     informer::{Informer, publisher::Publisher},
     listen::{self, Listeners},
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore, backends},
     primary::{Primary, notify::Notifier},
     readiness,
     responder::Responder,
@@ -82,7 +82,7 @@ impl Service for FlashDns {
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let listeners = listen::bind(&config.dns)?;
         let checkpoints = CheckpointStore::open(&config.data_dir)?;
-        let store = FlareDbMetadataStore::default();
+        let store = ServiceStore::default();
         let secrets = Secrets::read(config.sealing_keys_file.as_deref())?;
         let responder = Responder::new(&config.dns, secrets.cookie_secret());
         let primary = Primary::new(responder.clone(), secrets.clone(), Editor::new(store.clone()));
@@ -98,7 +98,11 @@ impl Service for FlashDns {
         let api = Api::new(primary.clone(), Notifier::default());
         start_reconcilers(&primary, &api, &config.dns, &context);
         let projects = Projects::follow(&config.metadata, &context);
-        photon_projects::attach(config.metadata, NAMESPACE, store, &context);
+        let has_zones = move || matches!(checkpoints.load(), Ok(Some(saved)) if !saved.zones.is_empty());
+        let guard = StoreGuard::new(config.metadata, NAMESPACE, &config.data_dir)
+            .with_local_data(has_zones)
+            .with_registry(&config.registry.endpoints);
+        photon_projects::attach_guarded(guard, backends::open, store, &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
     }

@@ -15,7 +15,7 @@ use crate::{
     clock,
     editor::commit_of,
     metadata::{
-        FlareDbMetadataStore, decode, keys,
+        ServiceStore, decode, keys,
         records::{DoneRecord, TrashRecord},
     },
     plan,
@@ -36,7 +36,7 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// Collects until `shutdown`; woken by `wake`.
 pub(crate) async fn run(
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     wake: std::sync::Arc<tokio::sync::Notify>,
     shutdown: CancellationToken,
 ) {
@@ -59,7 +59,7 @@ pub(crate) async fn run(
 ///
 /// # Errors
 /// The store's; what was not collected stays for the next pass.
-pub async fn pass(store: &FlareDbMetadataStore, now_ms: i64) -> Result<(), StoreError> {
+pub async fn pass(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     let mut token = None;
     loop {
         let page = store.scan(keys::TRASH, KEYS_MAX, token.as_ref()).await?;
@@ -74,7 +74,7 @@ pub async fn pass(store: &FlareDbMetadataStore, now_ms: i64) -> Result<(), Store
     forget_answers(store, now_ms).await
 }
 
-async fn collect(store: &FlareDbMetadataStore, note: &Record, now_ms: i64) -> Result<(), StoreError> {
+async fn collect(store: &ServiceStore, note: &Record, now_ms: i64) -> Result<(), StoreError> {
     let trash: TrashRecord = match decode(note) {
         Ok(trash) => trash,
         // The others are collected all the same.
@@ -98,7 +98,7 @@ async fn collect(store: &FlareDbMetadataStore, note: &Record, now_ms: i64) -> Re
 
 /// Takes the note, so that nobody can claim what it names; `None` when somebody was first.
 async fn doom(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     note: &Record,
     trash: &TrashRecord,
 ) -> Result<Option<Version>, StoreError> {
@@ -119,7 +119,7 @@ fn unless_conflict(result: Result<Version, StoreError>) -> Result<Option<Version
     }
 }
 
-async fn delete_all(store: &FlareDbMetadataStore, prefix: &str) -> Result<(), StoreError> {
+async fn delete_all(store: &ServiceStore, prefix: &str) -> Result<(), StoreError> {
     loop {
         let page = store.scan(prefix, KEYS_MAX, None).await?;
         if page.records.is_empty() {
@@ -129,7 +129,7 @@ async fn delete_all(store: &FlareDbMetadataStore, prefix: &str) -> Result<(), St
     }
 }
 
-async fn delete(store: &FlareDbMetadataStore, keys: impl Iterator<Item = String>) -> Result<(), StoreError> {
+async fn delete(store: &ServiceStore, keys: impl Iterator<Item = String>) -> Result<(), StoreError> {
     let writes: Vec<Write> = keys.map(|key| Write::Delete { key }).collect();
     if writes.is_empty() {
         return Ok(());
@@ -137,7 +137,7 @@ async fn delete(store: &FlareDbMetadataStore, keys: impl Iterator<Item = String>
     store.commit(commit_of(Vec::new(), writes)).await.map(|_version| ())
 }
 
-async fn forget_answers(store: &FlareDbMetadataStore, now_ms: i64) -> Result<(), StoreError> {
+async fn forget_answers(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     let mut token = None;
     loop {
         let page = store.scan(keys::DONE, KEYS_MAX, token.as_ref()).await?;

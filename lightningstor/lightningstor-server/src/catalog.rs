@@ -18,7 +18,7 @@ use photon_runtime::{SealingError, SealingKeys};
 pub(crate) use self::access_key::AccessKey;
 use self::decode_cache::DecodeCache;
 use crate::metadata::{
-    FlareDbMetadataStore, keys,
+    ServiceStore, keys,
     records::{AccessKeyRecord, BucketRecord, Owner},
 };
 
@@ -31,7 +31,7 @@ pub(crate) struct Catalog(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     buckets: Cache,
     access_keys: Cache,
     sealing: SealingKeys,
@@ -64,11 +64,11 @@ pub(crate) enum KeyError {
 }
 
 impl Catalog {
-    pub(crate) fn new(store: FlareDbMetadataStore, sealing: SealingKeys) -> Self {
+    pub(crate) fn new(store: ServiceStore, sealing: SealingKeys) -> Self {
         Self::limited(store, sealing, CacheLimits::default())
     }
 
-    fn limited(store: FlareDbMetadataStore, sealing: SealingKeys, limits: CacheLimits) -> Self {
+    fn limited(store: ServiceStore, sealing: SealingKeys, limits: CacheLimits) -> Self {
         let follow = |prefix| {
             let store: Arc<dyn MetadataStore> = Arc::new(store.clone());
             Cache::start(store, prefix, limits)
@@ -184,7 +184,7 @@ mod tests {
     async fn open(folder: &TempDir, limits: CacheLimits) -> Catalog {
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let sealing = add_sealing_key("", "tests").unwrap().parse().unwrap();
-        Catalog::limited(FlareDbMetadataStore::over(Arc::new(store)), sealing, limits)
+        Catalog::limited(ServiceStore::over(Arc::new(store)), sealing, limits)
     }
 
     /// Writes an access key whose record has this version.

@@ -20,7 +20,7 @@ pub(crate) use self::{
     placement_controller::PlacementController,
 };
 use crate::metadata::{
-    FlareDbMetadataStore, keys,
+    ServiceStore, keys,
     records::{DiskRecord, DiskState, PlacementRecord},
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct Cluster(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     records: Cache,
     view: watch::Sender<Arc<View>>,
 }
@@ -151,7 +151,7 @@ impl View {
 
 impl Cluster {
     /// An empty copy, which [`Cluster::run`] keeps up to date.
-    pub(crate) fn new(store: FlareDbMetadataStore) -> Self {
+    pub(crate) fn new(store: ServiceStore) -> Self {
         let backend: Arc<dyn MetadataStore> = Arc::new(store.clone());
         let records = Cache::start(backend, keys::CLUSTER, CacheLimits::default());
         Self(Arc::new(Inner { store, records, view: watch::Sender::default() }))

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use self::{delay::CommitDelay, group::Group};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         head::{Head, Listed},
         keys,
     },
@@ -90,7 +90,7 @@ pub(crate) struct Commits {
 
 impl Commits {
     /// Gives the sender, and the task that carries changes out. No other process has this name.
-    pub(crate) fn new(store: FlareDbMetadataStore, name: &str) -> (Self, Committer) {
+    pub(crate) fn new(store: ServiceStore, name: &str) -> (Self, Committer) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let rows = (0..RUNNING_MAX).map(|turn| Rows::new(format!("{name}-{turn}"))).collect();
         let project_quotas = ProjectQuotas::new(store.clone());
@@ -122,7 +122,7 @@ impl Commits {
 /// Where changes become commits.
 #[derive(Debug)]
 pub(crate) struct Committer {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     waiting: mpsc::Receiver<Pending>,
     /// Those that no commit under way writes.
     rows: Vec<Rows>,
@@ -181,16 +181,12 @@ impl Committer {
     }
 }
 
-async fn carry_out(store: FlareDbMetadataStore, group: Group<Pending>, mut rows: Rows) -> Answered {
+async fn carry_out(store: ServiceStore, group: Group<Pending>, mut rows: Rows) -> Answered {
     let outcome = commit(&store, &group.change, &mut rows).await;
     (group, rows, outcome)
 }
 
-async fn commit(
-    store: &FlareDbMetadataStore,
-    change: &Change,
-    rows: &mut Rows,
-) -> Result<Version, Unsettled> {
+async fn commit(store: &ServiceStore, change: &Change, rows: &mut Rows) -> Result<Version, Unsettled> {
     let Change { compares, nothing_under, writes, usage, .. } = change;
     for _ in 0..quotas::ATTEMPTS_MAX {
         let mut after = rows.after(store, usage).await?;

@@ -27,7 +27,7 @@ use self::{
     probe::Probe,
     records::Records,
 };
-use crate::{disks::Disks, health, metadata::FlareDbMetadataStore, throttle::Throttle};
+use crate::{disks::Disks, health, metadata::ServiceStore, throttle::Throttle};
 
 /// Pieces of data that are compared with the records at a time: 136 MiB.
 const PIECES_MAX: usize = 8 << 20;
@@ -40,7 +40,7 @@ const LOOKS: usize = 3;
 /// Examines the data of the cluster. Clones examine the same.
 #[derive(Debug, Clone)]
 pub(crate) struct Doctor {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     disks: Disks,
     pieces_max: usize,
     pause: Duration,
@@ -58,7 +58,7 @@ pub(crate) struct Examined {
 }
 
 impl Doctor {
-    pub(crate) fn new(store: FlareDbMetadataStore, disks: Disks) -> Self {
+    pub(crate) fn new(store: ServiceStore, disks: Disks) -> Self {
         Self { store, disks, pieces_max: PIECES_MAX, pause: PAUSE }
     }
 

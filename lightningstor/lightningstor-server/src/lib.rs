@@ -59,4 +59,5 @@ mod throttle;
 mod usage;
 
 pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
+pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::LightningStor;

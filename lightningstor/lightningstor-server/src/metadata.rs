@@ -1,7 +1,8 @@
 //! LightningSTOR's part of the metadata store: its namespace, its keys and records.
 //!
-//! [`FlareDbMetadataStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
 
+pub(crate) mod backends;
 pub(crate) mod head;
 pub(crate) mod keys;
 pub(crate) mod records;
@@ -13,7 +14,7 @@ use metadata_store::{Entity, LazyStore, MetadataStore as _, Namespace, StoreErro
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "lightningstor", prefix: keys::PREFIX };
 
 /// LightningSTOR's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LazyStore;
+pub(crate) type ServiceStore = LazyStore;
 
 /// The value of a record that replaces the stored one, with the fields that a newer process has put there.
 pub(crate) async fn replacing<E: Entity + Sync>(

@@ -41,7 +41,7 @@ use crate::{
     encryption::{ObjectKey, Sealer},
     locks::Lock,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         head::{ChecksumKind, Details, Head, Listed},
         keys,
     },
@@ -55,7 +55,7 @@ const ATTEMPTS_MAX: usize = 1_000;
 /// Buckets and objects. Clones are of the same ones.
 #[derive(Debug, Clone)]
 pub(crate) struct Objects {
-    pub(crate) store: FlareDbMetadataStore,
+    pub(crate) store: ServiceStore,
     pub(crate) catalog: Catalog,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) commits: Commits,

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use crate::{
     commits::{Change, Commits, Refused},
     metadata::{
-        FlareDbMetadataStore, keys,
+        ServiceStore, keys,
         records::{AccessKeyRecord, BucketRecord},
         replacing,
     },
@@ -157,13 +157,13 @@ impl fmt::Display for ProjectUsage {
 /// Counts what projects have. Clones count together.
 #[derive(Debug, Clone)]
 pub(crate) struct QuotaUsage {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     commits: Commits,
     turn: Arc<Mutex<()>>,
 }
 
 impl QuotaUsage {
-    pub(crate) fn new(store: FlareDbMetadataStore, commits: Commits) -> Self {
+    pub(crate) fn new(store: ServiceStore, commits: Commits) -> Self {
         Self { store, commits, turn: Arc::default() }
     }
 

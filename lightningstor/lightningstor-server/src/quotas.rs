@@ -24,7 +24,7 @@ use uuid::Uuid;
 use self::shares::{Step, next_step, outgrown};
 pub(crate) use self::{projects::ProjectQuotas, recently_full::RecentlyFull};
 use crate::{
-    metadata::{FlareDbMetadataStore, keys},
+    metadata::{ServiceStore, keys},
     usage::{Changed, Row, Usage},
 };
 
@@ -118,7 +118,7 @@ pub(crate) struct Books {
 }
 
 impl Books {
-    pub(crate) async fn read(store: &FlareDbMetadataStore, bucket: Uuid) -> Result<Self, StoreError> {
+    pub(crate) async fn read(store: &ServiceStore, bucket: Uuid) -> Result<Self, StoreError> {
         let (mut books, mut token, quota) = (Self::default(), None, keys::quota(bucket));
         loop {
             let page = store.scan(&keys::usage(bucket), 0, token.as_ref()).await?;
@@ -168,7 +168,7 @@ impl Books {
     }
 
     /// Takes the allowances of these rows away.
-    async fn withdraw(&self, store: &FlareDbMetadataStore, rows: &[usize]) -> Result<(), StoreError> {
+    async fn withdraw(&self, store: &ServiceStore, rows: &[usize]) -> Result<(), StoreError> {
         let rows = rows.iter().filter_map(|at| self.rows.get(*at));
         let withdrawals: Vec<_> = rows.map(|counted| withdraw(store, counted.clone())).collect();
         stream::iter(withdrawals).buffer_unordered(WITHDRAWALS_AT_ONCE).try_collect::<()>().await
@@ -176,7 +176,7 @@ impl Books {
 }
 
 /// Takes a row's allowance away, unless it has got another one meanwhile.
-async fn withdraw(store: &FlareDbMetadataStore, mut counted: Counted) -> Result<(), StoreError> {
+async fn withdraw(store: &ServiceStore, mut counted: Counted) -> Result<(), StoreError> {
     let allowed = counted.row.allowed;
     for _ in 0..ATTEMPTS_MAX {
         let row = Row { allowed: Some(Usage::LEAST), ..counted.row };
@@ -204,7 +204,7 @@ pub(crate) fn contended() -> StoreError {
 
 /// Gets an allowance for a row that is to grow, in the commit that changes it. `own` is its key.
 pub(crate) async fn settle(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     bucket: Uuid,
     own: &str,
     changed: &mut Changed,
@@ -237,7 +237,7 @@ pub(crate) async fn settle(
 /// Gives a bucket a quota, or takes it away, if the bucket is as `unchanged` says. Then the quota is in force. If it fails in between,
 /// it may be there without being in force everywhere; whoever sets it again ends that.
 pub(crate) async fn set(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     bucket: Uuid,
     unchanged: Compare,
     quota: Option<Quota>,

@@ -27,7 +27,7 @@ use crate::{
     catalog::Bucket,
     clock,
     commits::{Change, Refused},
-    metadata::{FlareDbMetadataStore, keys, records::BucketRecord, replacing},
+    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
     objects::{ObjectError, Objects},
 };
 
@@ -77,14 +77,14 @@ pub(crate) enum ReplicationError {
 }
 
 pub(crate) async fn load(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     id: Uuid,
 ) -> Result<Option<(Version, ReplicationRecord)>, StoreError> {
     let found = store.get(&keys::replication(id), Version::ABSENT).await?;
     found.map(|found| Ok((found.version, found.decode()?))).transpose()
 }
 
-pub(crate) async fn list(store: &FlareDbMetadataStore) -> Result<Vec<ReplicationRecord>, StoreError> {
+pub(crate) async fn list(store: &ServiceStore) -> Result<Vec<ReplicationRecord>, StoreError> {
     let (mut all, mut token) = (Vec::new(), None);
     loop {
         let page = store.scan(keys::REPLICATIONS, 0, token.as_ref()).await?;

@@ -11,7 +11,7 @@ use lightningstor_proto::{
         doctor_server::DoctorServer, peers_server::PeersServer, projects_server::ProjectsServer,
     },
 };
-use metadata_store::ConfigIssue;
+use metadata_store::{ConfigIssue, StoreGuard};
 use photon_projects::Projects;
 use photon_registry::{About, RegistryConfig};
 use photon_runtime::{
@@ -39,7 +39,7 @@ use crate::{
     hashing::Hashing,
     health,
     lifecycle::Runner,
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore, backends},
     metrics::{DiskFigures, Requests, SweepMetrics},
     objects::Objects,
     quota_usage::QuotaUsage,
@@ -83,7 +83,7 @@ impl Service for LightningStor {
         let sealing = SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         let (port, endpoint) = open_port(&config.s3, &context).await?;
         let (own, unopened) = open_disks(&config).await?;
-        let store = FlareDbMetadataStore::default();
+        let store = ServiceStore::default();
         let commits = start_commits(&store, &own, &context);
         let cluster = Cluster::new(store.clone());
         context.tasks.spawn_critical("cluster", cluster.clone().run(context.tasks.shutdown()));
@@ -100,7 +100,8 @@ impl Service for LightningStor {
             place,
             reached: Arc::clone(&reached),
         };
-        photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
+        let guard = store_guard(&config, &own);
+        photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         join_cluster(joining, &context);
         let objects = Objects {
             store: store.clone(),
@@ -174,8 +175,17 @@ async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), St
     Ok((own, failed.into_iter().map(told).collect()))
 }
 
+/// The guard keeps its state on the first disk, because `data_dir` is unused if disks are listed.
+fn store_guard(config: &Config, disks: &[LocalDisk]) -> StoreGuard {
+    let dir = config.disks.folders.first().unwrap_or(&config.data_dir);
+    let has_blocks = disks.iter().any(|disk| disk.disk().usage().is_ok_and(|usage| usage.blocks > 0));
+    StoreGuard::new(config.metadata.clone(), NAMESPACE, dir)
+        .with_local_data(move || has_blocks)
+        .with_registry(&config.registry.endpoints)
+}
+
 /// Starts the task that commits changes.
-fn start_commits(store: &FlareDbMetadataStore, own: &[LocalDisk], context: &Context) -> Commits {
+fn start_commits(store: &ServiceStore, own: &[LocalDisk], context: &Context) -> Commits {
     // A disk is used by one process alone, and there is always one.
     let name = own.first().map(|disk| disk.id().to_string()).unwrap_or_default();
     let (commits, committer) = Commits::new(store.clone(), &name);
@@ -200,7 +210,7 @@ fn look_after(
     blocks: &Blocks,
     place: &OwnPlace,
     reached: &Arc<Notify>,
-    (store, commits): (&FlareDbMetadataStore, &Commits),
+    (store, commits): (&ServiceStore, &Commits),
     context: &Context,
 ) -> watch::Receiver<bool> {
     let (acting, is_acting) = watch::channel(false);

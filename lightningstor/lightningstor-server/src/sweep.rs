@@ -28,7 +28,7 @@ use crate::{
     data::GRACE_S,
     disks::{DiskError, Disks},
     metadata::{
-        FlareDbMetadataStore, keys,
+        ServiceStore, keys,
         records::{DeadRecord, DiskState},
     },
     metrics::SweepMetrics,
@@ -44,7 +44,7 @@ const RECORDS_MAX: usize = 200;
 /// Deletes dead data from all disks, and compacts those of this process.
 #[derive(Debug)]
 pub(crate) struct Sweeper {
-    pub(crate) store: FlareDbMetadataStore,
+    pub(crate) store: ServiceStore,
     pub(crate) commits: Commits,
     pub(crate) disks: Disks,
     /// Whether this process sweeps for all.

@@ -25,7 +25,7 @@ use crate::{
     data::Data,
     disks::{Disks, LocalDisk, Peers},
     hashing::Hashing,
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore},
     objects::Objects,
     quota_usage::QuotaUsage,
     repair::{Repair, scrub},
@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cluster. It ends when it is dropped.
 pub(crate) struct TestCluster {
-    pub(crate) store: FlareDbMetadataStore,
+    pub(crate) store: ServiceStore,
     pub(crate) commits: Commits,
     pub(crate) blocks: Blocks,
     pub(crate) folder: TempDir,
@@ -71,7 +71,7 @@ impl TestCluster {
                 Err(error) if format!("{error:?}").contains("InUse") => {
                     sleep(Duration::from_millis(20)).await
                 }
-                opened => break FlareDbMetadataStore::over(Arc::new(opened.unwrap())),
+                opened => break ServiceStore::over(Arc::new(opened.unwrap())),
             }
         };
         let open = |number| {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::metadata::{
-    FlareDbMetadataStore,
+    ServiceStore,
     head::{Head, Listed},
     keys,
 };
@@ -130,7 +130,7 @@ impl Rows {
     /// The rows that a commit with these changes writes.
     pub(crate) async fn after(
         &self,
-        store: &FlareDbMetadataStore,
+        store: &ServiceStore,
         changes: &[(Uuid, Usage)],
     ) -> Result<HashMap<Uuid, Changed>, StoreError> {
         let mut after = HashMap::new();
@@ -147,7 +147,7 @@ impl Rows {
         Ok(after)
     }
 
-    async fn row(&self, store: &FlareDbMetadataStore, bucket: Uuid) -> Result<(Version, Row), StoreError> {
+    async fn row(&self, store: &ServiceStore, bucket: Uuid) -> Result<(Version, Row), StoreError> {
         if let Some(known) = self.known.get(&bucket) {
             return Ok(*known);
         }

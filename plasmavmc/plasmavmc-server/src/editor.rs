@@ -66,7 +66,7 @@ pub(crate) use self::{
 };
 use crate::{
     hosts::Hosts,
-    metadata::{FlareDbMetadataStore, keys::Kind},
+    metadata::{ServiceStore, keys::Kind},
     quota::QuotaError,
     spec::{Invalid, quoted},
 };
@@ -204,7 +204,7 @@ pub(crate) struct Editor {
 }
 
 impl Editor {
-    pub(crate) fn new(store: FlareDbMetadataStore, hosts: Hosts) -> Self {
+    pub(crate) fn new(store: ServiceStore, hosts: Hosts) -> Self {
         Self { runner: TransactionRunner::new(store), hosts, promised: host_names::Promised::default() }
     }
 

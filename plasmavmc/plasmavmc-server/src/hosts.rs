@@ -21,7 +21,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use self::inventory::Inventory;
 pub(crate) use self::inventory::{Found, total};
 use crate::metadata::{
-    FlareDbMetadataStore, keys,
+    ServiceStore, keys,
     records::{HostRecord, ReservedRecord},
 };
 
@@ -48,7 +48,7 @@ pub(crate) struct Host {
 pub(crate) struct Hosts(Arc<Followed>);
 
 struct Followed {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     known: Arc<Mutex<Inventory>>,
     /// How many of [`PREFIXES`] were listed.
     listed: watch::Receiver<usize>,
@@ -58,10 +58,7 @@ struct Followed {
 
 impl Hosts {
     /// Starts to follow the store. Needs a tokio runtime. `is_dead` says whether ChainFire has found a machine dead, by its name there.
-    pub(crate) fn follow(
-        store: &FlareDbMetadataStore,
-        is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>,
-    ) -> Self {
+    pub(crate) fn follow(store: &ServiceStore, is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>) -> Self {
         let known = Arc::new(Mutex::new(Inventory::new(is_dead)));
         let (count, listed) = watch::channel(0);
         let mut tasks = JoinSet::new();

@@ -42,4 +42,5 @@ mod volumes;
 
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig};
 pub use hypervisor::guard;
+pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::PlasmaVmc;

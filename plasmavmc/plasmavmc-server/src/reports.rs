@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 pub(crate) use self::host::{capacity, tell_host};
 use crate::metadata::{
-    FlareDbMetadataStore, keys,
+    ServiceStore, keys,
     records::{GuestRecord, GuestState, MachineRecord},
 };
 
@@ -89,12 +89,7 @@ impl Reports {
 
     /// Writes what is new, until the machine's guests are another process's. No write is broken off, or it could come after the other
     /// one's.
-    pub(crate) async fn write(
-        &self,
-        machine: &str,
-        store: &FlareDbMetadataStore,
-        leaving: &CancellationToken,
-    ) {
+    pub(crate) async fn write(&self, machine: &str, store: &ServiceStore, leaving: &CancellationToken) {
         leaving.run_until_cancelled(store.opened()).await;
         while !leaving.is_cancelled() {
             if let Err(error) = self.keep(machine, store, leaving).await {
@@ -108,7 +103,7 @@ impl Reports {
     async fn keep(
         &self,
         machine: &str,
-        store: &FlareDbMetadataStore,
+        store: &ServiceStore,
         leaving: &CancellationToken,
     ) -> Result<(), StoreError> {
         let mut written = written(machine, store).await?;
@@ -165,7 +160,7 @@ impl Machine for MachineRecord {
 }
 
 /// What was written by this machine before, also by earlier processes.
-async fn written(machine: &str, store: &FlareDbMetadataStore) -> Result<Written, StoreError> {
+async fn written(machine: &str, store: &ServiceStore) -> Result<Written, StoreError> {
     let (mut written, mut token) = (Written::new(), None);
     loop {
         let Page { records, next, .. } = store.scan(&keys::guests(machine), 0, token.as_ref()).await?;
@@ -198,7 +193,7 @@ fn batch(news: &News, written: &Written, now_unix_ms: u64) -> Vec<(Uuid, Option<
 async fn put(
     machine: &str,
     batch: &[(Uuid, Option<GuestRecord>)],
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
 ) -> Result<(), StoreError> {
     let write = |(id, guest): &(Uuid, Option<GuestRecord>)| -> Result<Write, StoreError> {
         let key = keys::guest(machine, *id);

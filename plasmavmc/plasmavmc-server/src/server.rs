@@ -25,10 +25,11 @@ use crate::{
     api::{self, Api, DetachedTasks, InstanceLocation, Peers, ec2::Ec2},
     backups::Targets,
     config::{Config, Ec2Config},
+    desired_state::DesiredState,
     editor::Editor,
     hosts::Hosts,
     images::Images,
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore, backends},
     networks::Networks,
     reconciler::{Parts, Reconciler},
     status::Guests,
@@ -93,7 +94,7 @@ impl Service for PlasmaVmc {
             Some(ec2) => Some(open_port(ec2, &context).await?),
             None => None,
         };
-        let api = start(&config, &context, &FlareDbMetadataStore::default()).await?;
+        let api = start(&config, &context, &ServiceStore::default()).await?;
         let ec2 = config.ec2.as_ref().map(|ec2| Ec2::start(&api, ec2, &context)).transpose()?;
         let started = serve(api, &config);
         Ok(match port.zip(ec2) {
@@ -115,10 +116,13 @@ async fn open_port(config: &Ec2Config, context: &Context) -> Result<OpenPort, St
 pub(crate) async fn start(
     config: &Config,
     context: &Context,
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
 ) -> Result<Api, StartError> {
     let projects = Projects::follow(&config.metadata, context);
-    photon_projects::attach(config.metadata.clone(), NAMESPACE, store.clone(), context);
+    let guard =
+        photon_records::store_guard::<DesiredState>(config.metadata.clone(), NAMESPACE, &config.data_dir)
+            .with_registry(&config.registry.endpoints);
+    photon_projects::attach_guarded(guard, backends::open, store.clone(), context);
     photon_registry::announce(&config.registry, About::control_api(PlasmaVmc::NAME, context), context)?;
     let verdicts = Verdicts::follow(&config.registry, PlasmaVmc::NAME, context)?;
     let hosts = Hosts::follow(store, Arc::new(move |node: &str| verdicts.has(node)));

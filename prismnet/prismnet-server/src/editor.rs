@@ -52,7 +52,7 @@ pub(crate) use self::{
 };
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
     },
     quota::QuotaError,
@@ -183,7 +183,7 @@ pub(crate) struct Editor {
 }
 
 impl Editor {
-    pub(crate) fn new(store: FlareDbMetadataStore, known: AddressCache) -> Self {
+    pub(crate) fn new(store: ServiceStore, known: AddressCache) -> Self {
         Self { runner: TransactionRunner::new(store), known, is_neutrons: false }
     }
 

@@ -34,4 +34,5 @@ mod status;
 mod why;
 
 pub use config::{Config, NeutronConfig, NodeConfig};
+pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::PrismNet;

@@ -1,7 +1,8 @@
 //! PrismNET's part of the metadata store: its namespace, its keys and records.
 //!
-//! [`FlareDbMetadataStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
 
+pub(crate) mod backends;
 pub(crate) mod keys;
 pub(crate) mod owners;
 pub(crate) mod records;
@@ -12,4 +13,4 @@ use metadata_store::{LazyStore, Namespace};
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "prismnet", prefix: keys::PREFIX };
 
 /// PrismNET's metadata store, whatever the backend, and before there is one.
-pub(crate) type FlareDbMetadataStore = LazyStore;
+pub(crate) type ServiceStore = LazyStore;

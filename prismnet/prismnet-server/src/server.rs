@@ -28,8 +28,9 @@ use crate::{
         neutron::{Neutron, OFFERS},
     },
     config::{Config, NeutronConfig, NodeConfig},
+    desired_state::DesiredState,
     editor::{AddressCache, Editor},
-    metadata::{FlareDbMetadataStore, NAMESPACE, keys},
+    metadata::{NAMESPACE, ServiceStore, backends, keys},
     reconciler,
 };
 
@@ -70,7 +71,7 @@ impl Service for PrismNet {
             Some(neutron) => Some(open_port(neutron, &context).await?),
             None => None,
         };
-        let store = FlareDbMetadataStore::default();
+        let store = ServiceStore::default();
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let editor = Editor::new(store.clone(), AddressCache::follow(&store));
         let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
@@ -80,7 +81,9 @@ impl Service for PrismNet {
             .transpose()?;
         let machine = config.node.as_ref().map(NodeConfig::machine).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
-        photon_projects::attach(config.metadata, NAMESPACE, store.clone(), &context);
+        let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
+            .with_registry(&config.registry.endpoints);
+        photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
         let machines = Machines::follow(&store, keys::MACHINES, is_dead);

@@ -135,3 +135,14 @@ async fn what_a_newer_program_has_written_is_known_from_before_a_restart() {
     };
     tokio::join!(feed.run(stopping.clone()), looks);
 }
+
+#[test]
+fn only_a_filled_checkpoint_is_evidence_of_records() {
+    let dir = TempDir::new().unwrap();
+    let checkpoint = Checkpoint::open(&dir.path().join("data"), Items::FILE).unwrap();
+    assert!(!checkpoint.has_records::<Items>());
+    leave(&dir, &[]);
+    assert!(!checkpoint.has_records::<Items>());
+    leave(&dir, &[("a", "a")]);
+    assert!(checkpoint.has_records::<Items>());
+}

@@ -105,14 +105,14 @@ mod tests {
     use super::*;
     use crate::{
         certificates::examples,
-        metadata::{FlareDbMetadataStore, NAMESPACE},
+        metadata::{NAMESPACE, ServiceStore},
     };
 
     #[tokio::test(flavor = "multi_thread")]
     async fn what_one_project_has_proven_counts_for_no_other_one() {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
-        let editor = Editor::new(FlareDbMetadataStore::over(Arc::new(store)), Vec::new());
+        let editor = Editor::new(ServiceStore::over(Arc::new(store)), Vec::new());
         let editor = editor.sealing_in(Arc::new(examples::vault()));
         let (one, other) = (Ca::new(AcmeConfig::default()).unwrap(), Ca::new(AcmeConfig::default()).unwrap());
         let shop = one.key(&editor, "shop").await.unwrap();

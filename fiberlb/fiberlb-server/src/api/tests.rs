@@ -84,6 +84,7 @@ impl Node {
             auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
             sealing_keys_file: Some(path("sealing.toml")),
             metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
+            data_dir: path("data"),
             ..Config::default()
         };
         let process = Process::start::<WithMembers>(config).await.unwrap();

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{EditError, Editor, transaction::Transaction};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         addresses::{AddressPool, AddressPools, AddressRecord},
         keys::{self, Kind},
         records::BalancerRecord,
@@ -98,12 +98,12 @@ impl Transaction<'_, '_> {
     }
 }
 
-async fn address_pools(store: &FlareDbMetadataStore) -> Result<(Version, AddressPools), StoreError> {
+async fn address_pools(store: &ServiceStore) -> Result<(Version, AddressPools), StoreError> {
     Ok(read(store, keys::ADDRESS_POOLS).await?.unwrap_or_default())
 }
 
 /// The first address of a pool that no load balancer has.
-async fn free(store: &FlareDbMetadataStore, name: &str, pool: &AddressPool) -> Result<IpAddr, EditError> {
+async fn free(store: &ServiceStore, name: &str, pool: &AddressPool) -> Result<IpAddr, EditError> {
     let (prefix, mut taken, mut token) = (keys::addresses(name), BTreeSet::new(), None);
     loop {
         let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
@@ -276,7 +276,7 @@ mod tests {
     async fn pool_knows_of_addresses_that_are_given_and_taken_back_while_it_is_made() {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
         let ada = Author { name: "ada".to_owned(), is_operator: true };
         let address: IpAddr = "10.0.0.200".parse().unwrap();

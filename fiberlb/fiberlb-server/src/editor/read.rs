@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{EditError, Editor, Seat, Stored};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
         records::MemberRecord,
     },
@@ -19,7 +19,7 @@ use crate::{
 
 impl Editor {
     /// Where everything is.
-    pub(crate) fn store(&self) -> &FlareDbMetadataStore {
+    pub(crate) fn store(&self) -> &ServiceStore {
         self.runner.store()
     }
 

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 async fn nothing_is_left_of_what_one_deletes_while_another_adds_to_it() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     // Each has queues of its own, as two processes have.
     let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
     let ada = Author { name: "ada".to_owned(), is_operator: true };
@@ -55,7 +55,7 @@ async fn nothing_is_left_of_what_one_deletes_while_another_adds_to_it() {
 async fn what_only_newer_processes_know_is_not_left_behind() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     let (editor, ada) =
         (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
     let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
@@ -78,7 +78,7 @@ async fn what_only_newer_processes_know_is_not_left_behind() {
 async fn member_in_place_of_another_changes_the_record_of_the_project() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     let (editor, ada) =
         (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
     let member = |address: &str| MemberSpec {
@@ -103,7 +103,7 @@ async fn member_in_place_of_another_changes_the_record_of_the_project() {
 async fn nothing_new_comes_to_what_is_deleted_piece_by_piece() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
     let ada = Author { name: "ada".to_owned(), is_operator: true };
     let ((id, _), _) =

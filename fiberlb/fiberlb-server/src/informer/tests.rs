@@ -15,7 +15,7 @@ use super::*;
 use crate::{
     editor::{Author, CreateBalancer, DeleteBalancer, Editor},
     metadata::{
-        FlareDbMetadataStore, NAMESPACE,
+        NAMESPACE, ServiceStore,
         keys::{self, Kind},
     },
     plan::examples,
@@ -23,7 +23,7 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn feed(store: &FlareDbMetadataStore, folder: &Path) -> (Informer, watch::Receiver<Arc<Plan>>) {
+fn feed(store: &ServiceStore, folder: &Path) -> (Informer, watch::Receiver<Arc<Plan>>) {
     let condition = Health::default().condition("balancers");
     Informer::new(store.clone(), keys::PREFIX, folder, Plan::default(), condition).unwrap()
 }
@@ -32,7 +32,7 @@ fn feed(store: &FlareDbMetadataStore, folder: &Path) -> (Informer, watch::Receiv
 async fn change_is_in_the_plan_once_it_is_committed() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     let (feed, mut plans) = feed(&store, folder.path());
     let stopping = CancellationToken::new();
     let edits = async {
@@ -67,7 +67,7 @@ async fn what_a_newer_program_has_written_is_served_as_it_was_before_a_restart()
     fs::write(folder.path().join("balancers.checkpoint"), wanted.save().unwrap()).unwrap();
 
     let store = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     let newer = r#"{"kind":"Listener","schema":99,"record":{}}"#;
     let key = |kind, id| keys::object(kind, "shop", id);
     store.create(&key(Kind::Balancer, balancer), encode(&examples::balancer()).unwrap()).await.unwrap();

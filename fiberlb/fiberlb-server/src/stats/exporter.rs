@@ -147,7 +147,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        metadata::{FlareDbMetadataStore, NAMESPACE},
+        metadata::{NAMESPACE, ServiceStore},
         proxy_protocol::{Ends, ProxyVersion, header},
         stats::examples::wanted,
     };
@@ -174,7 +174,7 @@ mod tests {
     async fn metrics_are_told_where_a_listener_shows_them() {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, VISIT_AT_MOST).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let exposed = Exports::open().next(&wanted(None).0);
         let door = exposed.door().unwrap().local_addr().unwrap();
         let (_plans, exposed) = watch::channel(exposed);

@@ -17,7 +17,7 @@ use super::{
     ledger::{Ledger, Passed},
 };
 use crate::{
-    metadata::{FlareDbMetadataStore, keys},
+    metadata::{ServiceStore, keys},
     workers::Scoreboard,
 };
 
@@ -51,7 +51,7 @@ struct Sent {
 struct Reporter {
     machine: String,
     board: Scoreboard,
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     takeover: Takeover,
     ledger: Ledger,
     /// What is known of the machine's records, by their parts.
@@ -60,13 +60,13 @@ struct Reporter {
 }
 
 /// Keeps the records of the machine of this name, until its last client is gone.
-pub(crate) fn tell(machine: &str, board: &Scoreboard, store: &FlareDbMetadataStore, context: &Context) {
+pub(crate) fn tell(machine: &str, board: &Scoreboard, store: &ServiceStore, context: &Context) {
     let reporter = Reporter::new(machine, board.clone(), store.clone(), context.takeover.clone());
     context.tasks.spawn("statistics", reporter.run(context.tasks.shutdown()));
 }
 
 impl Reporter {
-    fn new(machine: &str, board: Scoreboard, store: FlareDbMetadataStore, takeover: Takeover) -> Self {
+    fn new(machine: &str, board: Scoreboard, store: ServiceStore, takeover: Takeover) -> Self {
         let (machine, ledger) = (machine.to_owned(), Ledger::default());
         Self { machine, board, store, takeover, ledger, pages: BTreeMap::new(), sent: None }
     }
@@ -203,7 +203,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// A process on a machine, at whose listener so many clients have connected.
-    async fn process(machine: &str, store: &FlareDbMetadataStore, listener: Uuid, clients: u64) -> Reporter {
+    async fn process(machine: &str, store: &ServiceStore, listener: Uuid, clients: u64) -> Reporter {
         let board = Scoreboard::default();
         let (_, counters) = board.listener(listener, 0);
         counters.connections.add(clients);
@@ -227,7 +227,7 @@ mod tests {
     async fn what_has_passed_outlives_processes_and_adds_up() {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let (machines, listener) = (Machines::follow(&store, Verdicts::on(&[])), Uuid::now_v7());
         // The first machine is started again.
         for (machine, clients) in [("host-1", 3), ("host-2", 4), ("host-1", 5)] {

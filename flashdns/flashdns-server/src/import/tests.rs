@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    metadata::{FlareDbMetadataStore, NAMESPACE, PREFIX},
+    metadata::{NAMESPACE, PREFIX, ServiceStore},
     plan::{Precondition, Request, SetChange},
     sweep, text,
 };
@@ -15,7 +15,7 @@ const NOW_MS: i64 = 1_700_000_000_000;
 async fn editor(folder: &TempDir) -> Editor {
     let config = MetadataConfig { data_dir: Some(folder.path().to_owned()), ..MetadataConfig::default() };
     let backend = metadata_store::open(&config, NAMESPACE, Credentials::default()).await.unwrap();
-    Editor::new(FlareDbMetadataStore::over(backend))
+    Editor::new(ServiceStore::over(backend))
 }
 
 fn name() -> ZoneName {

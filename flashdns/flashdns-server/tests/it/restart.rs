@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use flashdns_server::Config;
+use flashdns_server::{Config, FlashDns};
 use metadata_store::{Backend, MetadataConfig};
+use photon_runtime::{Process, errors::chain};
 use tonic::Code;
 
 use crate::{
@@ -81,4 +82,21 @@ async fn damaged_checkpoint_is_not_served() {
     node.ready().await;
     assert_eq!(node.dig("www.example.org", "A"), ["192.0.2.1"]);
     node.stop().await;
+}
+
+/// Earlier releases left a checkpoint, but no record of the store.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_data_directory_refuses_an_empty_store() {
+    let home = served_and_stopped().await;
+    let mut config = home.config();
+    fs::remove_file(config.data_dir.join("metadata-store.json")).unwrap();
+    config.metadata.data_dir = Some(config.data_dir.join("empty"));
+
+    // The first refusal must leave the checkpoint intact.
+    for _attempt in 0..2 {
+        let process = Process::start::<FlashDns>(config.clone()).await.unwrap();
+        let error = process.wait().await.unwrap_err();
+        let message = chain(&error).to_string();
+        assert!(message.contains("shows that it had records"), "{message}");
+    }
 }

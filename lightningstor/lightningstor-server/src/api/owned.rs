@@ -5,14 +5,14 @@
 use metadata_store::{MetadataStore as _, Record, StoreError, Token};
 use photon_projects::tenancy;
 
-use crate::metadata::FlareDbMetadataStore;
+use crate::metadata::ServiceStore;
 
 pub(super) type Caller = tenancy::Caller<tenancy::Storage>;
 
 /// Reads the records of a page that are there for the caller. With them comes where the next page begins; nothing, if there
 /// is none.
 pub(super) async fn page(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     prefix: &str,
     (limit, mut token): (usize, Option<Token>),
     is_seen: impl Fn(&Record) -> Result<bool, StoreError>,

@@ -29,7 +29,7 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     Config, LightningStor, S3Config,
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -302,7 +302,7 @@ async fn only_an_id_says_which_project_is_closed() {
 async fn pages_have_what_is_seen_and_do_not_tell_of_the_rest() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     for number in 0..9 {
         let key = keys::access_key(&number.to_string());
         store.create(&key, Bytes::from_static(b"{}")).await.unwrap();

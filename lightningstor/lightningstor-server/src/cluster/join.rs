@@ -18,7 +18,7 @@ use crate::{
     clock,
     disks::LocalDisk,
     metadata::{
-        FlareDbMetadataStore, keys,
+        ServiceStore, keys,
         records::{DiskRecord, DiskState},
     },
 };
@@ -37,7 +37,7 @@ pub(crate) struct OwnPlace {
 /// Disks on their way into the cluster.
 #[derive(Debug)]
 pub(crate) struct Joining {
-    pub(crate) store: FlareDbMetadataStore,
+    pub(crate) store: ServiceStore,
     pub(crate) cluster: Cluster,
     pub(crate) disks: Vec<LocalDisk>,
     /// Why other disks of this process could not be opened.

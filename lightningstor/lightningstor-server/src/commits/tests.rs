@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::metadata::NAMESPACE;
 
-async fn store(folder: &std::path::Path) -> FlareDbMetadataStore {
+async fn store(folder: &std::path::Path) -> ServiceStore {
     let store = EmbeddedStore::open(folder, NAMESPACE, Duration::from_secs(20)).await.unwrap();
-    FlareDbMetadataStore::over(Arc::new(store))
+    ServiceStore::over(Arc::new(store))
 }
 
 fn put(key: &str, expected: Version, value: u64) -> Change {

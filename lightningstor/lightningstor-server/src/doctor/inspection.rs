@@ -19,7 +19,7 @@ use super::{
 use crate::{
     clock,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         head::{Head, Stored, VersionId},
     },
     shards::ShardId,
@@ -37,7 +37,7 @@ const OLD_S: u64 = 24 * 3_600;
 /// Looks at objects, and keeps what it has found.
 #[derive(Debug)]
 pub(super) struct Inspection {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     pub(super) probe: Probe,
     pause: Duration,
     told: watch::Sender<Examined>,
@@ -97,7 +97,7 @@ impl Subject {
 
 impl Inspection {
     pub(super) fn new(
-        store: FlareDbMetadataStore,
+        store: ServiceStore,
         probe: Probe,
         pause: Duration,
         told: watch::Sender<Examined>,

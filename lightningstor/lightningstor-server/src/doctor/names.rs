@@ -6,7 +6,7 @@ use lightningstor_proto::v1::UnreadableObject;
 use metadata_store::{MetadataStore as _, Scan, StoreError};
 use uuid::Uuid;
 
-use crate::metadata::{FlareDbMetadataStore, head::VersionId, keys, records::BucketRecord};
+use crate::metadata::{ServiceStore, head::VersionId, keys, records::BucketRecord};
 
 /// An object that cannot be read, or a part of an upload: where its record is, and which version it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,10 +16,7 @@ pub(super) struct Lost {
 }
 
 /// Names all of them. Records have only the id of a bucket, and parts only that of their upload.
-pub(super) async fn names(
-    store: &FlareDbMetadataStore,
-    lost: &[Lost],
-) -> Result<Vec<UnreadableObject>, StoreError> {
+pub(super) async fn names(store: &ServiceStore, lost: &[Lost]) -> Result<Vec<UnreadableObject>, StoreError> {
     if lost.is_empty() {
         return Ok(Vec::new());
     }
@@ -53,7 +50,7 @@ fn place(path: &str) -> Option<(Uuid, String)> {
     Some((bucket.parse().ok()?, key))
 }
 
-async fn buckets(store: &FlareDbMetadataStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
+async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
     let (mut buckets, mut token) = (BTreeMap::new(), None);
     loop {
         let page = store.page(&Scan::under(keys::BUCKETS), token.as_ref()).await?;
@@ -69,7 +66,7 @@ async fn buckets(store: &FlareDbMetadataStore) -> Result<BTreeMap<Uuid, String>,
 }
 
 /// Where the record of each upload is.
-async fn uploads(store: &FlareDbMetadataStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
+async fn uploads(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
     let (mut uploads, mut token) = (BTreeMap::new(), None);
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(format!("{}uploads/", keys::PREFIX)) };
     loop {

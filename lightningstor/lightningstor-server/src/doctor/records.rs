@@ -5,7 +5,7 @@ use lightningstor_extents::DataId;
 use metadata_store::{MetadataStore as _, Record, Scan, StoreError, Token, Version};
 use uuid::Uuid;
 
-use crate::metadata::{FlareDbMetadataStore, head::Head, keys, records::DeadRecord};
+use crate::metadata::{ServiceStore, head::Head, keys, records::DeadRecord};
 
 /// Enough of most heads to know their data.
 const BEGINNING_BYTES: usize = 1 << 10;
@@ -29,7 +29,7 @@ pub(super) enum Said {
 /// All records, in order. They are read as they were at one moment, unless that takes longer than the store remembers it.
 #[derive(Debug)]
 pub(super) struct Records<'a> {
-    store: &'a FlareDbMetadataStore,
+    store: &'a ServiceStore,
     scan: Scan,
     token: Option<Token>,
     has_ended: bool,
@@ -37,7 +37,7 @@ pub(super) struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    pub(super) fn new(store: &'a FlareDbMetadataStore) -> Self {
+    pub(super) fn new(store: &'a ServiceStore) -> Self {
         let scan = Scan { value_bytes_max: Some(BEGINNING_BYTES), ..Scan::under(keys::PREFIX) };
         Self { store, scan, token: None, has_ended: false, is_of_one_moment: true }
     }

@@ -14,7 +14,7 @@ use crate::metadata::{NAMESPACE, records::Account};
 
 /// Processes that share a store.
 struct Cloud {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     processes: Vec<QuotaUsage>,
     _running: JoinSet<()>,
     _folder: TempDir,
@@ -43,7 +43,7 @@ impl Cloud {
     async fn new(processes: usize) -> Self {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let (mut all, mut running) = (Vec::new(), JoinSet::new());
         for number in 0..processes {
             let (commits, committer) = Commits::new(store.clone(), &format!("process-{number}"));

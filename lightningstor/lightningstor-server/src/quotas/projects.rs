@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{Books, Full, Quota};
 use crate::{
     commits::Refused,
-    metadata::{FlareDbMetadataStore, keys, records::BucketRecord, replacing},
+    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
     usage::Usage,
 };
 
@@ -27,7 +27,7 @@ const BUCKETS_MAX: usize = 64;
 /// The quotas of all projects. Clones share what was read.
 #[derive(Debug, Clone)]
 pub(crate) struct ProjectQuotas {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     cached: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Cached>>>>>,
 }
 
@@ -39,7 +39,7 @@ struct Cached {
 }
 
 impl ProjectQuotas {
-    pub(crate) fn new(store: FlareDbMetadataStore) -> Self {
+    pub(crate) fn new(store: ServiceStore) -> Self {
         Self { store, cached: Arc::default() }
     }
 

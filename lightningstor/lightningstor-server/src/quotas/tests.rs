@@ -19,7 +19,7 @@ const BUCKET: Uuid = Uuid::from_u128(1);
 
 /// Processes that share a store.
 struct Cloud {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     processes: Vec<Commits>,
     _running: JoinSet<()>,
     _folder: TempDir,
@@ -29,7 +29,7 @@ impl Cloud {
     async fn new(processes: usize) -> Self {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let (mut commits, mut running) = (Vec::new(), JoinSet::new());
         for number in 0..processes {
             let (process, committer) = Commits::new(store.clone(), &format!("process-{number}"));

@@ -9,7 +9,7 @@ use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
-    metadata::{FlareDbMetadataStore, keys},
+    metadata::{ServiceStore, keys},
 };
 
 /// Entries that one commit adds or removes.
@@ -57,10 +57,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    pub(crate) async fn read(
-        store: &FlareDbMetadataStore,
-        record: &ReplicationRecord,
-    ) -> Result<Self, StoreError> {
+    pub(crate) async fn read(store: &ServiceStore, record: &ReplicationRecord) -> Result<Self, StoreError> {
         let queue = keys::replication_queue(record.id);
         let entries = store.scan(&queue, COUNTED_MAX, None).await?.records;
         if entries.is_empty() && record.scan_after.is_none() {

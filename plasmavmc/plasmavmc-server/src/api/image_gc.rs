@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{
     images::Images,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
     },
 };
@@ -31,7 +31,7 @@ struct Known {
 }
 
 /// Follows the records of images for as long as it is polled.
-pub(crate) async fn clear(images: Images, store: FlareDbMetadataStore) {
+pub(crate) async fn clear(images: Images, store: ServiceStore) {
     let mut follow = Follow::new(Arc::new(store), keys::all(Kind::Image, None));
     let mut known = Known::default();
     loop {

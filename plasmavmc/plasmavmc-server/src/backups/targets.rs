@@ -12,7 +12,7 @@ use crate::{
     Config, ImagesConfig,
     editor::EditError,
     images::ImageError,
-    metadata::{FlareDbMetadataStore, backups::TargetRecord, keys},
+    metadata::{ServiceStore, backups::TargetRecord, keys},
     spec::{self, quoted},
 };
 
@@ -22,12 +22,12 @@ const TARGETS_MAX: usize = 100;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Targets {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     config: Arc<Config>,
 }
 
 impl Targets {
-    pub(crate) fn new(store: FlareDbMetadataStore, config: &Config) -> Self {
+    pub(crate) fn new(store: ServiceStore, config: &Config) -> Self {
         Self { store, config: Arc::new(config.clone()) }
     }
 

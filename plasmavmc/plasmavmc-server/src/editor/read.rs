@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{EditError, Editor, Stored, transaction::Transaction};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord},
     },
@@ -18,7 +18,7 @@ use crate::{
 
 impl Editor {
     /// Where everything is.
-    pub(crate) fn store(&self) -> &FlareDbMetadataStore {
+    pub(crate) fn store(&self) -> &ServiceStore {
         self.runner.store()
     }
 
@@ -78,7 +78,7 @@ impl Transaction<'_, '_> {
     }
 }
 
-async fn id(store: &FlareDbMetadataStore, kind: Kind, project: &str, named: &str) -> Result<Uuid, EditError> {
+async fn id(store: &ServiceStore, kind: Kind, project: &str, named: &str) -> Result<Uuid, EditError> {
     if named.is_empty() {
         let field = kind.word().replace(' ', "_");
         return Err(Invalid::new(&field, "nothing", "an id or a name").into());
@@ -107,13 +107,13 @@ async fn id(store: &FlareDbMetadataStore, kind: Kind, project: &str, named: &str
 }
 
 /// The project that has something.
-pub(super) async fn home(store: &FlareDbMetadataStore, id: Uuid) -> Result<Option<String>, StoreError> {
+pub(super) async fn home(store: &ServiceStore, id: Uuid) -> Result<Option<String>, StoreError> {
     let found = read::<OwnerRecord>(store, &keys::home(id)).await?;
     Ok(found.map(|(_, owner)| owner.project))
 }
 
 /// An image of a project, or one that is for all of them.
-async fn image(store: &FlareDbMetadataStore, project: &str, id: Uuid) -> Result<Option<Record>, StoreError> {
+async fn image(store: &ServiceStore, project: &str, id: Uuid) -> Result<Option<Record>, StoreError> {
     let key = |project: &str| keys::object(Kind::Image, project, id);
     let mut found = store.get(&key(project), Version::ABSENT).await?;
     let is_own = found.is_some();

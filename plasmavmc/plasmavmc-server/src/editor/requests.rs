@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{Author, CreateInstance, Created, EditError, Editor, transaction::Transaction};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
         records::{InstanceRecord, TokenRecord},
     },
@@ -21,7 +21,7 @@ use crate::{
 
 /// What an earlier request with the same token has made, if it is still there.
 pub(super) async fn made_before(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     project: &str,
     request: &CreateInstanceRequest,
 ) -> Result<Option<Created>, EditError> {

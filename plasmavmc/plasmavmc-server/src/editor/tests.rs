@@ -33,7 +33,7 @@ const GIB: u64 = 1 << 30;
 
 /// Where all processes of a test keep what they have.
 struct Cloud {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     _folder: TempDir,
 }
 
@@ -42,7 +42,7 @@ impl Cloud {
     async fn new(machines: &[&str]) -> Self {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        let cloud = Self { store: FlareDbMetadataStore::over(Arc::new(store)), _folder: folder };
+        let cloud = Self { store: ServiceStore::over(Arc::new(store)), _folder: folder };
         for machine in machines {
             cloud.machine(machine, Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 }).await;
         }

@@ -10,7 +10,7 @@ use crate::metadata::{NAMESPACE, records::CordonRecord};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn put<E: Entity>(store: &FlareDbMetadataStore, key: String, record: &E) -> Version {
+async fn put<E: Entity>(store: &ServiceStore, key: String, record: &E) -> Version {
     let write = Write::Put { key, value: encode(record).unwrap() };
     store.commit(Commit { writes: vec![write], ..Commit::default() }).await.unwrap()
 }
@@ -24,7 +24,7 @@ fn host(node: &str) -> HostRecord {
 async fn machine_is_known_with_all_that_is_written_of_it() {
     let folder = TempDir::new().unwrap();
     let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = FlareDbMetadataStore::over(Arc::new(store));
+    let store = ServiceStore::over(Arc::new(store));
     put(&store, keys::host("a"), &host("gone")).await;
     let hosts = Hosts::follow(&store, Arc::new(|node| node == "gone"));
     let all = hosts.all().await.unwrap();

@@ -18,7 +18,7 @@ use crate::{
     copies::Released,
     deletions,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
     },
     plan::Plan,
@@ -206,7 +206,7 @@ fn is_turn(machines: &[String], own: &str, turn: u64) -> bool {
 }
 
 /// The last parts of all keys under a prefix.
-async fn names(store: &FlareDbMetadataStore, prefix: &str) -> Result<Vec<String>, StoreError> {
+async fn names(store: &ServiceStore, prefix: &str) -> Result<Vec<String>, StoreError> {
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(prefix) };
     let (mut names, mut token) = (Vec::new(), None);
     loop {
@@ -221,7 +221,7 @@ async fn names(store: &FlareDbMetadataStore, prefix: &str) -> Result<Vec<String>
 }
 
 /// The same of keys that end with ids.
-async fn ids(store: &FlareDbMetadataStore, prefix: &str) -> Result<BTreeSet<Uuid>, StoreError> {
+async fn ids(store: &ServiceStore, prefix: &str) -> Result<BTreeSet<Uuid>, StoreError> {
     Ok(names(store, prefix).await?.iter().filter_map(|name| name.parse().ok()).collect())
 }
 

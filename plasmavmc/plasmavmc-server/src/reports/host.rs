@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::{
     config::NodeConfig,
-    metadata::{FlareDbMetadataStore, records::HostRecord},
+    metadata::{ServiceStore, records::HostRecord},
 };
 
 /// Virtual processors for each that the machine has.
@@ -61,7 +61,7 @@ fn taken(folder: &Path) -> io::Result<u64> {
 }
 
 /// Keeps the record as soon as the store is there, for as long as it is polled.
-pub(crate) async fn tell_host(key: &str, host: &HostRecord, store: &FlareDbMetadataStore) {
+pub(crate) async fn tell_host(key: &str, host: &HostRecord, store: &ServiceStore) {
     store.opened().await;
     loop {
         if let Err(error) = write(key, host, store).await {
@@ -72,7 +72,7 @@ pub(crate) async fn tell_host(key: &str, host: &HostRecord, store: &FlareDbMetad
 }
 
 /// Only this machine writes its record, so there is nothing to compare.
-async fn write(key: &str, host: &HostRecord, store: &FlareDbMetadataStore) -> Result<(), StoreError> {
+async fn write(key: &str, host: &HostRecord, store: &ServiceStore) -> Result<(), StoreError> {
     let before = photon_records::read::<HostRecord>(store, key).await;
     if before.is_ok_and(|before| before.is_some_and(|(_, before)| before == *host)) {
         return Ok(());

@@ -33,7 +33,7 @@ fn only_what_is_new_is_written_and_a_state_keeps_its_time() {
 }
 
 /// Waits until the store has this of an instance.
-async fn until(store: &FlareDbMetadataStore, id: Uuid, is_so: impl Fn(Option<GuestRecord>) -> bool) {
+async fn until(store: &ServiceStore, id: Uuid, is_so: impl Fn(Option<GuestRecord>) -> bool) {
     let key = keys::guest("host-1", id);
     while !is_so(photon_records::read(store, &key).await.unwrap().map(|(_, guest)| guest)) {
         yield_now().await;
@@ -44,7 +44,7 @@ async fn until(store: &FlareDbMetadataStore, id: Uuid, is_so: impl Fn(Option<Gue
 async fn what_is_told_is_in_the_store_until_it_is_forgotten() {
     let folder = TempDir::new().unwrap();
     let backend = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await;
-    let store = FlareDbMetadataStore::over(Arc::new(backend.unwrap()));
+    let store = ServiceStore::over(Arc::new(backend.unwrap()));
     let (reports, id, leaving) = (Reports::default(), Uuid::now_v7(), CancellationToken::new());
     let looks = async {
         reports.tell(id, guest(1, GuestState::Preparing));

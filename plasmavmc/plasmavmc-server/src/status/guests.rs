@@ -12,7 +12,7 @@ use super::InstanceStatus;
 use crate::{
     hosts::{Host, Hosts},
     metadata::{
-        FlareDbMetadataStore, keys,
+        ServiceStore, keys,
         records::{GuestRecord, InstanceRecord, MachineRecord},
     },
 };
@@ -38,7 +38,7 @@ pub(crate) struct Observation {
 
 impl Guests {
     /// Starts to follow the store. Needs a tokio runtime.
-    pub(crate) fn follow(store: &FlareDbMetadataStore, hosts: Hosts) -> Self {
+    pub(crate) fn follow(store: &ServiceStore, hosts: Hosts) -> Self {
         let follow = |prefix, limits| Arc::new(Cache::start(Arc::new(store.clone()), prefix, limits));
         let machines = follow(keys::MACHINES, CacheLimits::default());
         Self { guests: follow(keys::GUESTS, GUESTS), machines, hosts }

@@ -87,6 +87,7 @@ impl Node {
         let config = Config {
             auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
             metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
+            data_dir: path("data"),
             ..Config::default()
         };
         let process = Process::start::<WithMembers>(config).await.unwrap();

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     ipam::{self, Range},
-    metadata::{FlareDbMetadataStore, keys},
+    metadata::{ServiceStore, keys},
 };
 
 /// By their subnets.
@@ -35,7 +35,7 @@ struct Copied {
 
 impl AddressCache {
     /// Starts to follow the store. Needs a tokio runtime.
-    pub(crate) fn follow(store: &FlareDbMetadataStore) -> Self {
+    pub(crate) fn follow(store: &ServiceStore) -> Self {
         let taken = Arc::default();
         let follow = Follow::new(Arc::new(store.clone()), keys::ADDRESSES);
         let mut task = JoinSet::new();

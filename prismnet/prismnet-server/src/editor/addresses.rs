@@ -14,7 +14,7 @@ use super::{EditError, Stored, read::keyed, transaction::Transaction};
 use crate::{
     ipam,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
         records::{AddressOfPort, OwnerRecord, SubnetRecord},
     },
@@ -225,6 +225,6 @@ fn ensure_fits(subnet: &SubnetRecord, address: IpAddr, offer: Offer<'_>) -> Resu
 }
 
 /// The addresses of a subnet that ports have.
-async fn given(store: &FlareDbMetadataStore, subnet: Uuid) -> Result<BTreeSet<IpAddr>, EditError> {
+async fn given(store: &ServiceStore, subnet: Uuid) -> Result<BTreeSet<IpAddr>, EditError> {
     Ok(keyed(store, &keys::addresses(subnet), keys::address_of).await?.into_iter().collect())
 }

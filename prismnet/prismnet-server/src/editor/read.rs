@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{EditError, Editor, Stored};
 use crate::{
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         keys::{self, Kind},
         records::{FloatingIpRecord, NetworkRecord, OwnerRecord, RuleRecord, RulesRecord},
     },
@@ -20,7 +20,7 @@ use crate::{
 
 impl Editor {
     /// Where everything is.
-    pub(crate) fn store(&self) -> &FlareDbMetadataStore {
+    pub(crate) fn store(&self) -> &ServiceStore {
         self.runner.store()
     }
 
@@ -117,7 +117,7 @@ impl Editor {
 
 /// Which one is meant by a name that these have in the project. If none has, it may be a network of another one.
 pub(super) async fn only(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     (kind, named): (Kind, &str),
     mut ids: Vec<Uuid>,
 ) -> Result<Uuid, EditError> {
@@ -134,9 +134,7 @@ pub(super) async fn only(
 }
 
 /// The networks that other projects may have ports in, or reach the outside by.
-pub(super) async fn open_networks(
-    store: &FlareDbMetadataStore,
-) -> Result<Vec<Stored<NetworkRecord>>, StoreError> {
+pub(super) async fn open_networks(store: &ServiceStore) -> Result<Vec<Stored<NetworkRecord>>, StoreError> {
     let mut networks = Vec::new();
     for open in all::<OwnerRecord>(store, keys::OPEN).await? {
         let OwnerRecord { project, id } = open.record;
@@ -149,14 +147,14 @@ pub(super) async fn open_networks(
 }
 
 /// The project that has something.
-pub(super) async fn home(store: &FlareDbMetadataStore, id: Uuid) -> Result<Option<String>, StoreError> {
+pub(super) async fn home(store: &ServiceStore, id: Uuid) -> Result<Option<String>, StoreError> {
     let found = read::<OwnerRecord>(store, &keys::home(id)).await?;
     Ok(found.map(|(_, owner)| owner.project))
 }
 
 /// What the keys under a prefix say.
 pub(super) async fn keyed<T>(
-    store: &FlareDbMetadataStore,
+    store: &ServiceStore,
     prefix: &str,
     read: fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, StoreError> {

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Where all processes of a test keep what they have.
 struct Cloud {
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     _folder: TempDir,
 }
 
@@ -29,7 +29,7 @@ impl Cloud {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        Self { store: FlareDbMetadataStore::over(Arc::new(store)), _folder: folder }
+        Self { store: ServiceStore::over(Arc::new(store)), _folder: folder }
     }
 
     /// Another process.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     devices::survey,
-    metadata::{FlareDbMetadataStore, records::HostRecord},
+    metadata::{ServiceStore, records::HostRecord},
 };
 
 /// Between two looks at whether the record is still there, and right. Somebody may have thought that the machine is gone for good.
@@ -19,7 +19,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 pub(super) async fn tell(
     key: String,
     (address, physical): (IpAddr, BTreeMap<String, String>),
-    store: FlareDbMetadataStore,
+    store: ServiceStore,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
@@ -39,7 +39,7 @@ pub(super) async fn tell(
 }
 
 /// Only this machine writes its record, so there is nothing to compare.
-async fn write(key: &str, record: &HostRecord, store: &FlareDbMetadataStore) -> Result<(), StoreError> {
+async fn write(key: &str, record: &HostRecord, store: &ServiceStore) -> Result<(), StoreError> {
     let before = photon_records::read::<HostRecord>(store, key).await;
     if before.is_ok_and(|before| before.is_some_and(|(_, before)| before == *record)) {
         return Ok(());

@@ -27,7 +27,7 @@ use crate::{
     certificates::examples,
     editor::Editor,
     machines::Machines,
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ impl Site {
             }
         };
         timeout(TIMEOUT, known).await.unwrap();
-        let store = FlareDbMetadataStore::over(open("fiberlb", NAMESPACE).await);
+        let store = ServiceStore::over(open("fiberlb", NAMESPACE).await);
         let machines = Machines::follow(&store, Verdicts::on(&[]));
         let records = Editor::new(store, Vec::new()).sealing_in(Arc::new(examples::vault()));
         let api = Api { editor: records.clone(), machines, projects: projects.clone() };

@@ -10,7 +10,7 @@ use super::*;
 use crate::{
     certificates::{Facts, examples},
     editor::{CreateCertificate, Stored, UpdateCertificate},
-    metadata::{FlareDbMetadataStore, NAMESPACE},
+    metadata::{NAMESPACE, ServiceStore},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,7 +36,7 @@ impl Site {
     async fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let vault = Arc::new(examples::vault());
         let editor = || Editor::new(store.clone(), Vec::new()).sealing_in(Arc::clone(&vault));
         let refused = editor().edit("shop", &ada(), &CreateCertificate { spec: &spec(&["a.example"]) }).await;

@@ -16,7 +16,7 @@ use photon_runtime::errors::chain;
 use uuid::Uuid;
 
 use crate::metadata::{
-    FlareDbMetadataStore,
+    ServiceStore,
     keys::{self, Kind},
     records::{FirstBootRecord, InstanceRecord},
 };
@@ -45,7 +45,7 @@ struct Going {
 
 impl Terminated {
     /// Follows the records of instances for as long as it is polled.
-    pub(super) async fn follow(self, store: FlareDbMetadataStore) {
+    pub(super) async fn follow(self, store: ServiceStore) {
         let mut follow = Follow::new(Arc::new(store), keys::all(Kind::Instance, None));
         loop {
             let update = follow.next().await;

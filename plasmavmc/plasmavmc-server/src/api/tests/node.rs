@@ -29,7 +29,7 @@ use crate::{
     editor::{Author, Change, Editor},
     hosts::Hosts,
     metadata::{
-        FlareDbMetadataStore,
+        ServiceStore,
         records::{GuestRecord, HostRecord, MachineRecord},
     },
     networks::tests::prismnet::{PrismNet, serve},
@@ -52,7 +52,7 @@ pub(super) static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| 
 });
 
 /// What was started for these folders: where records are, and what answers EC2's clients.
-static STARTED: Mutex<BTreeMap<PathBuf, (FlareDbMetadataStore, Option<Ec2>)>> = Mutex::new(BTreeMap::new());
+static STARTED: Mutex<BTreeMap<PathBuf, (ServiceStore, Option<Ec2>)>> = Mutex::new(BTreeMap::new());
 
 /// PlasmaVMC that knows these members, without a database that has them.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Service for WithMembers {
     type Config = Config;
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        let store = FlareDbMetadataStore::default();
+        let store = ServiceStore::default();
         let api = server::start(&config, &context, &store).await?;
         let ec2 = config.ec2.as_ref().map(|ec2| Ec2::start(&api, ec2, &context)).transpose()?;
         fs::create_dir_all(&config.data_dir)?;
@@ -93,7 +93,7 @@ pub(super) struct Node {
     process: Process,
     pub(super) channel: Channel,
     pub(super) admin: Token,
-    pub(super) store: FlareDbMetadataStore,
+    pub(super) store: ServiceStore,
     pub(super) ec2: Option<Ec2>,
     pub(super) prismnet: Arc<PrismNet>,
     _serving: JoinSet<()>,

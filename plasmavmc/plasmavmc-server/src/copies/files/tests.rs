@@ -13,7 +13,7 @@ use crate::{
     copies::Released,
     editor::{AdoptVolume, Author, CreateVolume, DeleteVolume},
     hosts::Hosts,
-    metadata::{FlareDbMetadataStore, NAMESPACE, records::HostRecord},
+    metadata::{NAMESPACE, ServiceStore, records::HostRecord},
 };
 
 const PROJECT: &str = "shop";
@@ -30,7 +30,7 @@ impl Site {
         let folder = TempDir::new().unwrap();
         let place = folder.path().join("metadata");
         let store = EmbeddedStore::open(&place, NAMESPACE, Duration::from_secs(20)).await.unwrap();
-        let store = FlareDbMetadataStore::over(Arc::new(store));
+        let store = ServiceStore::over(Arc::new(store));
         let editor = Editor::new(store.clone(), Hosts::follow(&store, Arc::new(|_| false)));
         let volumes = Volumes::new(folder.path()).unwrap();
         let files = Files { machine: "host-1".into(), editor, volumes };

@@ -24,7 +24,7 @@ use super::{Neutron, OFFERS};
 use crate::{
     api::{Api, Peers},
     editor::{AddressCache, Editor},
-    metadata::{FlareDbMetadataStore, NAMESPACE, keys},
+    metadata::{NAMESPACE, ServiceStore, keys},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -63,7 +63,7 @@ impl Site {
             }
         };
         timeout(TIMEOUT, known).await.unwrap();
-        let store = FlareDbMetadataStore::over(open("prismnet", NAMESPACE).await);
+        let store = ServiceStore::over(open("prismnet", NAMESPACE).await);
         let machines = Machines::follow(&store, keys::MACHINES, Arc::new(|_: &str| false));
         let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
