@@ -9,6 +9,7 @@ mod instances;
 mod kills;
 mod networks;
 mod objects;
+mod offline;
 mod operator;
 mod pauses;
 mod refusals;
@@ -45,6 +46,7 @@ pub(super) use self::{
     kills::migrator_is_killed_at_every_step_and_another_one_goes_on,
     networks::networks_move_from_chainfire_to_flaredb_under_load,
     objects::objects_move_from_chainfire_to_flaredb_while_they_are_written,
+    offline::{flashdns_refuses_each_backend_until_offline_copy, offline_copy_covers_every_pair_of_backends},
     pauses::paused_move_goes_on_although_chainfire_has_compacted,
     refusals::{plans_write_nothing_and_moves_refuse_what_is_in_their_way, records_move_from_etcd_and_back},
     speed::hundred_thousand_records_move_beside_a_mirror_of_etcdctls,
