@@ -9,9 +9,12 @@ pub(crate) mod checkpoint;
 pub(crate) mod empty_replica;
 pub(crate) mod forward;
 mod inspect;
+pub(crate) mod lost_tail;
 mod membership;
 pub(crate) mod propose;
 pub(crate) mod read;
+mod redundancy;
+mod rejoin;
 mod status;
 
 use std::{
@@ -33,6 +36,7 @@ pub use self::status::{GroupStatus, Leadership, MemberStatus, Role};
 use self::{candidacy::Candidacy, empty_replica::EmptyReplica};
 use crate::{
     config::Timing,
+    damage::RaftDir,
     entry::COMMAND_BYTES_MAX,
     error::{ProposeError, ReadError},
     fatal::FatalHook,
@@ -56,6 +60,9 @@ pub(crate) struct Replica {
     /// Keeps the replica out until it may take part.
     pub(crate) newcomer: EmptyReplica,
     pub(crate) candidacy: Candidacy,
+    /// Signalled when a heartbeat shows that the log has lost acknowledged entries.
+    pub(crate) log_reverted: tokio::sync::Notify,
+    pub(crate) dir: RaftDir,
     pub(crate) log: LogStore,
     pub(crate) region_log: Arc<RegionLog>,
     /// Entries that a purge leaves.
@@ -97,6 +104,7 @@ impl Replica {
         checkpoint_interval: Duration,
     ) {
         self.tasks.spawn(empty_replica::run(Arc::clone(self)));
+        self.tasks.spawn(redundancy::run(Arc::clone(self)));
         self.tasks.spawn(read::serve(Arc::clone(self), reads));
         self.tasks.spawn(propose::serve(Arc::clone(self), proposals));
         self.tasks.spawn(status::follow_leadership(Arc::clone(self), changes));

@@ -22,6 +22,7 @@ extern crate self as flaredb_raft;
 
 mod codec;
 mod config;
+mod damage;
 mod election;
 mod entry;
 mod error;
@@ -44,6 +45,7 @@ mod transport;
 mod types;
 
 pub use config::{CheckpointConfig, Connector, LogConfig, NodeConfig, Timing};
+pub use damage::RaftDir;
 pub use error::{ChangeError, InitializeError, OpenError, ProposeError, ReadError};
 pub use fatal::{FatalError, FatalHook};
 pub use group::{EntrySummary, Group, GroupStatus, Leadership, LogSummary, MemberStatus, Role};

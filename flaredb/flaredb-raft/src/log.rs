@@ -12,10 +12,14 @@ mod full_tests;
 mod model_tests;
 pub(crate) mod record;
 pub(crate) mod region;
+mod segment;
 mod sizes;
 pub(crate) mod store;
 #[cfg(test)]
 mod suite_tests;
+mod tracked;
+mod verify;
+mod watermarks;
 pub(crate) mod writer;
 
 use std::{fs::File, io, path::Path, sync::Arc};
@@ -23,10 +27,14 @@ use std::{fs::File, io, path::Path, sync::Arc};
 use raft_engine::{Config, ReadableSize, RecoveryMode};
 
 pub(crate) use self::engine::Engine;
-use self::engine::{Bounds, engine_error};
-use crate::{config::LogConfig, simulation::SimulatedDisk};
+use self::{
+    engine::{Bounds, engine_error},
+    tracked::TrackedFiles,
+    watermarks::WatermarkFile,
+};
+use crate::{config::LogConfig, damage::LogLock, simulation::SimulatedDisk};
 
-/// Opens the log; a torn write at its end, from a crash, is cut off.
+/// Verifies and opens the log; see [`verify`].
 pub(crate) fn open(dir: &Path, config: &LogConfig) -> io::Result<Arc<Engine>> {
     let engine = open_in(files::Files::real(), dir, config)?;
     // The engine syncs the names of later files, but not that of the first one, and nobody those of the folders.
@@ -34,7 +42,7 @@ pub(crate) fn open(dir: &Path, config: &LogConfig) -> io::Result<Arc<Engine>> {
     Ok(engine)
 }
 
-fn sync_folder(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync_folder(dir: &Path) -> io::Result<()> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     match File::open(dir) {
         // Whose folder this is not allowed to read made it, and is not ours to make last.
@@ -52,8 +60,23 @@ pub(crate) fn open_simulated(
     open_in(files::Files::Simulated(disk), dir, config)
 }
 
+fn recover(files: Arc<files::Files>, dir: &Path) -> io::Result<TrackedFiles> {
+    let _lock = LogLock::acquire(dir)?;
+    let watermarks = verify::recover(&files, dir)?;
+    let watermarks = match WatermarkFile::open(Arc::clone(&files), dir, watermarks) {
+        Ok(file) => Some(Arc::new(file)),
+        Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+            tracing::warn!("the disk is full; the end of the Raft log is not recorded until the next start");
+            None
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(TrackedFiles { files, watermarks })
+}
+
 fn open_in(files: files::Files, dir: &Path, config: &LogConfig) -> io::Result<Arc<Engine>> {
     std::fs::create_dir_all(dir)?;
+    let files = recover(Arc::new(files), dir)?;
     let dir = dir.to_str().ok_or_else(|| io::Error::other("the path of the log is not UTF-8"))?;
     // The other half is for files that wait to be used again, and for entries that the engine has copied.
     let held_bytes = (config.files_max / 2).saturating_mul(config.segment_bytes);
@@ -61,6 +84,7 @@ fn open_in(files: files::Files, dir: &Path, config: &LogConfig) -> io::Result<Ar
     let bounds = Bounds { kept_bytes: config.kept_bytes.min(held_bytes / 2), held_bytes };
     let config = Config {
         dir: dir.to_owned(),
+        // The tail is already cut, but the stricter mode rejects a file that is still empty.
         recovery_mode: RecoveryMode::TolerateTailCorruption,
         // Values are opaque and often compressed already; the writer thread has better things to do.
         batch_compression_threshold: ReadableSize(0),

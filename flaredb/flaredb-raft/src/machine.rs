@@ -128,6 +128,10 @@ impl Shared {
         self.inner.admit(command)
     }
 
+    pub(crate) fn command_after_loss(&self) -> Option<bytes::Bytes> {
+        self.inner.command_after_loss()
+    }
+
     pub(crate) fn flushed_index(&self) -> u64 {
         self.inner.flushed_index()
     }

@@ -20,11 +20,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     config::NodeConfig,
+    damage::{self, RaftDir, damaged, if_undecodable},
     error::OpenError,
     fatal::{FatalError, FatalHook},
     group::{
-        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwards, propose, read,
-        status_of,
+        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwards, lost_tail,
+        propose, read, status_of,
     },
     log::{
         self, Engine,
@@ -118,11 +119,11 @@ fn raft_config(config: &NodeConfig) -> Result<Arc<Config>, OpenError> {
 }
 
 fn log_dir(config: &NodeConfig) -> PathBuf {
-    config.dir.join("log")
+    RaftDir::new(&config.dir).log()
 }
 
 fn spool_dir(config: &NodeConfig) -> PathBuf {
-    config.dir.join("incoming")
+    RaftDir::new(&config.dir).incoming()
 }
 
 fn open_files(config: &NodeConfig) -> Result<Arc<Engine>, OpenError> {
@@ -189,6 +190,16 @@ impl Node {
         self.0.writer.space()
     }
 
+    /// Verifies the checksums of one file of the log, and describes any damage. Consecutive turns cycle through all
+    /// files. Blocks.
+    pub fn find_log_damage(&self, turn: usize) -> io::Result<Option<String>> {
+        let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match engine.map_or(Ok(()), |engine| engine.verify_file(turn)) {
+            Ok(()) => Ok(None),
+            Err(error) => damage::description(&error).map(Some).ok_or(error),
+        }
+    }
+
     /// The service that peers call. It answers for regions as they are opened.
     ///
     /// The server must set `TCP_NODELAY` on what it accepts, or answers wait 40 ms now and then, and must not put
@@ -228,11 +239,12 @@ impl Node {
         let engine = engine.ok_or_else(|| io::Error::other("the node has been shut down"))?;
         let config = self.0.config.clone();
         let open = move || {
-            let log = RegionLog::open(engine, id, config.log.cache_bytes_max)?;
+            let log = RegionLog::open(engine, id, config.log.cache_bytes_max).map_err(if_undecodable)?;
             let bytes = config.checkpoint.log_bytes;
-            machine::finish_installation(&spool_dir(&config), id, &*state_machine)?;
+            machine::finish_installation(&spool_dir(&config), id, &*state_machine).map_err(if_undecodable)?;
+            let lost_tail = RaftDir::new(&config.dir).has_unverified_tail();
             let machine = Machine::open(id, state_machine, bytes, config.fatal, config.metrics)?;
-            check_continuity(&log, &machine)?;
+            check_continuity(&log, &machine, lost_tail)?;
             Ok(Parts { log: Arc::new(log), machine })
         };
         simulation::blocking(open).await.map_err(io::Error::other)?
@@ -259,6 +271,17 @@ impl Node {
             .await
             .map_err(|error| error.to_string())?;
         let blank = applied.is_none() && is_blank(&mut log).await.map_err(|error| error.to_string())?;
+        let dir = RaftDir::new(&config.dir);
+        if dir.has_unverified_tail() {
+            let prepared = match blank {
+                true => dir.forget_tail(),
+                false => {
+                    lost_tail::prepare(config.id, &dir, &mut log, &parts.log, parts.machine.clone()).await
+                }
+            };
+            prepared.map_err(|error| error.to_string())?;
+        }
+        log.protect_applied(machine.watch_applied());
         let raft =
             Raft::build(config.id, Arc::clone(raft_config), network.clone(), log.clone(), parts.machine);
         let raft = raft.await.map_err(|fatal| fatal.to_string())?;
@@ -274,6 +297,8 @@ impl Node {
             incoming: Incoming::new(spool_dir(config), id),
             newcomer: EmptyReplica::new(blank),
             candidacy: Candidacy::default(),
+            log_reverted: tokio::sync::Notify::new(),
+            dir,
             log,
             region_log: parts.log,
             entries_kept: config.checkpoint.entries_kept,
@@ -321,20 +346,18 @@ impl Node {
 ///
 /// Where the log was lost instead, so are this node's votes and what it acknowledged last, and the others count on both.
 /// Whoever has applied a leader's entry has voted.
-fn check_continuity(log: &RegionLog, machine: &Machine) -> io::Result<()> {
-    let (purged, last) = (log.purged_position(), machine.0.last_applied());
+fn check_continuity(log: &RegionLog, machine: &Machine, lost_tail: bool) -> io::Result<()> {
+    let purged = log.first_index();
+    let last = machine.0.last_applied();
     let applied = position(last.as_ref());
     let gone = if applied < purged {
         format!("the log before entry {purged} is gone")
-    } else if log.vote().is_none() && last.is_some_and(|last| last.leader_id.term > 0) {
+    } else if !lost_tail && log.vote().is_none() && last.is_some_and(|last| last.leader_id.term > 0) {
         "the log is gone".to_owned()
     } else {
         return Ok(());
     };
-    Err(io::Error::other(format!(
-        "the state machine has applied {applied} entries, but {gone}; empty this node's data folder and start it again: it \
-         gets everything from the other members while most of them run"
-    )))
+    Err(damaged(format_args!("the state machine has applied {applied} entries, but {gone}")))
 }
 
 /// Whether nothing was ever written to a log.

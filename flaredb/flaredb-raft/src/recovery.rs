@@ -17,12 +17,13 @@ use openraft::{
 
 use crate::{
     config::NodeConfig,
+    damage::RaftDir,
     entry::Entry,
     log::{region::RegionLog, store::LogStore},
     types::{CommittedLeaderId, LogId, Membership, Vote},
 };
 
-const FORCE_FILE: &str = "force-new-cluster";
+pub(crate) const FORCE_FILE: &str = "force-new-cluster";
 
 /// Makes this node the only voter if that was requested. The request counts once.
 pub(crate) async fn force_if_requested(
@@ -46,6 +47,7 @@ pub(crate) async fn force_if_requested(
     log.save_vote(&Vote::new(term, node_id)).await?;
     let entry = Entry::new_membership(id, alone.map_err(io::Error::other)?);
     log.blocking_append([entry]).await.map_err(io::Error::other)?;
+    RaftDir::new(&config.dir).set_has_peers(false)?;
     tracing::warn!(node_id, "this node is now the only member of its cluster");
     fs::remove_file(&file)?;
     fs::File::open(&config.dir)?.sync_all()

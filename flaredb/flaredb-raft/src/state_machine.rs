@@ -59,6 +59,12 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// The command that the only voter appends after it has lost the end of its log. The lost entries may have been
+    /// acknowledged, so the command should skip the versions that they could have used.
+    fn command_after_loss(&self) -> Option<Bytes> {
+        None
+    }
+
     /// Makes everything applied so far durable; returns the index up to which it is.
     ///
     /// An error of the kind `StorageFull` says that there was no room and nothing has changed; the host tries again

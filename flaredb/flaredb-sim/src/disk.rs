@@ -84,7 +84,10 @@ impl Content {
     pub(crate) fn truncate(&mut self, length: usize) {
         self.present.truncate(length);
         self.synced.truncate(length);
-        self.unsynced.retain(|(offset, bytes)| offset + bytes.len() <= length);
+        self.unsynced.retain_mut(|(offset, bytes)| {
+            bytes.truncate(length.saturating_sub(*offset));
+            !bytes.is_empty()
+        });
     }
 
     pub(crate) fn sync(&mut self) {
@@ -176,6 +179,25 @@ impl Disk {
     pub(crate) fn would_keep(&self, bytes: &[u8]) -> bool {
         // What is looked for was written lately.
         lock(&self.files).values().rev().any(|file| is_in(bytes, &lock(&file.content).synced))
+    }
+
+    /// Overwrites up to one sector of a file, after a power cut. Half of all damage is near the end of the log.
+    pub(crate) fn damage(&self) {
+        let mut dice = lock(&self.dice);
+        let files = lock(&self.files);
+        let is_at_tail = dice.permille(500);
+        let file = match is_at_tail {
+            true => files.iter().rfind(|(path, _)| path.extension().is_some_and(|kind| kind == "raftlog")),
+            false => files.iter().nth(dice.index(files.len().max(1))),
+        };
+        let Some((_, file)) = file else { return };
+        let mut content = lock(&file.content);
+        let length = content.present.len();
+        let end = if is_at_tail { length } else { dice.index(length + 1) };
+        let start = end.saturating_sub(1 + dice.index(512));
+        let fill = if dice.permille(500) { 0 } else { 0xa5 };
+        content.write(start, &vec![fill; end - start]);
+        content.sync();
     }
 
     /// Puts an empty disk in place of this one.
@@ -273,8 +295,11 @@ impl SimulatedFile for File {
 
     fn sync(&self) -> io::Result<()> {
         if self.fails.swap(false, Ordering::Relaxed) {
-            // The kernel takes what it could not write for written.
-            lock(&self.content).unsynced.clear();
+            // The kernel takes what it could not write for written. The first write is torn.
+            let mut content = lock(&self.content);
+            if let Some((offset, bytes)) = std::mem::take(&mut content.unsynced).first() {
+                put(&mut content.synced, *offset, &bytes[..bytes.len() / 2]);
+            }
             return Err(io::Error::other(MADE_TO_FAIL));
         }
         lock(&self.content).sync();

@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use flaredb_engine::{Engine, Options, RegionId};
 use flaredb_raft::{
-    CheckpointConfig, Connector, FatalHook, LogConfig, Node, NodeConfig, Timing, TransportServer,
+    CheckpointConfig, Connector, FatalHook, LogConfig, Node, NodeConfig, OpenError, RaftDir, Timing,
+    TransportServer,
 };
 use tokio::{runtime::Runtime, sync::mpsc, time::Instant};
 use tokio_util::task::TaskTracker;
@@ -61,6 +62,8 @@ pub(crate) enum Stage {
     Starting,
     Serving(Frontend),
     Failed(String),
+    /// The node found damage and did not start.
+    Damaged(String),
     Stopped,
 }
 
@@ -82,6 +85,8 @@ pub(crate) struct Host {
     disk: Arc<Disk>,
     dir: PathBuf,
     states: u64,
+    /// Whether damage was injected since the last rebuild.
+    may_be_damaged: bool,
     run: Option<Run>,
     /// Milliseconds that the node has slept through.
     missed_ms: u64,
@@ -100,7 +105,19 @@ impl Host {
         let disk = Disk::new(dice);
         site.durable.add(id, Arc::clone(&disk));
         let steps = Steps::default();
-        Ok(Self { rate, id, site, disk, dir, states: 0, run: None, missed_ms: 0, paused: false, steps })
+        Ok(Self {
+            rate,
+            id,
+            site,
+            disk,
+            dir,
+            states: 0,
+            may_be_damaged: false,
+            run: None,
+            missed_ms: 0,
+            paused: false,
+            steps,
+        })
     }
 
     fn state_dir(&self) -> PathBuf {
@@ -187,6 +204,35 @@ impl Host {
         self.states += 1;
         fs::remove_dir_all(self.dir.join("raft"))?;
         Ok(())
+    }
+
+    /// Ends the node and damages its log, at a moment at which the longest log ends at `end`.
+    pub(crate) fn damage_log(&mut self, end: u64) -> Result<()> {
+        self.crash(true)?;
+        self.disk.cut_power();
+        self.site.durable.replaced(self.id, end);
+        self.disk.damage();
+        self.may_be_damaged = true;
+        Ok(())
+    }
+
+    pub(crate) fn raft_dir(&self) -> RaftDir {
+        RaftDir::new(self.dir.join("raft"))
+    }
+
+    /// Does what a server does when it finds damage: moves the files aside and starts with an empty replica.
+    pub(crate) fn rebuild(&mut self, damage: &str) -> Result<()> {
+        ensure!(
+            std::mem::take(&mut self.may_be_damaged),
+            "node {} reports damage that was not injected: {damage}",
+            self.id
+        );
+        self.crash(true)?;
+        self.site.judge.forgets(self.id);
+        self.states += 1;
+        self.raft_dir().move_aside(&self.dir.join(format!("damaged-{}", self.states)))?;
+        self.disk.empty();
+        self.start()
     }
 
     /// Whether the process has ended by itself, because a sync failed.
@@ -305,7 +351,10 @@ impl Setup {
             Err(error) if format!("{error:#}").contains(MADE_TO_FAIL) => {
                 self.ended.store(true, Ordering::Relaxed)
             }
-            Err(error) => self.set(Stage::Failed(format!("{error:#}"))),
+            Err(error) => match error.downcast_ref().and_then(OpenError::damage) {
+                Some(damage) => self.set(Stage::Damaged(damage)),
+                None => self.set(Stage::Failed(format!("{error:#}"))),
+            },
         }
     }
 

@@ -23,6 +23,7 @@
 //! more, and within bounded time a write must succeed and all members must agree. After some runs, a backup from the middle
 //! of the run is restored into a new cluster, whose clients know more of the old one than the backup does (`restore`).
 //! Some runs also lose their leader while syncs stay slow, and must elect and keep another (`slow_syncs`).
+//! A failed sync tears the last write, also on all nodes at once, and one node at a time may have a bad sector in its log.
 //!
 //! What must hold at every step is in `judge` (log matching, leader completeness, state machine order, purged ≤ flushed
 //! ≤ applied ≤ committed); what is acknowledged must be on a quorum of disks at that moment, which `durable` looks at;

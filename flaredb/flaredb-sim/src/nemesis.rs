@@ -160,7 +160,8 @@ impl Nemesis {
             Theme::LeftBehind if self.dice.permille(500) => 85,
             Theme::Crashes if self.dice.permille(500) => self.dice.below(38),
             Theme::Disks if self.dice.permille(400) => 100,
-            _ => self.dice.below(110),
+            Theme::Disks if self.dice.permille(600) => 110,
+            _ => self.dice.below(120),
         };
         world.trace.note(format_args!("fault {kind}"));
         let any = self.dice.index(world.hosts.len());
@@ -182,6 +183,8 @@ impl Nemesis {
             92..100 => self.change_members(world),
             100..103 => self.replace_disk(world, target)?,
             103 => self.bury(world, target)?,
+            110..117 => self.damage_log(world, target)?,
+            117..120 => (0..world.hosts.len()).for_each(|at| self.fail_sync(world, at)),
             _ => self.change(world, Change::Upgrade),
         }
         Ok(())
@@ -212,6 +215,26 @@ impl Nemesis {
             let other = self.dice.index(world.hosts.len());
             self.crash(world, other)?;
         }
+        Ok(())
+    }
+
+    /// Damages a node's log while a second node lags. The two return first, and may form a majority.
+    fn damage_log(&mut self, world: &mut World, at: usize) -> Result<()> {
+        let lagging = (at + 1) % world.hosts.len();
+        self.isolate(world, lagging, true, true);
+        world.run_for(self.dice.within(0, 100));
+        let is_only_loss = self.replaced.is_none_or(|(last, end)| world.holds(last, end));
+        if is_only_loss && world.hosts[at].raft_dir().has_peers() {
+            world.trace.note(format_args!("damage the log of {at}"));
+            self.replaced = Some((at, world.damage_log(at)?));
+            self.later(world, 20, 100, End::Start(at));
+            for other in (0..world.hosts.len()).filter(|other| ![at, lagging].contains(other)) {
+                if self.dice.permille(700) {
+                    self.crash(world, other)?;
+                }
+            }
+        }
+        self.later(world, 20, 100, End::Heal);
         Ok(())
     }
 

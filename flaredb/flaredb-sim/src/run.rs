@@ -224,7 +224,9 @@ fn purge_on(world: &mut World) -> Result<()> {
         let Some(end) = status(world).map(|status| status.last_log_index) else { return Ok(()) };
         let purged =
             world.run_until(PURGE_MS, |world| status(world).is_none_or(|status| status.purged_index >= end));
-        if !purged && world.judge.is_content() {
+        // A voter with a torn log waits for the absent member, so there may be no quorum.
+        let waits = world.serving().any(|(_, frontend)| frontend.group.is_recovering_tail());
+        if !purged && !waits && world.judge.is_content() {
             bail!("a member stays away, and the log is not purged up to {end} within {PURGE_MS} ms");
         }
     }

@@ -103,17 +103,30 @@ impl World {
 
     /// Gives a node an empty disk; returns how far logs were when its own went.
     pub(crate) fn replace_disk(&mut self, at: usize) -> Result<u64> {
-        let ends = self.serving().map(|(_, frontend)| frontend.group.status().last_log_index);
-        let end = ends.fold(self.judge.end(), u64::max);
-        (self.looked_at[at], self.leaders[at]) = (1, 0);
+        let end = self.forget_log(at);
         self.hosts[at].replace_disk(end)?;
         Ok(end)
+    }
+
+    /// Damages a node's log; returns the end of the longest log.
+    pub(crate) fn damage_log(&mut self, at: usize) -> Result<u64> {
+        let end = self.forget_log(at);
+        self.hosts[at].damage_log(end)?;
+        Ok(end)
+    }
+
+    fn forget_log(&mut self, at: usize) -> u64 {
+        self.looked_at[at] = 1;
+        self.leaders[at] = 0;
+        let ends = self.serving().map(|(_, frontend)| frontend.group.status().last_log_index);
+        ends.fold(self.judge.end(), u64::max)
     }
 
     /// Whether a node's log is on its disk up to a position.
     pub(crate) fn holds(&self, at: usize, end: u64) -> bool {
         let host = &self.hosts[at];
-        let frontend = host.frontend().filter(|_| !host.paused);
+        let frontend =
+            host.frontend().filter(|frontend| !host.paused && !frontend.group.is_recovering_tail());
         let log = frontend.and_then(|frontend| log_of(host, &frontend, end));
         log.is_some_and(|log| log.written_index >= end)
     }
@@ -147,7 +160,22 @@ impl World {
         newest.map(|(_, id, frontend)| (id, frontend))
     }
 
+    fn rebuild_damaged(&mut self) {
+        for host in &mut self.hosts {
+            let damage = host.stage(|stage| match stage {
+                Stage::Damaged(damage) => Some(damage.clone()),
+                _ => None,
+            });
+            let Some(damage) = damage.flatten() else { continue };
+            self.trace.note(format_args!("node {} is rebuilt: {damage}", host.id));
+            if let Err(error) = host.rebuild(&damage) {
+                self.judge.find(format_args!("{error:#}"));
+            }
+        }
+    }
+
     fn look(&mut self) {
+        self.rebuild_damaged();
         for host in self.hosts.iter_mut().filter(|host| host.has_ended()) {
             self.trace.note(format_args!("node {} has ended", host.id));
             if let Err(error) = host.crash(true) {

@@ -71,7 +71,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Heartbeats in which a leader would have called.
 const HEARTBEATS: u32 = 5;
 /// The node of a promise that is made to nobody. No node has this id.
-const NOBODY: u64 = u64::MAX;
+pub(super) const NOBODY: u64 = u64::MAX;
 
 /// What a replica is among the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,12 +104,12 @@ struct Others {
 
 /// What one of the others says of itself.
 #[derive(Clone, Debug)]
-struct Word {
-    id: u64,
-    endpoint: String,
-    vote: Vote,
-    last_log_id: Option<LogId>,
-    voters: Vec<u64>,
+pub(super) struct Word {
+    pub(super) id: u64,
+    pub(super) endpoint: String,
+    pub(super) vote: Vote,
+    pub(super) last_log_id: Option<LogId>,
+    pub(super) voters: Vec<u64>,
     /// It has followed a leader, or was one.
     had_leader: bool,
     /// As far as it knows, this replica was removed.
@@ -122,7 +122,7 @@ impl Word {
         self.had_leader || self.last_log_id.is_some_and(|last| last.index > 0)
     }
 
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         self.vote.committed && self.vote.leader_id.node_id == self.id
     }
 
@@ -215,7 +215,13 @@ impl EmptyReplica {
         standing.wait_for(|now| *now != ReplicaStatus::New).await.map_or(ReplicaStatus::Member, |now| *now)
     }
 
-    fn meet(&self, route: Option<&v1::Route>) {
+    /// The addresses of the first members and of the nodes that have called.
+    pub(super) fn known_endpoints(&self) -> BTreeMap<u64, String> {
+        self.others().endpoints.clone()
+    }
+
+    /// Remembers a caller's address.
+    pub(crate) fn meet(&self, route: Option<&v1::Route>) {
         let Some(v1::Route { from, endpoint: Some(endpoint), .. }) = route else { return };
         if !endpoint.is_empty() {
             self.others().endpoints.insert(*from, endpoint.clone());
@@ -249,7 +255,9 @@ pub(crate) async fn run(replica: Arc<Replica>) {
                 _elsewhere = replica.newcomer.settled() => {}
             }
         }
+        replica.recover_tail().await;
         replica.stand_when_caught_up().await;
+        replica.rejoin_after_reversions().await;
     };
     replica.stop.run_until_cancelled(arrival).await;
 }
@@ -286,6 +294,8 @@ impl Replica {
 
     async fn find_standing(&self) -> ReplicaStatus {
         let mut enough_since = None;
+        // A replica that is being rebuilt knows that the region exists.
+        let is_rebuilt = self.dir.has_peers();
         loop {
             let Others { first, endpoints, have_begun } = self.newcomer.others().clone();
             let asked = endpoints.iter().map(|(id, endpoint)| self.ask(*id, endpoint));
@@ -293,7 +303,7 @@ impl Replica {
             let empty = words.iter().filter(|word| first.contains(&word.id) && !word.has_begun()).count();
             let alone = 2 * self.timing().election_max + HEARTBEATS * self.timing().heartbeat;
             let patience = if first.len() == 1 { alone } else { TIMEOUT };
-            match plan(first.len(), empty, have_begun || words.iter().any(Word::has_begun)) {
+            match plan(first.len(), empty, is_rebuilt || have_begun || words.iter().any(Word::has_begun)) {
                 Step::Join if self.join(&words).await => return ReplicaStatus::Member,
                 Step::Begin => return ReplicaStatus::First,
                 Step::BeginSoon => {
@@ -308,7 +318,7 @@ impl Replica {
     }
 
     /// Asks a node how far it is. It is asked for a vote that nobody wants, because every release answers that.
-    async fn ask(&self, id: u64, endpoint: &str) -> Option<Word> {
+    pub(super) async fn ask(&self, id: u64, endpoint: &str) -> Option<Word> {
         let mut client = self.network.channels.client(endpoint, Lane::Control).ok()?;
         let vote = Some(v1::Vote { term: 0, node: self.node_id, committed: false });
         let request = v1::VoteRequest { route: Some(self.network.route(id)), vote, ..Default::default() };
@@ -346,7 +356,7 @@ impl Replica {
     }
 
     /// Has a leader commit an entry that changes nothing.
-    async fn commit_at(&self, leader: &Word) -> bool {
+    pub(super) async fn commit_at(&self, leader: &Word) -> bool {
         let nothing = v1::ForwardedProposal { id: 1, command: Bytes::new() };
         let route = Some(self.network.route(leader.id));
         let request = v1::ForwardRequest { route, proposals: vec![nothing] };

@@ -15,18 +15,24 @@ use std::{
     fmt, io,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    path::Path,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use raft_engine::{Config, LogBatch};
+use raft_engine::{
+    Config, LogBatch,
+    internals::{FileId, LogQueue},
+};
 
 use super::{
-    files::Files,
     record::{Record, Records},
+    tracked::TrackedFiles,
+    verify,
 };
+use crate::damage::damaged;
 
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
@@ -46,7 +52,8 @@ pub(super) struct Bounds {
 
 /// An open log engine.
 pub(crate) struct Engine {
-    files: raft_engine::Engine<Files>,
+    files: raft_engine::Engine<TrackedFiles>,
+    file_system: Arc<TrackedFiles>,
     bounds: Bounds,
     /// Held while files are collected.
     collecting: Mutex<()>,
@@ -61,10 +68,30 @@ impl fmt::Debug for Engine {
 }
 
 impl Engine {
-    pub(super) fn open(config: Config, files: Files, bounds: Bounds) -> io::Result<Self> {
-        let files = raft_engine::Engine::open_with_file_system(config, Arc::new(files));
+    pub(super) fn open(config: Config, file_system: TrackedFiles, bounds: Bounds) -> io::Result<Self> {
+        let file_system = Arc::new(file_system);
+        let files = match raft_engine::Engine::open_with_file_system(config, Arc::clone(&file_system)) {
+            Ok(files) => files,
+            Err(raft_engine::Error::Corruption(reason)) => return Err(damaged(reason)),
+            Err(error) => return Err(engine_error(error)),
+        };
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-        Ok(Self { files: files.map_err(engine_error)?, bounds, collecting: Mutex::new(()), number })
+        Ok(Self { files, file_system, bounds, collecting: Mutex::new(()), number })
+    }
+
+    /// Verifies the checksums of one file. Consecutive turns cycle through all files.
+    pub(crate) fn verify_file(&self, turn: usize) -> io::Result<()> {
+        let _collecting = self.collecting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = Vec::new();
+        for queue in [LogQueue::Append, LogQueue::Rewrite] {
+            let (first, active) = self.files.file_span(queue);
+            let watermark = self.file_system.watermarks.as_ref().map(|watermarks| watermarks.get(queue));
+            let synced_bytes = watermark.filter(|mark| mark.sequence == active).map_or(0, |mark| mark.end);
+            files.extend((first..active).map(|seq| (FileId { queue, seq }, None)));
+            files.push((FileId { queue, seq: active }, Some(synced_bytes)));
+        }
+        let (id, synced_bytes) = files[turn % files.len()];
+        verify::verify_file(&self.file_system.files, Path::new(self.files.path()), id, synced_bytes)
     }
 
     pub(super) fn bounds(&self) -> Bounds {
@@ -135,7 +162,7 @@ impl Engine {
 
     fn read<T: Send>(
         &self,
-        read: impl FnOnce(&raft_engine::Engine<Files>) -> raft_engine::Result<T> + Send,
+        read: impl FnOnce(&raft_engine::Engine<TrackedFiles>) -> raft_engine::Result<T> + Send,
     ) -> io::Result<T> {
         if READS_FOR.get().is_none_or(|number| number == self.number) {
             READS_FOR.set(Some(self.number));

@@ -8,7 +8,13 @@ use std::{
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 
-use crate::simulation::{SimulatedDisk, SimulatedFile};
+use crate::{
+    damage::damaged,
+    simulation::{SimulatedDisk, SimulatedFile},
+};
+
+/// The error number of an unreadable sector.
+const EIO: i32 = 5;
 
 type RealHandle = <DefaultFileSystem as FileSystem>::Handle;
 type RealReader = <DefaultFileSystem as FileSystem>::Reader;
@@ -35,6 +41,22 @@ pub(crate) enum Cursor<R> {
 impl Files {
     pub(super) fn real() -> Self {
         Self::Real(DefaultFileSystem)
+    }
+
+    /// Reads a whole file. An unreadable sector is reported as damage.
+    pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Real(_) => std::fs::read(path).map_err(|error| match error.raw_os_error() {
+                Some(EIO) => damaged(format_args!("cannot read {}: {error}", path.display())),
+                _ => error,
+            }),
+            Self::Simulated(disk) => {
+                let file = disk.open(path)?;
+                let mut bytes = vec![0; file.size()?];
+                file.read_at(0, &mut bytes)?;
+                Ok(bytes)
+            }
+        }
     }
 }
 

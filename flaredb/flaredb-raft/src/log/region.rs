@@ -64,6 +64,28 @@ struct State {
     committed_unwritten: bool,
     /// Where the others' log ended when this replica came to them with an empty disk.
     missed: Option<LogId>,
+    tail: Tail,
+}
+
+/// Whether the log may have lost acknowledged writes at its end; see [`crate::group::lost_tail`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tail {
+    Intact,
+    /// The peers have not answered yet.
+    Unchecked,
+    /// No lost entry after this one was committed.
+    Bounded(Option<LogId>),
+}
+
+impl Tail {
+    /// Whether a log that ends at `last` has every committed entry of the lost tail.
+    pub(crate) fn is_covered_by(self, last: Option<LogId>) -> bool {
+        match self {
+            Self::Intact => true,
+            Self::Unchecked => false,
+            Self::Bounded(bound) => last >= bound,
+        }
+    }
 }
 
 impl std::fmt::Debug for State {
@@ -143,6 +165,7 @@ impl RegionLog {
             committed,
             committed_unwritten: false,
             missed,
+            tail: Tail::Intact,
         };
         Ok(Self {
             id,
@@ -215,7 +238,26 @@ impl RegionLog {
     /// Whether the log still lacks entries that the others had when this replica came to them.
     pub(crate) fn lacks_missed(&self) -> bool {
         let state = self.read();
-        state.last < state.missed
+        state.last < state.missed || !state.tail.is_covered_by(state.last)
+    }
+
+    pub(crate) fn tail(&self) -> Tail {
+        self.read().tail
+    }
+
+    pub(crate) fn set_tail(&self, tail: Tail) {
+        self.write().tail = tail;
+    }
+
+    /// Whether the log on disk has reached `entry`, or a later leader's entries that replace it.
+    pub(crate) fn has_written(&self, entry: Option<LogId>) -> bool {
+        let state = self.read();
+        state.last >= entry && state.written_end >= next(entry.as_ref()).min(next(state.last.as_ref()))
+    }
+
+    /// The index of the oldest entry, or of the next one if the log is empty.
+    pub(crate) fn first_index(&self) -> u64 {
+        self.read().first
     }
 
     pub(super) fn committed(&self) -> Option<LogId> {

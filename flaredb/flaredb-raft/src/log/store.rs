@@ -16,7 +16,10 @@ use openraft::{
     LogState, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 
 use super::{
     region::RegionLog,
@@ -26,7 +29,7 @@ use crate::{
     entry::Entry,
     planted::{self, Bug},
     space::Space,
-    types::{LogId, TypeConfig, Vote},
+    types::{LogId, TypeConfig, Vote, position},
 };
 
 /// Bytes of entries read in one piece, for a peer or for the state machine.
@@ -39,11 +42,18 @@ const READ_ENTRIES_MAX: u64 = 1024;
 pub(crate) struct LogStore {
     region: Arc<RegionLog>,
     writer: WriterHandle,
+    /// The position below which nothing may be truncated.
+    applied: Option<watch::Receiver<u64>>,
 }
 
 impl LogStore {
     pub(crate) fn new(region: Arc<RegionLog>, writer: WriterHandle) -> Self {
-        Self { region, writer }
+        Self { region, writer, applied: None }
+    }
+
+    /// From now on, truncating an applied entry is an error, which stops the replica.
+    pub(crate) fn protect_applied(&mut self, applied: watch::Receiver<u64>) {
+        self.applied = Some(applied);
     }
 
     /// Whether there is room to write.
@@ -185,6 +195,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
+        let applied = self.applied.as_ref().map_or(0, |applied| *applied.borrow());
+        let retained = position(last_log_id.as_ref());
+        if retained < applied {
+            return Err(io::Error::other(format!(
+                "the leader's log differs after entry {retained}, but this replica has applied {applied} entries; keep \
+                 its data directory, which may hold writes that the other nodes have lost"
+            )));
+        }
         // The engine drops the old tail when the next append overwrites it. If the node stops before, the tail
         // comes back, which is as if the truncation had not been heard of: nothing was acknowledged after it.
         self.region.truncate_after(last_log_id);

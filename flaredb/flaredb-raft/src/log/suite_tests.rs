@@ -327,3 +327,18 @@ async fn failed_write_is_fatal_and_nothing_is_acknowledged_after_it() {
     writer.stop().await;
     thread.join().unwrap();
 }
+
+#[tokio::test]
+async fn applied_entries_are_never_truncated() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(dir.path());
+    let mut store = log.region(1);
+    let written = entries(1, 0..5);
+    append(&mut store, written.clone()).await;
+    store.protect_applied(tokio::sync::watch::channel(3).1);
+    store.truncate_after(Some(written[1].log_id())).await.unwrap_err();
+    assert_eq!(indexes(&mut store).await.len(), 5);
+    store.truncate_after(Some(written[2].log_id())).await.unwrap();
+    assert_eq!(indexes(&mut store).await.len(), 3);
+    log.close().await;
+}

@@ -269,11 +269,10 @@ impl Writer {
             add(&mut batch, write)?;
         }
         let started = Instant::now();
+        // Even a purge is synced: recovery relies on a crash tearing only the final batch.
         // raft-engine panics when a sync fails.
-        catch_unwind(AssertUnwindSafe(|| {
-            self.engine.write(&mut batch, sync && !planted::has(Bug::SkipFsync))
-        }))
-        .map_err(|_panic| io::Error::other("the log engine panicked while writing"))??;
+        catch_unwind(AssertUnwindSafe(|| self.engine.write(&mut batch, !planted::has(Bug::SkipFsync))))
+            .map_err(|_panic| io::Error::other("the log engine panicked while writing"))??;
         if sync {
             self.count(writes, started);
         }

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{AppendError, AppendResult, decode_append, encode_result, forward};
 use crate::{
     group::{Group, Replica},
+    log::region::Tail,
     node::Regions,
     proto::v1::{self, raft_transport_server::RaftTransport},
     types::{LogId, TypeConfig, Vote},
@@ -55,6 +56,10 @@ impl Service {
     fn replica(&self, route: Option<&v1::Route>) -> Result<Arc<Replica>, Status> {
         let replica = self.find(route)?;
         replica.newcomer.admit(route)?;
+        if replica.region_log.tail() == Tail::Unchecked {
+            replica.newcomer.meet(route);
+            return Err(Status::unavailable("this node is checking the end of its log with its peers"));
+        }
         Ok(replica)
     }
 
@@ -95,14 +100,18 @@ impl Service {
         if let Some(answer) = replica.newcomer.refuse_vote(message.route.as_ref()) {
             return Ok(Response::new(answer));
         }
+        let tail = replica.region_log.tail();
+        if tail != Tail::Intact {
+            replica.newcomer.meet(message.route.as_ref());
+        }
         let transfer_from = transfer_source(&message, replica.region_log.vote());
         let (from, log_end) = (message.route.map(|route| route.from), message.last_log_id.map(LogId::from));
         let removed = from.is_some_and(|from| replica.machine.has_removed(from, log_end));
         let mut request = VoteRequest::new(vote_of(message.vote)?, log_end);
         request.leadership_transfer_from = transfer_from;
         // Whoever leads a region alone has no vote in another one of the same name.
-        let leads_alone = replica.leads_alone();
-        let answer = match pre_vote || leads_alone {
+        let abstains = replica.leads_alone() || !tail.is_covered_by(log_end);
+        let answer = match pre_vote || abstains {
             true => replica.raft.pre_vote(request).await,
             false => replica.raft.vote(request).await,
         };
@@ -110,7 +119,7 @@ impl Service {
         let withheld = pre_vote && replica.network.withholds_pre_votes();
         Ok(Response::new(v1::VoteResponse {
             vote: Some((&answer.vote).into()),
-            granted: answer.vote_granted && !leads_alone && !withheld,
+            granted: answer.vote_granted && !abstains && !withheld,
             last_log_id: answer.last_log_id.as_ref().map(Into::into),
             removed,
             voters: if pre_vote { replica.voters() } else { Vec::new() },
@@ -178,9 +187,15 @@ impl RaftTransport for Service {
     ) -> Result<Response<v1::AppendResponse>, Status> {
         let message = request.into_inner();
         let replica = self.follower(message.route.as_ref())?;
+        // A leader of the first release does not say where it can be asked, and accepts any reversion.
+        let can_rejoin = message.route.as_ref().is_some_and(|route| route.endpoint.is_some());
         let request = decode_append(message).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let rebuilding = replica.region_log.lacks_missed();
         let result = replica.raft.append_entries(request).await;
+        // A heartbeat names the last entry that this replica has acknowledged.
+        if can_rejoin && !rebuilding && matches!(result, Ok(Err(AppendError::Conflict { .. }))) {
+            replica.log_reverted.notify_waiters();
+        }
         let answer = answer(&replica, result, rebuilding)?;
         let short_of_space = replica.log.space().is_short();
         Ok(Response::new(v1::AppendResponse { short_of_space, ..answer }))

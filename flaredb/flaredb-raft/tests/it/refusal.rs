@@ -80,8 +80,8 @@ async fn node_whose_log_was_lost_without_its_state_does_not_vote_as_if_it_rememb
     assert_eq!(journal.commands(), ["kept"]);
     std::fs::remove_dir_all(config.dir.join("log")).unwrap();
     let node = Node::open(config).await.unwrap();
-    let refused = node.region(REGION, Arc::new(journal)).await.unwrap_err().to_string();
-    assert!(refused.contains("the log is gone; empty this node's data folder"), "{refused}");
+    let refused = node.region(REGION, Arc::new(journal)).await.unwrap_err().damage().unwrap();
+    assert!(refused.ends_with("but the log is gone"), "{refused}");
     node.shutdown().await;
 }
 

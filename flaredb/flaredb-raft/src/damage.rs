@@ -1,0 +1,172 @@
+//! Damage to a node's files, and the marker files that decide how the node recovers from it.
+//!
+//! A marker counts by its existence alone, so a bad sector inside it changes nothing.
+
+use std::{
+    fmt,
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use crate::{error::OpenError, log::sync_folder, recovery::FORCE_FILE};
+
+/// Starts the message of every damage error. [`OpenError::Region`] carries only a message.
+const PREFIX: &str = "damaged: ";
+/// In the Raft directory: other voters hold this node's data.
+const HAS_PEERS: &str = "has-peers";
+/// In the log directory: the bytes of a bad final batch, which may have been acknowledged.
+pub(crate) const UNVERIFIED_TAIL: &str = "unverified-tail";
+/// In the log directory, followed by a term: a bad final batch that no peer could replace.
+const DISCARDED: &str = "discarded-";
+/// In the log directory: the operator allows the next start to cut the log at its damage.
+pub(crate) const ACCEPT_LOSS: &str = "accept-data-loss";
+
+/// An error that reports damaged or missing data.
+pub(crate) fn damaged(description: impl fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("{PREFIX}{description}"))
+}
+
+/// The description in an error that [`damaged`] made.
+pub(crate) fn description(error: &impl ToString) -> Option<String> {
+    error.to_string().strip_prefix(PREFIX).map(str::to_owned)
+}
+
+/// Reclassifies an error of decoding stored data as damage.
+pub(crate) fn if_undecodable(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(error),
+        _ => error,
+    }
+}
+
+/// Removes a file, if it exists, and syncs its directory.
+pub(crate) fn remove_durably(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Ok(()) => path.parent().map_or(Ok(()), sync_folder),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// The lock of a log directory, which the log engine also takes.
+#[derive(Debug)]
+pub(crate) struct LogLock(File);
+
+impl LogLock {
+    pub(crate) fn acquire(log_dir: &Path) -> io::Result<Self> {
+        let file = File::create(log_dir.join("LOCK"))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(fs::TryLockError::WouldBlock) => Err(io::Error::other("another process uses the Raft log")),
+            Err(fs::TryLockError::Error(error)) => Err(error),
+        }
+    }
+}
+
+impl Drop for LogLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a forked child shares the lock until it calls exec.
+        drop(self.0.unlock());
+    }
+}
+
+impl OpenError {
+    /// Describes the damaged or missing data that caused this error, if that is the cause.
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::Log { source, .. } => description(source),
+            Self::Region { reason, .. } => description(reason),
+            Self::Config(_) | Self::AlreadyOpen { .. } => None,
+        }
+    }
+}
+
+/// The directory of [`NodeConfig::dir`](crate::NodeConfig::dir). All methods block.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RaftDir(PathBuf);
+
+impl RaftDir {
+    /// Wraps a path without accessing it.
+    pub fn new(path: impl Into<PathBuf>) -> Self {
+        Self(path.into())
+    }
+
+    /// The directory of the log's files.
+    pub fn log(&self) -> PathBuf {
+        self.0.join("log")
+    }
+
+    pub(crate) fn incoming(&self) -> PathBuf {
+        self.0.join("incoming")
+    }
+
+    /// Whether other voters hold this node's data. False once an operator has declared them lost.
+    pub fn has_peers(&self) -> bool {
+        self.0.join(HAS_PEERS).exists() && !self.0.join(FORCE_FILE).exists()
+    }
+
+    pub(crate) fn set_has_peers(&self, has_peers: bool) -> io::Result<()> {
+        let marker = self.0.join(HAS_PEERS);
+        if !has_peers {
+            return remove_durably(&marker);
+        }
+        File::create(marker)?;
+        sync_folder(&self.0)
+    }
+
+    pub(crate) fn has_unverified_tail(&self) -> bool {
+        self.log().join(UNVERIFIED_TAIL).exists()
+    }
+
+    /// Records that the end of the log is lost, where there are no bytes to save.
+    pub(crate) fn mark_tail_unverified(&self) -> io::Result<()> {
+        File::options().create(true).append(true).open(self.log().join(UNVERIFIED_TAIL))?;
+        sync_folder(&self.log())
+    }
+
+    /// Deletes the saved tail, once the log has everything that the tail could have held.
+    pub(crate) fn forget_tail(&self) -> io::Result<()> {
+        remove_durably(&self.log().join(UNVERIFIED_TAIL))
+    }
+
+    /// Keeps the saved tail for the operator, and returns its path.
+    pub(crate) fn archive_tail(&self, term: u64) -> io::Result<PathBuf> {
+        let archived = self.log().join(format!("{DISCARDED}{term}"));
+        fs::rename(self.log().join(UNVERIFIED_TAIL), &archived)?;
+        sync_folder(&self.log())?;
+        Ok(archived)
+    }
+
+    /// The files with bytes that this node cut from its log while it was the only voter.
+    pub fn discarded_tails(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.log()).into_iter().flatten().flatten();
+        let discarded = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(DISCARDED));
+        discarded.map(|entry| entry.path()).collect()
+    }
+
+    /// Allows the next start to cut the log at its first damage, although acknowledged entries follow.
+    pub fn accept_data_loss(&self) -> io::Result<()> {
+        fs::create_dir_all(self.log())?;
+        File::create(self.log().join(ACCEPT_LOSS)).map(drop)
+    }
+
+    /// Moves the log and received snapshots into `destination`. May be repeated after a crash.
+    ///
+    /// Given an empty state machine, the node then rejoins its peers. It never bootstraps a new region.
+    ///
+    /// # Errors
+    /// Fails without a change if a process has the log open.
+    pub fn move_aside(&self, destination: &Path) -> io::Result<()> {
+        let _lock = self.log().exists().then(|| LogLock::acquire(&self.log())).transpose()?;
+        fs::create_dir_all(destination)?;
+        for (source, name) in [(self.incoming(), "incoming"), (self.log(), "log")] {
+            if source.exists() {
+                fs::rename(source, destination.join(name))?;
+            }
+        }
+        sync_folder(destination)?;
+        sync_folder(&self.0)
+    }
+}

@@ -1,0 +1,65 @@
+//! Tracks whether other voters hold this replica's data.
+//!
+//! A damaged replica cannot read its own membership, so the answer is kept in a marker file.
+
+use std::{io, sync::Arc, time::Duration};
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::sleep;
+
+use super::{Group, Replica, empty_replica::ASK_EVERY, metrics_of};
+use crate::simulation;
+
+/// The pause after a failure to write the marker.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Keeps the marker equal to the membership until the replica stops.
+pub(super) async fn run(replica: Arc<Replica>) {
+    replica.stop.run_until_cancelled(replica.track_peers()).await;
+}
+
+impl Replica {
+    async fn track_peers(&self) {
+        let mut metrics = self.raft.server_metrics();
+        let mut stored = self.dir.has_peers();
+        loop {
+            let membership = Arc::clone(&metrics.borrow_watched().membership_config);
+            let has_peers = membership.voter_ids().any(|id| id != self.node_id);
+            if has_peers == stored || membership.voter_ids().next().is_none() {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            // A replica that catches up replays old memberships, in which it may have been the only voter.
+            let may_be_outdated = !has_peers && self.region_log.lacks_missed();
+            if may_be_outdated || !self.region_log.has_written(*membership.log_id()) {
+                sleep(ASK_EVERY).await;
+                continue;
+            }
+            let dir = self.dir.clone();
+            let written = simulation::blocking(move || dir.set_has_peers(has_peers)).await;
+            match written.map_err(io::Error::other).flatten() {
+                Ok(()) => stored = has_peers,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot record whether this node has peers");
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+}
+
+impl Group {
+    /// Whether enough other voters are running for this replica to rejoin with an empty disk.
+    pub async fn can_be_rebuilt(&self) -> bool {
+        let reports = self.0.probe_peers().await;
+        let has_log = |id: u64| reports.iter().any(|report| report.id == id && report.last_log_id.is_some());
+        let membership = metrics_of(&self.0.raft).membership_config;
+        membership.get_joint_config().iter().all(|voters| {
+            let is_pair = voters.len() == 2 && voters.contains(&self.0.node_id);
+            let required = if is_pair { 1 } else { voters.len() / 2 + 1 };
+            voters.iter().filter(|id| has_log(**id)).count() >= required
+        })
+    }
+}
