@@ -51,8 +51,15 @@ groups:
         expr: flaredb_quarantined == 1 or chainfire_quarantined == 1
         labels: { severity: critical }
         annotations:
-          summary: "The data of {{ $labels.job }} at {{ $labels.instance }} differs from that of other nodes"
-          description: "Keep its data folder, add a new node, and remove this one. See `Quarantine` in docs/operations/health.md."
+          summary: "The data of {{ $labels.job }} at {{ $labels.instance }} is damaged or differs from that of other nodes"
+          description: "`photon doctor` shows the cause. See `Quarantine` in docs/operations/health.md."
+
+      - alert: ReplicaWasDamaged
+        expr: flaredb_damaged_copies > 0 or chainfire_damaged_copies > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} at {{ $labels.instance }} has recovered from damaged files"
+          description: "Check its disk, then delete the files that `photon doctor` names. See docs/operations/damage.md."
 
       - alert: RecordsAreOld
         expr: flashdns_stale_seconds > 300

@@ -14,7 +14,8 @@ use chainfire_proto::{
     v3lockpb::lock_server::LockServer,
 };
 use flaredb_node::{
-    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::Answers, peers_only, until,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::Answers, open_or_rebuild,
+    peers_only, until,
 };
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started, Tls, config::check_address,
@@ -72,9 +73,10 @@ impl Service for ChainFire {
         tracing::info!(?urls, "etcd's clients are served here");
         let storage = context.health.condition("storage");
         storage.not_ready("the data folder is being opened");
+        let name = name_of(&config)?;
         // Boxed: it is large, and what starts servers in tests holds several of them.
-        let open = Box::pin(Node::open(&config, name_of(&config)?, urls, &context));
-        let node = Arc::new(open.await?);
+        let open = || Box::pin(Node::open(&config, name.clone(), urls.clone(), &context));
+        let node = Arc::new(open_or_rebuild(open).await?);
         storage.ok();
         register(&node, &context);
         run_beside(&node, &config, &context);

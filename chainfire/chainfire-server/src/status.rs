@@ -20,6 +20,10 @@ pub(crate) fn unreadable(error: StoreError) -> Status {
     match error {
         StoreError::Refused(refusal) => refused(refusal),
         StoreError::Installing => Status::unavailable(error.to_string()),
+        // The client tries another replica.
+        StoreError::Engine(error) if error.damage().is_some() => {
+            Status::unavailable("this node's replica is damaged")
+        }
         StoreError::Engine(error) => storage(&error),
     }
 }

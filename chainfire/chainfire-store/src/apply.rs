@@ -15,7 +15,7 @@ mod users;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flaredb_engine::{EngineError, NamespaceId, Transaction};
+use flaredb_engine::{EngineError, NamespaceId, Transaction, revision_skip};
 use prost::Message as _;
 
 use crate::{
@@ -60,8 +60,6 @@ impl Run {
         index: u64,
         command: &Bytes,
     ) -> Result<Outcome, EngineError> {
-        let command = Command::decode(command.clone());
-        let command = command.map_err(|source| EngineError::Command { index, source })?;
         let (keys, settings) = match &mut self.settings {
             Some((keys, settings)) => (*keys, settings),
             none => {
@@ -70,6 +68,13 @@ impl Run {
             }
         };
         let mut work = Work { transaction, keys, index, settings, auth: &mut self.auth };
+        if let Some(gap) = revision_skip::gap(command) {
+            work.settings.skip(signed(work.revision()), signed(gap));
+            work.save_settings();
+            return Ok(Outcome { outcome: Some(work.done()) });
+        }
+        let command = Command::decode(command.clone());
+        let command = command.map_err(|source| EngineError::Command { index, source })?;
         let request = command.request.ok_or(EngineError::UnknownCommand { index })?;
         let outcome = match work.dispatch(&command.caller.unwrap_or_default(), request) {
             Ok(outcome) => outcome,

@@ -35,6 +35,15 @@ impl Settings {
         self.gap().passes_over(revision)
     }
 
+    /// Leaves out `count` revisions after the current one, or widens the gap if the store is still at its start.
+    pub(crate) fn skip(&mut self, revision: i64, count: i64) {
+        if self.goes_on_at > 0 && revision <= self.left_at {
+            self.goes_on_at = self.goes_on_at.saturating_add(count);
+        } else {
+            self.go_on(revision, revision.saturating_add(count));
+        }
+    }
+
     /// Makes a gap behind a revision. History goes no further back than to the gap before it.
     pub(crate) fn go_on(&mut self, left_at: i64, goes_on_at: i64) {
         if self.goes_on_at > 0 {
@@ -68,6 +77,14 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeated_skip_widens_the_gap() {
+        let mut settings = Settings::default();
+        settings.skip(10, 100);
+        settings.skip(10, 100);
+        assert_eq!((settings.compacted, settings.left_at, settings.goes_on_at), (0, 10, 210));
+    }
 
     #[test]
     fn what_is_between_a_backup_and_the_first_change_behind_it_is_nobodys() {

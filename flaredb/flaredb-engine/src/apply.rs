@@ -5,6 +5,7 @@
 
 mod admin;
 mod eventual;
+mod idempotency;
 mod moves;
 mod strong;
 
@@ -23,6 +24,9 @@ use crate::{
     growth::{Growth, Size},
     transaction::Transaction,
 };
+
+/// The message of the refusal of a write whose idempotency id belongs to a different write.
+pub const REUSED_IDEMPOTENCY_ID: &str = "an idempotency id that a different request has used";
 
 /// What came of a command: an outcome, or a refusal that changed nothing.
 pub(crate) type Effect = Result<Outcome, Stop>;

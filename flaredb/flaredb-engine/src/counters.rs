@@ -39,6 +39,12 @@ impl Counters {
         row
     }
 
+    /// The revision of a new namespace. Versions of a deleted namespace with the same name never match in it.
+    fn initial_revision(&self, format: u32) -> u64 {
+        // Skip one, so that a watcher at the end of the deleted namespace detects the change.
+        self.revision + u64::from(format >= 2 && self.revision > 0)
+    }
+
     pub(crate) fn write(&self, batch: &mut Batch<'_>, region: RegionId) {
         batch.put(META, region::counters_key(region), self.encode());
     }
@@ -54,6 +60,21 @@ impl Region {
         let gone = row.map_or(Ok(0), |row| Counters::decode(&row).map(|counters| counters.revision))?;
         Ok(self.namespaces().iter().map(|info| info.revision).fold(gone, u64::max))
     }
+
+    /// Describes an empty Strong namespace as if it were created now, without storing it. Its id is 0, which no stored
+    /// namespace has.
+    ///
+    /// # Errors
+    /// When the state cannot be read, or is being replaced by a snapshot.
+    pub fn placeholder_namespace(&self, name: &str) -> Result<NamespaceInfo, ReadError> {
+        let key = region::counters_key(self.id());
+        let row = self.whole(|| Ok(self.engine().db.get_cf(self.engine().family(META)?, key)?))?;
+        let counters = row.map(|row| Counters::decode(&row)).transpose()?;
+        // During a restore, the counter is a revision that the restored namespaces will use.
+        let counters = counters.filter(|counters| counters.restoring.is_empty());
+        let revision = counters.map_or(0, |counters| counters.initial_revision(self.format()));
+        Ok(NamespaceInfo { revision, oldest_revision: revision + 1, ..NamespaceInfo::empty(name.to_owned()) })
+    }
 }
 
 /// Adds an empty namespace under the next number, at its revision or behind the last one of all.
@@ -62,13 +83,8 @@ pub(crate) fn add_namespace(
     info: NamespaceInfo,
 ) -> Result<NamespaceInfo, EngineError> {
     let (region, batch) = (transaction.region, &mut transaction.batch);
-    // Versions of an earlier namespace of this name stay wrong in this one.
-    let mut last = Counters::read(batch, region)?.revision;
-    if transaction.format >= 2 && last > 0 {
-        // One more is passed over: who has followed that namespace to its end must learn that this is another one.
-        last += 1;
-    }
-    let revision = info.revision.max(last);
+    let initial = Counters::read(batch, region)?.initial_revision(transaction.format);
+    let revision = info.revision.max(initial);
     add_namespace_at(batch, region, NamespaceInfo { revision, ..info })
 }
 

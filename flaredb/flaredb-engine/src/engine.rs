@@ -8,7 +8,11 @@ use rocksdb::{
     WriteOptions, properties,
 };
 
-use crate::{EngineError, OpenError, Region, keys};
+use crate::{
+    EngineError, OpenError, Region,
+    integrity::{self, DamageListener},
+    keys,
+};
 
 /// The column families, in the order in which snapshots hold them.
 pub(crate) const FAMILIES: [&str; 5] = ["meta", "cas", "hist", "ids", "raw"];
@@ -74,6 +78,7 @@ pub struct Engine {
     pub(crate) db: Arc<DB>,
     pub(crate) durability: Durability,
     pub(crate) recent_bytes_max: usize,
+    pub(crate) damage_listener: Arc<DamageListener>,
 }
 
 impl std::fmt::Debug for Engine {
@@ -88,6 +93,7 @@ impl Engine {
     /// # Errors
     /// When another process has it open, or it cannot be read or written.
     pub fn open(path: &Path, options: Options) -> Result<Self, OpenError> {
+        integrity::check_current(path)?;
         let mut database = rocksdb::Options::default();
         database.create_if_missing(true);
         database.create_missing_column_families(true);
@@ -112,7 +118,12 @@ impl Engine {
             all.map(|name| ColumnFamilyDescriptor::new(name, family(name, &cache, options.small_disk)));
         let db = DB::open_cf_descriptors(&database, path, families)
             .map_err(|source| OpenError::new(path, source))?;
-        Ok(Self { db: Arc::new(db), durability: options.durability, recent_bytes_max })
+        Ok(Self {
+            db: Arc::new(db),
+            durability: options.durability,
+            recent_bytes_max,
+            damage_listener: Arc::default(),
+        })
     }
 
     /// From now on no file of the folder is removed, so that it can be copied while it is in use: what the copied
@@ -129,7 +140,7 @@ impl Engine {
     /// # Errors
     /// When its rows are damaged.
     pub fn region(&self, id: RegionId) -> Result<Region, EngineError> {
-        Region::load(self.clone(), id)
+        Region::load(self.clone(), id).inspect_err(|error| self.report(error))
     }
 
     pub(crate) fn family(&self, name: &'static str) -> Result<&ColumnFamily, EngineError> {
@@ -157,7 +168,7 @@ impl Engine {
             Durability::Flushed => options.disable_wal(true),
             Durability::Synced => options.set_sync(true),
         }
-        Ok(self.db.write_opt(batch, &options)?)
+        self.db.write_opt(batch, &options).map_err(EngineError::from).inspect_err(|error| self.report(error))
     }
 
     /// Everything written so far is on disk when this returns.
@@ -165,7 +176,8 @@ impl Engine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let families = FAMILIES.iter().map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
-        Ok(self.db.flush_cfs_opt(&families, &options)?)
+        let flushed = self.db.flush_cfs_opt(&families, &options);
+        flushed.map_err(EngineError::from).inspect_err(|error| self.report(error))
     }
 
     /// Whether a deletion is not where files are merged no further, so that what it deletes may still be there.

@@ -22,8 +22,8 @@ use crate::{
 /// The format of a state that says none.
 pub const FIRST: u32 = 1;
 
-/// The newest format that this program knows.
-pub const NEWEST: u32 = 2;
+/// The newest format that this program knows. Format 3 stores a digest of the request with each idempotency id.
+pub const NEWEST: u32 = 3;
 
 /// What the command begins with.
 const MARK: u8 = 0;
@@ -42,7 +42,8 @@ pub fn raised_by(command: &[u8]) -> Option<u32> {
 /// The first format in which rows are written as they are in this one, once history has stayed behind: a state of that
 /// format or a later one can take them over.
 fn rows_since(format: u32) -> u32 {
-    if format <= 2 { FIRST } else { format }
+    // Earlier formats ignore the digest that format 3 appends to an idempotency id's row.
+    if format <= 3 { FIRST } else { format }
 }
 
 /// Refuses a saved snapshot, whose format's row this is, if a state of format `own` cannot take over its rows.
@@ -86,6 +87,7 @@ mod tests {
     #[test]
     fn saved_rows_are_taken_where_they_are_known() {
         takes(FIRST, &2_u32.to_be_bytes()).unwrap();
+        takes(FIRST, &3_u32.to_be_bytes()).unwrap();
         let newer = takes(NEWEST, &(NEWEST + 1).to_be_bytes()).unwrap_err();
         assert!(newer.to_string().ends_with("upgrade all of its nodes first"), "{newer}");
     }

@@ -20,7 +20,7 @@
 //! | `meta` | region, kind | how far `apply` is; the namespaces; the state's format |
 //! | `cas` | namespace, escaped key, version, put or delete | what that version of a Strong record put: the newest one, and those that reads at a retained revision need |
 //! | `hist` | namespace, revision, position | what each revision did, for watches |
-//! | `ids` | namespace, idempotency id | the revision that it made |
+//! | `ids` | namespace, idempotency id | the revision that it made, and from format 3 on a digest of the request |
 //! | `raw` | namespace, key | the winning write of an Eventual namespace, also if it was a delete; in others, aux rows |
 
 mod apply;
@@ -35,6 +35,7 @@ mod events;
 pub mod format;
 mod growth;
 mod install;
+mod integrity;
 mod keys;
 mod memory;
 mod namespace;
@@ -43,16 +44,19 @@ mod raw;
 mod read;
 mod recent;
 mod region;
+pub mod revision_skip;
 mod scan;
 mod snapshot;
 mod transaction;
 mod versions;
 mod visit;
 
+pub use apply::REUSED_IDEMPOTENCY_ID;
 pub use engine::{Durability, Engine, Options, RegionId};
 pub use error::{EngineError, OpenError, ReadError};
 pub use events::{EventBatch, EventLimits, EventRecord, RevisionEvents};
 pub use install::Install;
+pub use integrity::VerifyCursor;
 pub use memory::Memory;
 pub use namespace::{NamespaceId, NamespaceInfo};
 pub use raw::{RawPage, RawRecord, TombstonePage};

@@ -20,6 +20,7 @@ use crate::{
     format, install,
     namespace::Table,
     recent::{Known, Recents},
+    revision_skip,
     transaction::Transaction,
 };
 
@@ -162,7 +163,12 @@ impl Region {
     /// # Errors
     /// When RocksDB fails or a command cannot be decoded: the replica can no longer be trusted.
     pub fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<FlareResponse>, EngineError> {
-        let answers = self.apply_with(entries, applied, apply::command)?;
+        let answers = self.apply_with(entries, applied, |transaction, index, command| {
+            match revision_skip::gap(command) {
+                Some(gap) => revision_skip::apply(transaction, gap).map(|()| FlareResponse::default()),
+                None => apply::command(transaction, index, command),
+            }
+        })?;
         Ok(answers.into_iter().map(Option::unwrap_or_default).collect())
     }
 
@@ -197,7 +203,7 @@ impl Region {
                 continue;
             }
             let answer = command.map(|command| apply(&mut transaction, entry.index, command));
-            answers.push(answer.transpose()?);
+            answers.push(answer.transpose().inspect_err(|error| self.0.engine.report(error))?);
         }
         let format = transaction.format;
         let row_of = |id| namespace_key(self.0.id, id);
@@ -359,7 +365,7 @@ impl Region {
         if before % 2 == 1 {
             return Err(ReadError::Installing);
         }
-        let found = read();
+        let found = read().inspect_err(|error| self.0.engine.report_read(error));
         if self.installs() == before { found } else { Err(ReadError::Installing) }
     }
 

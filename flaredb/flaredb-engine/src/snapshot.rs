@@ -145,7 +145,7 @@ impl Snapshot {
                 }
                 rows.next();
             }
-            rows.status()?;
+            rows.status().map_err(EngineError::from).inspect_err(|error| self.engine.report(error))?;
             Ok((data.freeze(), None))
         })
     }

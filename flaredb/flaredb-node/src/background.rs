@@ -9,10 +9,11 @@ use crate::{
     audit::{self, Schedule},
     bootstrap,
     config::ClusterConfig,
-    formats, freshness,
+    damage_notice, formats, freshness,
     host::{Host, Hosted},
     peers::dial,
     quarantine,
+    scrub::Scrubber,
     space::Watcher,
 };
 
@@ -52,6 +53,13 @@ impl BackgroundTasks<'_> {
         context.tasks.spawn("forming", until(stop.clone(), form));
         let formats = formats::keep(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
+        let notice = damage_notice::maintain(
+            Arc::clone(&host.quarantine),
+            group.clone(),
+            host.metrics.clone(),
+            context.health.condition("damage"),
+        );
+        context.tasks.spawn("damage notice", until(stop.clone(), notice));
         let enforce = quarantine::enforce(
             Arc::clone(&host.quarantine),
             group.clone(),
@@ -59,17 +67,24 @@ impl BackgroundTasks<'_> {
             context.health.condition("replica"),
             self.serving.clone(),
         );
-        context.tasks.spawn_critical("quarantine", until(stop, enforce));
+        let enforce = async move { stop.run_until_cancelled(enforce).await.unwrap_or(Ok(())) };
+        context.tasks.spawn_critical("quarantine", enforce);
         let left =
             leave(Arc::clone(hosted), host.raft.clone(), Arc::clone(&host.room), context.shutdown.clone());
         context.tasks.spawn("raft", left);
     }
 
-    /// Starts the audits.
+    /// Starts the audits and the scrub.
     pub fn audit(&self, schedule: Schedule) {
         let (hosted, tasks) = (self.hosted, &self.context.tasks);
         let work = Arc::clone(&hosted.auditor).work();
         tasks.spawn_critical("audit", until(tasks.shutdown(), work));
+        let scrubber = Scrubber {
+            engine: self.host.engine.clone(),
+            raft: self.host.raft.clone(),
+            quarantine: Arc::clone(&self.host.quarantine),
+        };
+        tasks.spawn_critical("scrub", until(tasks.shutdown(), scrubber.run(schedule)));
         let lead = audit::lead(Arc::clone(hosted), dial(self.context.tls.as_ref()), schedule);
         tasks.spawn_critical("audit lead", until(tasks.shutdown(), lead));
     }

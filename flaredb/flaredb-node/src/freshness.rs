@@ -25,6 +25,9 @@ pub const REMOVED: &str = "the member has been permanently removed from the clus
 const NEW: &str = "the data folder was empty: this node takes part as soon as it is a member and most of the other members \
                    are running";
 
+const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node takes part once the other voters have a \
+                         leader, or all of them are running";
+
 /// Confirms the replica of `group` for as long as it is polled.
 pub(crate) async fn keep(group: Group, hub: Arc<Hub>, ready: Condition) {
     ready.not_ready("no leader has been heard yet");
@@ -40,6 +43,7 @@ pub(crate) async fn keep(group: Group, hub: Arc<Hub>, ready: Condition) {
             }
             _ if group.was_removed() => ready.not_ready(REMOVED),
             _ if group.is_new() => ready.not_ready(NEW),
+            _ if group.is_recovering_tail() => ready.not_ready(LOST_TAIL),
             Ok(Err(error)) => ready.not_ready(error.to_string()),
             Err(_elapsed) => ready.not_ready(why(&group)),
         }

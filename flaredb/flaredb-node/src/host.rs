@@ -21,7 +21,9 @@ use crate::{
     metrics::Metrics,
     proposals::Proposals,
     quarantine::Quarantine,
+    repair::{Repair, Verification},
     replica::{Commands, Replica},
+    scrub,
     space::{Disk, FreeSpace},
 };
 
@@ -123,6 +125,17 @@ impl OpenError {
     fn engine(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Engine(Box::new(error))
     }
+
+    /// Replaces an error that damage caused by one that names the repair, and records the damage.
+    fn diagnose(self, repair: &Repair) -> Self {
+        let description = match &self {
+            Self::Raft(error) => error.damage(),
+            Self::Engine(error) => error.downcast_ref().and_then(flaredb_engine::OpenError::damage),
+            _ => None,
+        };
+        let damage = description.map(|description| repair.record(&description)).or_else(|| repair.damage());
+        damage.map_or(self, Self::engine)
+    }
 }
 
 impl Host {
@@ -133,7 +146,9 @@ impl Host {
     pub async fn open(settings: Settings) -> Result<Self, OpenError> {
         let files = files::share(photon_runtime::open_files::limit())?;
         let claim = Arc::new(settings.identity.claim(&settings.data_dir)?);
-        let quarantine = Quarantine::open(&settings.data_dir).map_err(OpenError::Quarantine)?;
+        let verification = Repair::new(&settings.data_dir).prepare().map_err(OpenError::engine)?;
+        let quarantine = Arc::new(Quarantine::open(&settings.data_dir).map_err(OpenError::Quarantine)?);
+        let diagnose = |error: OpenError| error.diagnose(quarantine.repair());
         let memory_bytes = settings.memory_bytes.saturating_sub(settings.log_cache_bytes);
         let disk = Arc::new(Disk::new(settings.data_dir.clone(), settings.space_low_bytes));
         let options = Options {
@@ -142,21 +157,29 @@ impl Host {
             files_max: files.database,
             small_disk: disk.is_small(),
         };
-        let engine =
-            open_engine(&settings.data_dir.join("state"), options).await.map_err(OpenError::engine)?;
+        let engine = open_engine(&settings.data_dir.join("state"), options).await;
+        let engine = engine.map_err(OpenError::engine).map_err(diagnose)?;
+        claim.repair_label();
+        if verification != Verification::Waived {
+            verify_and_watch(&engine, &quarantine, verification).await.map_err(diagnose)?;
+        }
         let identity = settings.identity.clone();
         let disk_bytes = disk.look().map_or(u64::MAX, |found| found.total_bytes);
         let log = log_config(settings.log_cache_bytes, settings.log_bytes_kept, files, disk_bytes);
         let raft_config = raft_config(settings, log);
         let raft_metrics = raft_config.metrics.clone();
+        if verification == Verification::Full {
+            quarantine.repair().clear_report().map_err(OpenError::engine)?;
+        }
+        let raft = flaredb_raft::Node::open(raft_config).await.map_err(OpenError::Raft).map_err(diagnose)?;
         Ok(Self {
             identity,
             claim,
             engine,
-            raft: flaredb_raft::Node::open(raft_config).await?,
+            raft,
             room: Arc::new(FreeSpace::on(Arc::clone(&disk))),
             disk,
-            quarantine: Arc::new(quarantine),
+            quarantine,
             metrics: Metrics::default(),
             raft_metrics,
         })
@@ -175,7 +198,10 @@ impl Host {
     where
         E: std::error::Error + Send + Sync + 'static,
     {
-        let commands = commands(&self.engine, RegionId(id)).map_err(OpenError::engine)?;
+        let commands = match commands(&self.engine, RegionId(id)) {
+            Ok(commands) => commands,
+            Err(error) => return Err(self.fail(OpenError::engine(error)).await),
+        };
         self.claim.recognise(commands.owns_state())?;
         let state = commands.state().clone();
         let hub = Arc::new(Hub::new());
@@ -188,7 +214,10 @@ impl Host {
             auditor: Arc::clone(&auditor),
             claim: Arc::clone(&self.claim),
         };
-        let group = self.raft.region(id, Arc::new(replica)).await?;
+        let group = match self.raft.region(id, Arc::new(replica)).await {
+            Ok(group) => group,
+            Err(error) => return Err(self.fail(error.into()).await),
+        };
         let proposals = Proposals {
             group: group.clone(),
             writes: Writes::new(limits),
@@ -199,6 +228,28 @@ impl Host {
         let (proposals, metrics) = (Arc::new(proposals), self.metrics.clone());
         Ok(Hosted { id, state, group, hub, proposals, auditor, metrics })
     }
+
+    /// Diagnoses a region's failure to start. A damaged node closes its log, so that the files can be moved.
+    async fn fail(&self, error: OpenError) -> OpenError {
+        let error = error.diagnose(self.quarantine.repair());
+        if self.quarantine.repair().damage().is_some() {
+            self.raft.shutdown().await;
+        }
+        error
+    }
+}
+
+/// Verifies the database, and quarantines the replica whenever an operation meets a damaged file.
+async fn verify_and_watch(
+    engine: &Engine,
+    quarantine: &Arc<Quarantine>,
+    verification: Verification,
+) -> Result<(), OpenError> {
+    let quarantine = Arc::clone(quarantine);
+    engine.on_damage(move |description| quarantine.report_damage(description));
+    let engine = engine.clone();
+    let verified = tokio::task::spawn_blocking(move || scrub::verify_at_start(&engine, verification)).await;
+    verified.map_err(OpenError::engine)?.map_err(OpenError::engine)
 }
 
 /// A node that has just ended, or was killed, keeps its database until its last call to the disk returns.

@@ -19,7 +19,11 @@ use std::{
 use flaredb_engine::format;
 use serde::{Deserialize, Serialize};
 
+use crate::repair::remove_if_present;
+
 pub(crate) const FILE: &str = "identity.json";
+/// Replaces [`FILE`] if that is damaged. It is removed before the label changes, so it is never older.
+const COPY: &str = "identity.copy";
 /// More than any label takes.
 const LABEL_BYTES: usize = 1 << 10;
 
@@ -140,7 +144,13 @@ impl Identity {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
         made.map_err(|source| io_error(folder, source))?;
         let (label, is_new) = match fs::read(&path) {
-            Ok(text) => (self.check(folder, &path, &text)?, false),
+            Ok(text) => (
+                self.check(folder, &path, &text).or_else(|error| self.fall_back_to_copy(folder, error))?,
+                false,
+            ),
+            Err(source) if folder.join(COPY).exists() => {
+                (self.fall_back_to_copy(folder, io_error(&path, source))?, false)
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => (self.label(), true),
             Err(source) => return Err(io_error(&path, source)),
         };
@@ -156,6 +166,15 @@ impl Identity {
             tracing::warn!(%error, "no space is reserved for a format upgrade");
         }
         Ok(Claim { folder: folder.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
+    }
+
+    fn fall_back_to_copy(&self, dir: &Path, error: ClaimError) -> Result<Label, ClaimError> {
+        if matches!(error, ClaimError::Newer { .. }) {
+            return Err(error);
+        }
+        let path = dir.join(COPY);
+        let text = fs::read(&path).unwrap_or_default();
+        self.check(dir, &path, &text).or(Err(error))
     }
 
     fn label(&self) -> Label {
@@ -212,6 +231,13 @@ impl Claim {
         }
     }
 
+    /// Rewrites the label or its copy if one of them is damaged.
+    pub(crate) fn repair_label(&self) {
+        let label = self.label.lock().unwrap_or_else(PoisonError::into_inner);
+        label.write_if_different(&self.folder.join(FILE));
+        label.write_if_different(&self.folder.join(COPY));
+    }
+
     /// Notes that the data is about to have a format, so that no version opens it that does not know that.
     ///
     /// # Errors
@@ -222,13 +248,30 @@ impl Claim {
             return Ok(());
         }
         let new = Label { service: Some(self.service.to_owned()), format, ..label.clone() };
+        remove_if_present(&self.folder.join(COPY))?;
         new.write(&self.folder)?;
+        new.write_if_different(&self.folder.join(COPY));
         *label = new;
         Ok(())
     }
 }
 
 impl Label {
+    /// Writes in place, which is safe because the other of the two files is intact.
+    fn write_if_different(&self, path: &Path) {
+        let stored = fs::read(path).ok().and_then(|text| serde_json::from_slice::<Self>(&text).ok());
+        if stored.as_ref() == Some(self) {
+            return;
+        }
+        let write = || -> io::Result<()> {
+            fs::write(path, serde_json::to_vec(self)?)?;
+            File::open(path)?.sync_all()
+        };
+        if let Err(error) = write() {
+            tracing::warn!(path = %path.display(), %error, "cannot write a copy of the node's identity");
+        }
+    }
+
     fn write(&self, folder: &Path) -> io::Result<()> {
         write_durably(folder, &folder.join(FILE), &serde_json::to_vec(self)?)
     }
@@ -301,8 +344,24 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), released);
         claim.reach(format::NEWEST).unwrap();
         let text = fs::read_to_string(&file).unwrap();
-        assert!(text.contains("\"service\":\"flaredb\"") && text.contains("\"format\":2"), "{text}");
+        assert!(text.contains("\"service\":\"flaredb\"") && text.contains("\"format\":3"), "{text}");
         identity(1, "photon").claim(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn damaged_label_is_repaired_from_its_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(FILE);
+        identity(1, "photon").claim(dir.path()).unwrap().repair_label();
+        let intact = fs::read(&file).unwrap();
+        for offset in 0..intact.len() {
+            let mut damaged = intact.clone();
+            damaged[offset] ^= 2;
+            fs::write(&file, damaged).unwrap();
+            identity(2, "photon").claim(dir.path()).unwrap_err();
+            identity(1, "photon").claim(dir.path()).unwrap().repair_label();
+            assert_eq!(fs::read(&file).unwrap(), intact);
+        }
     }
 
     #[test]

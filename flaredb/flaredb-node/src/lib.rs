@@ -9,7 +9,7 @@
 //! # Invariants
 //! - Nothing in a data folder is read before the folder is known to be this node's.
 //! - What is refused was not proposed; what was proposed and has no answer is never called a failure.
-//! - A replica that was found to differ from the others answers nothing.
+//! - A replica that was found to be damaged, or to differ from the others, answers nothing.
 //!
 //! # What it refuses to do
 //! It knows no request of a service's clients and makes no gRPC status for them: it says why, and the service says it to
@@ -20,6 +20,7 @@ pub mod audit;
 mod background;
 mod bootstrap;
 pub mod config;
+mod damage_notice;
 mod files;
 mod formats;
 mod freshness;
@@ -32,7 +33,9 @@ mod peers;
 mod preflight;
 mod proposals;
 mod quarantine;
+mod repair;
 mod replica;
+mod scrub;
 mod space;
 
 pub use admission::{Admission, Busy, WriteLimits};
@@ -50,6 +53,7 @@ pub use peers::{
 pub use preflight::examine;
 pub use proposals::{NotProposed, Proposals};
 pub use quarantine::{Quarantine, Quarantined};
+pub use repair::open_or_rebuild;
 pub use replica::{Commands, Replica};
 pub use space::{Closed, Disk, Free, FreeSpace, Mib};
 

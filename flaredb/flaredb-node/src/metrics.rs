@@ -35,6 +35,7 @@ pub struct Metrics {
     audits: Counter,
     audit_differences: Counter,
     quarantined: Gauge,
+    damaged_copies: Gauge,
 }
 
 impl Default for Metrics {
@@ -52,6 +53,7 @@ impl Default for Metrics {
             audits: Counter::default(),
             audit_differences: Counter::default(),
             quarantined: Gauge::default(),
+            damaged_copies: Gauge::default(),
         }
     }
 }
@@ -94,6 +96,12 @@ impl Metrics {
         registry.register("audit_differences", help, self.audit_differences.clone());
         let help = "1 while this replica is not trusted and serves nothing";
         registry.register("quarantined", help, self.quarantined.clone());
+        let help = "Damaged replicas and discarded log tails that are kept in the data directory";
+        registry.register("damaged_copies", help, self.damaged_copies.clone());
+    }
+
+    pub(crate) fn damaged_copies(&self, count: usize) {
+        self.damaged_copies.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Shows how full the disk is.

@@ -3,6 +3,8 @@
 //! The log that it has is right, so it goes on to replicate and to vote; what it made of the log is not, so it answers
 //! no read, leads no write, and does not stand for election. A restart does not cure it: the quarantine is a file in
 //! the data folder. It ends when the node is removed and a new one is added with an empty folder.
+//!
+//! A replica with damaged files is quarantined too, but only until its peers can rebuild it; see [`crate::repair`].
 
 use std::{
     fs, io,
@@ -23,9 +25,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{identity, metrics::Metrics};
+use crate::{
+    identity,
+    metrics::Metrics,
+    repair::{DamageError, Repair},
+};
 
-const FILE: &str = "quarantine.json";
+pub(crate) const FILE: &str = "quarantine.json";
 /// How often a quarantined leader tries to hand over.
 const EVERY: Duration = Duration::from_secs(1);
 
@@ -48,6 +54,7 @@ pub struct Quarantine {
     reason: watch::Sender<Option<String>>,
     /// Whether there is a reason: looked at by every call.
     active: AtomicBool,
+    repair: Repair,
 }
 
 impl Quarantine {
@@ -65,7 +72,23 @@ impl Quarantine {
             Err(error) => return Err(error),
         };
         let active = AtomicBool::new(reason.is_some());
-        Ok(Self { folder: folder.to_owned(), reason: watch::Sender::new(reason), active })
+        Ok(Self {
+            folder: folder.to_owned(),
+            reason: watch::Sender::new(reason),
+            active,
+            repair: Repair::new(folder),
+        })
+    }
+
+    pub(crate) fn repair(&self) -> &Repair {
+        &self.repair
+    }
+
+    /// Records damage and stops serving. Blocks.
+    pub(crate) fn report_damage(&self, description: &str) {
+        let damage = self.repair.record(description);
+        self.reason.send_replace(Some(damage.to_string()));
+        self.active.store(true, Ordering::Release);
     }
 
     /// Why the replica is not to be trusted, if it is not.
@@ -106,21 +129,31 @@ impl Quarantine {
     }
 }
 
-/// Carries a quarantine out as soon as there is one, for as long as it is polled.
+/// Enforces a quarantine as soon as there is one. Returns an error when the process must restart to rebuild the replica.
 pub(crate) async fn enforce(
     quarantine: Arc<Quarantine>,
     group: Group,
     metrics: Metrics,
     ready: Condition,
     serving: CancellationToken,
-) {
+) -> Result<(), DamageError> {
     ready.ok();
     let mut reason = quarantine.reason.subscribe();
-    let Ok(reason) = reason.wait_for(Option::is_some).await.map(|reason| reason.clone()) else { return };
+    let Ok(reason) = reason.wait_for(Option::is_some).await.map(|reason| reason.clone()) else {
+        return Ok(());
+    };
     ready.not_ready(format!("quarantined: {}", reason.unwrap_or_default()));
     metrics.quarantined();
     group.set_electable(false);
     serving.cancel();
+    let has_peers = || quarantine.repair.raft_dir().has_peers();
+    // Once the state is flushed, cutting a damaged log loses nothing.
+    if quarantine.repair.damage().is_some()
+        && !has_peers()
+        && let Err(error) = group.checkpoint().await
+    {
+        tracing::warn!(%error, "cannot flush the damaged replica");
+    }
     let mut tick = interval(EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -129,6 +162,13 @@ pub(crate) async fn enforce(
             && let Err(error) = group.transfer_leader(None).await
         {
             tracing::warn!(%error, "quarantined, but leadership was not handed over");
+        }
+        // While the others need this replica's vote, restarting would stop the cluster.
+        if let Some(damage) = quarantine.repair.damage()
+            && has_peers()
+            && group.can_be_rebuilt().await
+        {
+            return Err(damage);
         }
     }
 }

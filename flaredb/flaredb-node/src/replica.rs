@@ -4,10 +4,10 @@
 //! state machine as the bytes that were proposed, answers come back as the bytes that are sent to the proposer. Only
 //! audits are the node's own, in whatever log they stand.
 
-use std::{error::Error, io, sync::Arc};
+use std::{error::Error, io, sync::Arc, time::UNIX_EPOCH};
 
 use bytes::Bytes;
-use flaredb_engine::{EngineError, Entry, format};
+use flaredb_engine::{EngineError, Entry, format, revision_skip};
 use flaredb_proto::v1::{FlareResponse, flare_response::Outcome};
 use flaredb_raft::{
     Applied, CommandEntry, ProposeError, SnapshotChunk, SnapshotReader, SnapshotWriter, StateMachine,
@@ -90,6 +90,10 @@ impl<C: Commands> StateMachine for Replica<C> {
 
     fn ends_batch(&self, command: &[u8]) -> bool {
         audit::is_audit(command)
+    }
+
+    fn command_after_loss(&self) -> Option<Bytes> {
+        Some(revision_skip::command(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()))
     }
 
     fn flush(&self) -> io::Result<u64> {

@@ -211,7 +211,11 @@ impl From<Quarantined> for Refusal {
 
 impl From<EngineError> for Refusal {
     fn from(error: EngineError) -> Self {
-        Self::Storage(Box::new(error))
+        match error.damage() {
+            // The client tries another replica.
+            Some(_) => Self::Unavailable("this node's replica is damaged".to_owned()),
+            None => Self::Storage(Box::new(error)),
+        }
     }
 }
 

@@ -78,14 +78,25 @@ async fn save(file: &Path, connect: &Connect) -> Result<()> {
     Ok(())
 }
 
-/// What is half there is never under the file's name, and is gone when this fails.
+/// Starts again once if the stream breaks. A node that has met damage refuses the second request, so another serves it.
 async fn write(file: &Path, connect: &Connect) -> Result<Summary> {
+    let client = connect.client()?;
+    match download(file, client.snapshot().await?).await {
+        Err(error) if matches!(error.downcast_ref(), Some(chainfire_client::Error::Unavailable { .. })) => {
+            remark(&format!("starting again: {error:#}"));
+        }
+        result => return result,
+    }
+    download(file, client.snapshot().await?).await
+}
+
+/// What is half there is never under the file's name, and is gone when this fails.
+async fn download(file: &Path, mut pieces: chainfire_client::Snapshot) -> Result<Summary> {
     let cannot = || format!("cannot write {}", file.display());
     let whole = WholeFile::create(file).with_context(cannot)?;
     let mut out = whole.file()?;
     let saved = Cell::new(0);
     let save = async {
-        let mut pieces = connect.client()?.snapshot().await?;
         while let Some(piece) = pieces.next().await? {
             out.write_all(&piece)?;
             saved.set(saved.get() + piece.len());

@@ -10,6 +10,9 @@ mod auth;
 mod callers;
 mod cloud;
 mod credentials;
+mod damage;
+#[path = "../../../../flaredb/flaredb-node/tests/support/damaged_files.rs"]
+mod damaged_files;
 mod full_disk;
 mod gossip;
 mod history;

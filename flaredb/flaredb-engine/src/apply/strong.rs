@@ -12,10 +12,10 @@ use flaredb_proto::{
     },
 };
 
-use super::{Effect, Stop, inside_prefix, namespace, refused, within_quota};
+use super::{Effect, Stop, idempotency::RequestId, inside_prefix, namespace, refused, within_quota};
 use crate::{
-    EngineError, NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, codec::take_u64, engine::IDS,
-    growth::Growth, keys, recent::Current, transaction::Transaction,
+    NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, growth::Growth, recent::Current,
+    transaction::Transaction,
 };
 
 /// One write of a batch with what it meets.
@@ -55,8 +55,11 @@ fn change(
     let format = transaction.format;
     let batch = &mut transaction.batch;
     let info = namespace(batch, namespace_id, NamespaceMode::Strong)?;
+    let request_id = RequestId::new(format, idempotency_id, compares, &writes);
     // Also where the records have gone: who asks learns there whether it had happened here before.
-    if let Some(revision) = done_before(batch, info.id, idempotency_id)? {
+    if let Some(request_id) = &request_id
+        && let Some(revision) = request_id.find(batch, info.id)?
+    {
         return Ok(Outcome::Done(revision));
     }
     if info.away().is_some() {
@@ -78,7 +81,9 @@ fn change(
     // The batch changes it in place, unless somebody else holds it.
     drop(info);
     let number = carry_out(transaction, revision, steps);
-    remember(&mut transaction.batch, namespace_id, number, idempotency_id);
+    if let Some(request_id) = request_id {
+        request_id.store(&mut transaction.batch, NamespaceId(namespace_id), number);
+    }
     Ok(Outcome::Done(number))
 }
 
@@ -89,25 +94,6 @@ pub(super) fn carry_out(transaction: &mut Transaction<'_>, mut revision: Revisio
     }
     transaction.finish(&revision);
     revision.number()
-}
-
-/// The revision that an earlier command with the same id made.
-fn done_before(batch: &Batch<'_>, namespace: NamespaceId, id: &[u8]) -> Result<Option<u64>, EngineError> {
-    if id.is_empty() {
-        return Ok(None);
-    }
-    let row = batch.get(IDS, &keys::record(namespace, id))?;
-    row.map(|row| Ok(take_u64(&row, "idempotency id")?.0)).transpose()
-}
-
-fn remember(batch: &mut Batch<'_>, namespace_id: u32, revision: u64, id: &Bytes) {
-    if id.is_empty() {
-        return;
-    }
-    let namespace = NamespaceId(namespace_id);
-    batch.put(IDS, keys::record(namespace, id), revision.to_be_bytes().to_vec());
-    // The id goes when its revision does.
-    batch.add_event(keys::event(namespace, revision, keys::ID_POSITION), id.clone());
 }
 
 fn check(batch: &mut Batch<'_>, format: u32, info: &NamespaceInfo, compares: &[Compare]) -> Result<(), Stop> {

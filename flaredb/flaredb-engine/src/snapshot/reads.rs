@@ -26,7 +26,9 @@ impl Snapshot {
         span: &Span,
         mut look: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
     ) -> Result<u64, ReadError> {
-        self.view.with_dependent(|_, view| visit_in(&self.engine, view, namespace, span, &mut look))
+        self.view
+            .with_dependent(|_, view| visit_in(&self.engine, view, namespace, span, &mut look))
+            .inspect_err(|error| self.engine.report_read(error))
     }
 
     /// What the revisions from `from` on did, as [`Region::events`](crate::Region::events).
@@ -39,7 +41,9 @@ impl Snapshot {
         from: u64,
         limits: EventLimits,
     ) -> Result<EventBatch, ReadError> {
-        self.view.with_dependent(|_, view| events_in(&self.engine, view, namespace, from, limits))
+        self.view
+            .with_dependent(|_, view| events_in(&self.engine, view, namespace, from, limits))
+            .inspect_err(|error| self.engine.report_read(error))
     }
 
     /// As [`Region::aux_rows`](crate::Region::aux_rows).
@@ -53,10 +57,12 @@ impl Snapshot {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.view.with_dependent(|_, view| {
-            let end = Engine::in_order_before(keys::record(namespace.id, end));
-            let rows = view.raw_iterator_cf_opt(self.engine.family(RAW)?, end);
-            Ok(aux_rows::read(rows, &keys::record(namespace.id, start), limit)?)
-        })
+        self.view
+            .with_dependent(|_, view| {
+                let end = Engine::in_order_before(keys::record(namespace.id, end));
+                let rows = view.raw_iterator_cf_opt(self.engine.family(RAW)?, end);
+                Ok(aux_rows::read(rows, &keys::record(namespace.id, start), limit)?)
+            })
+            .inspect_err(|error| self.engine.report_read(error))
     }
 }

@@ -5,6 +5,7 @@
 mod forgetting;
 mod formats;
 mod full_disk;
+mod idempotency;
 mod memory;
 mod model;
 mod moves;

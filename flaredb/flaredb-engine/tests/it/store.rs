@@ -23,9 +23,10 @@ impl Store {
         Self::of(folder, region)
     }
 
-    /// A new region that was opened otherwise.
+    /// A region that was opened otherwise.
     pub(crate) fn of(folder: TempDir, region: Region) -> Self {
-        Self { folder, region, index: 0 }
+        let index = region.applied().index;
+        Self { folder, region, index }
     }
 
     /// In the newest format.

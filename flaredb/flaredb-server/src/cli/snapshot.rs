@@ -103,9 +103,19 @@ async fn save(file: &Path, options: &Options) -> anyhow::Result<()> {
     Ok(options.output.row(&Saved::new(file, totals))?)
 }
 
+/// Starts again once if the stream breaks. A node that has met damage refuses the second request, so another serves it.
 async fn write(file: &Path, options: &Options) -> anyhow::Result<Totals> {
     let client = options.connect.client().await?;
-    let mut chunks = client.maintenance().save_snapshot().await?;
+    match download(file, client.maintenance().save_snapshot().await?).await {
+        Err(error) if matches!(error.downcast_ref(), Some(flaredb_client::Error::Unavailable { .. })) => {
+            output::remark(&format!("starting again: {error:#}"));
+        }
+        result => return result,
+    }
+    download(file, client.maintenance().save_snapshot().await?).await
+}
+
+async fn download(file: &Path, mut chunks: flaredb_client::Snapshot) -> anyhow::Result<Totals> {
     let cannot = || format!("cannot write {}", file.display());
     let whole = WholeFile::create(file).with_context(cannot)?;
     let mut writer = Writer::new(BufWriter::new(whole.file()?))?;

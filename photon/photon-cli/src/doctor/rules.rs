@@ -94,6 +94,7 @@ pub(super) fn process(row: &ProcessRow) -> Option<Finding> {
     let (check, fix) = match row.why.split(':').next() {
         // A node that is alone says so.
         Some("" | "gossip") if row.is_ready() => return None,
+        Some("damage") => ("disk", "check its disk, then delete those files".to_owned()),
         Some("disks") => ("disk", "photon storage disk list; photon storage doctor".to_owned()),
         _ => ("process", format!("start its node if that is down; there: photon logs {}", row.service())),
     };

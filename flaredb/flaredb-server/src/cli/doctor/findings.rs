@@ -171,8 +171,11 @@ fn reach(node: &Node, nodes: &[Node]) -> Option<Finding> {
 fn conditions(node: &Node) -> Vec<Finding> {
     let Some(status) = &node.status else { return Vec::new() };
     if !status.quarantined.is_empty() {
-        let advice =
-            "keep its folder for analysis; add a new node with a new id and an empty folder, then remove it";
+        let advice = if status.quarantined.starts_with("the replica is damaged") {
+            "check its disk, and start any other voter that is down"
+        } else {
+            "keep its folder for analysis; add a new node with a new id and an empty folder, then remove it"
+        };
         return vec![node.finding(Level::Bad, "replica", status.quarantined.clone(), advice)];
     }
     let advice = |name: &str| match name {
@@ -185,8 +188,20 @@ fn conditions(node: &Node) -> Vec<Finding> {
         let found = format!("{}: {}", missing.name, missing.reason);
         node.finding(Level::Bad, "ready", found, advice(&missing.name))
     });
-    let bad: Vec<Finding> = bad.collect();
-    if bad.is_empty() { vec![node.finding(Level::Ok, "ready", "ready".to_owned(), "")] } else { bad }
+    let mut findings: Vec<Finding> = bad.collect();
+    if findings.is_empty() {
+        findings.push(node.finding(Level::Ok, "ready", "ready".to_owned(), ""));
+    }
+    let damage = status.conditions.iter().find(|condition| condition.name == "damage");
+    if let Some(notice) = damage.filter(|notice| notice.ok && !notice.reason.is_empty()) {
+        findings.push(node.finding(
+            Level::Warn,
+            "damage",
+            notice.reason.clone(),
+            "check its disk, then delete those files",
+        ));
+    }
+    findings
 }
 
 fn lag(node: &Node, nodes: &[Node]) -> Option<Finding> {

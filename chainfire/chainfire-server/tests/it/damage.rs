@@ -1,0 +1,71 @@
+//! Nodes with damaged files. FlareDB's tests cover the shared repair in more depth.
+
+use chainfire_proto::etcdserverpb::RangeRequest;
+use chainfire_server::Config;
+use flaredb_engine::{Engine, Options};
+use photon_testkit::wait_until;
+
+use crate::{
+    cloud::{Cloud, Running},
+    damaged_files::overwrite,
+};
+
+/// A value that compression leaves as it is.
+const MARKED: &str = "Zq7#kP2!vX9@mB4$";
+
+/// Stops a node and waits until it has closed its database.
+async fn stop(node: Running) -> Config {
+    let config = node.config.clone();
+    node.stop().await;
+    let state = config.node.data_dir.join("state");
+    wait_until("the database is closed", || Engine::open(&state, Options::default()).is_ok()).await;
+    config
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn damaged_voter_is_rebuilt_from_its_peers() {
+    let cloud = Cloud::new();
+    let mut nodes = cloud.three().await;
+    nodes[0].put("k", MARKED).await.unwrap();
+    for part in ["raft", "state"] {
+        let node = nodes.remove(2);
+        for _later_batch in 0..2 {
+            node.put("later", part).await.unwrap();
+            assert_eq!(node.get("later").await.unwrap(), part);
+        }
+        let config = stop(node).await;
+        assert!(overwrite(&config.node.data_dir.join(part), MARKED, 1));
+
+        let node = cloud.start(config).await.unwrap();
+
+        node.ready().await;
+        assert_eq!(node.get("k").await.unwrap(), MARKED);
+        nodes.push(node);
+    }
+    assert_eq!(nodes[2].config.node.data_dir.join("damaged").read_dir().unwrap().count(), 2);
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn single_node_skips_the_revisions_of_a_lost_tail() {
+    let cloud = Cloud::new();
+    let node = cloud.single().await;
+    node.put("k", "intact").await.unwrap();
+    let lost_revision = node.put("k", MARKED).await.unwrap();
+    let config = stop(node).await;
+    // A killed process would not have flushed its state.
+    std::fs::remove_dir_all(config.node.data_dir.join("state")).unwrap();
+    assert!(overwrite(&config.node.data_dir.join("raft"), MARKED, 4096));
+
+    let node = cloud.start(config).await.unwrap();
+
+    node.ready().await;
+    assert_eq!(node.get("k").await.unwrap(), "intact");
+    assert!(node.put("k", "new").await.unwrap() > lost_revision);
+    let request = RangeRequest { key: "k".into(), revision: lost_revision, ..RangeRequest::default() };
+    let refused = node.kv().range(request).await.unwrap_err();
+    assert!(refused.message().contains("compacted"), "{refused:?}");
+    node.stop().await;
+}

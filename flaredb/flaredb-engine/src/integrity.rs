@@ -1,0 +1,111 @@
+//! Detects damaged database files.
+//!
+//! Only RocksDB's own checks count as damage. A row that cannot be decoded may be the same on every replica,
+//! and rebuilding them all would cure nothing.
+
+use std::{fs, path::Path, sync::OnceLock};
+
+use rocksdb::ErrorKind;
+
+use crate::{Engine, EngineError, OpenError, ReadError, engine::FAMILIES};
+
+pub(crate) type DamageListener = OnceLock<Box<dyn Fn(&str) + Send + Sync>>;
+
+/// The position of a checksum verification. The default is the first row.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct VerifyCursor {
+    family: usize,
+    key: Vec<u8>,
+}
+
+/// RocksDB's message, if it reports a corrupt, unreadable or missing file.
+fn damage(error: &rocksdb::Error) -> Option<&str> {
+    let message: &str = error.as_ref();
+    let is_read = ["While pread", "While reading", "for random read", "for sequentially reading"]
+        .iter()
+        .any(|operation| message.contains(operation));
+    let is_lost = message.contains("Input/output error") || message.contains("No such file or directory");
+    (error.kind() == ErrorKind::Corruption || (is_read && is_lost)).then_some(message)
+}
+
+/// Refuses tables without a `CURRENT` file: RocksDB would create an empty database and delete them.
+pub(crate) fn check_current(path: &Path) -> Result<(), OpenError> {
+    let mut files = fs::read_dir(path).into_iter().flatten().flatten();
+    let has_tables = files.any(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+    if has_tables && !path.join("CURRENT").exists() {
+        let source = EngineError::Corrupt { what: "database: the file CURRENT is missing" };
+        return Err(OpenError::Damaged { path: path.to_owned(), source });
+    }
+    Ok(())
+}
+
+impl EngineError {
+    /// Describes the damaged file that caused this error, if that is the cause.
+    pub fn damage(&self) -> Option<&str> {
+        match self {
+            Self::Rocks(error) => damage(error),
+            _ => None,
+        }
+    }
+}
+
+impl OpenError {
+    /// Describes the damaged file that caused this error, if that is the cause.
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::InUse { .. } => None,
+            Self::Rocks { source, .. } => damage(source).map(str::to_owned),
+            Self::Damaged { source, .. } => Some(source.to_string()),
+        }
+    }
+}
+
+impl Engine {
+    /// Calls `listener` before an operation that met a damaged file returns. Only the first listener is kept.
+    pub fn on_damage(&self, listener: impl Fn(&str) + Send + Sync + 'static) {
+        drop(self.damage_listener.set(Box::new(listener)));
+    }
+
+    pub(crate) fn report(&self, error: &EngineError) {
+        if let Some((listener, description)) = self.damage_listener.get().zip(error.damage()) {
+            listener(description);
+        }
+    }
+
+    pub(crate) fn report_read(&self, error: &ReadError) {
+        if let ReadError::Engine(error) = error {
+            self.report(error);
+        }
+    }
+
+    /// Verifies the checksums of about `bytes_max` bytes of rows. Returns the next position, or `None` at the end.
+    ///
+    /// Blocks that are in the cache are not read again.
+    pub fn verify(
+        &self,
+        cursor: &VerifyCursor,
+        bytes_max: usize,
+    ) -> Result<Option<VerifyCursor>, EngineError> {
+        let mut bytes = 0;
+        for (family, name) in FAMILIES.into_iter().enumerate().skip(cursor.family) {
+            let mut options = Self::in_order();
+            options.fill_cache(false);
+            let mut rows = self.db.raw_iterator_cf_opt(self.family(name)?, options);
+            if family == cursor.family {
+                rows.seek(&cursor.key);
+            } else {
+                rows.seek_to_first();
+            }
+            while let Some((key, value)) = rows.item() {
+                if bytes > bytes_max {
+                    return Ok(Some(VerifyCursor { family, key: key.to_vec() }));
+                }
+                bytes += key.len() + value.len();
+                rows.next();
+            }
+            rows.status().map_err(EngineError::from).inspect_err(|error| self.report(error))?;
+        }
+        Ok(None)
+    }
+}
