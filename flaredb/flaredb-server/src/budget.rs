@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use flaredb_engine::{NamespaceInfo, Region};
+use flaredb_engine::{NamespaceId, NamespaceInfo, Region};
 use flaredb_node::{Disk, FreeSpace, Mib};
 use flaredb_proto::v1::{flare_request::Command, write::Op};
 
@@ -63,10 +63,10 @@ impl Budget {
         command: &Command,
     ) -> Result<bool, Refusal> {
         if self.room.admit(false).is_err() {
-            return Ok(Effect::of(state, namespace, command).is_cleanup());
+            return Ok(Effect::of(state, namespace.id, command).is_cleanup());
         }
         let Err(refusal) = self.check_growth(namespace) else { return Ok(false) };
-        let effect = Effect::of(state, namespace, command);
+        let effect = Effect::of(state, namespace.id, command);
         // A setting that was never stored, such as a bucket's first quota, may use half of the headroom.
         let is_new_setting = matches!(refusal, Refusal::NoSpace(_))
             && effect.changed == 1
@@ -121,6 +121,18 @@ impl Budget {
     }
 }
 
+/// Whether a write deletes records and adds little, so that it may use the disk's reserve.
+pub(crate) fn is_deletion(state: &Region, command: &Command) -> bool {
+    match command {
+        Command::CasDelete(_) | Command::KvDelete(_) => true,
+        Command::CasCommit(commit) => {
+            let deletes = commit.writes.iter().any(|write| matches!(write.op, Some(Op::Delete(_))));
+            deletes && Effect::of(state, NamespaceId(commit.namespace_id), command).is_cleanup()
+        }
+        _ => false,
+    }
+}
+
 fn headroom(namespace_bytes: u64) -> u64 {
     match namespace_bytes {
         ..SMALL_BYTES => 0,
@@ -139,10 +151,10 @@ struct Effect {
 }
 
 impl Effect {
-    fn of(state: &Region, namespace: &NamespaceInfo, command: &Command) -> Self {
+    fn of(state: &Region, namespace: NamespaceId, command: &Command) -> Self {
         let mut effect = Self::default();
         let mut add = |key: &[u8], after: Option<&[u8]>| {
-            let before = state.get(namespace.id, key).ok().and_then(|(record, _)| Some(record?.value));
+            let before = state.get(namespace, key).ok().and_then(|(record, _)| Some(record?.value));
             let size = |value: Option<&[u8]>| value.map_or(0, |value| key.len() + value.len());
             effect.added_bytes += size(after);
             effect.removed_bytes += size(before.as_deref());

@@ -12,7 +12,7 @@
 //! - Everything that waits is bounded: proposals, watches, batches, pages, chunks.
 //!
 //! # What it refuses to do
-//! It does not forward writes to the leader (the client does, so that nobody retries twice), it does not open a data
+//! It does not forward streams to the leader or resend a write whose outcome is unknown, it does not open a data
 //! folder of another node or cluster, and it does not go on after a failed fsync.
 
 mod budget;
@@ -20,6 +20,7 @@ pub mod cli;
 mod clock;
 mod clocks;
 pub mod config;
+mod default_namespace;
 mod history;
 mod leader;
 mod metrics;

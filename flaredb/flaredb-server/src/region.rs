@@ -7,17 +7,21 @@
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
-use flaredb_engine::{Applied, EngineError, Entry, NamespaceInfo};
+use flaredb_engine::{Applied, EngineError, Entry, NamespaceInfo, REUSED_IDEMPOTENCY_ID};
 use flaredb_node::{Closed, Commands, Host, Hosted, NotProposed};
-use flaredb_proto::v1::{
-    Conflict, FlareRequest, FlareResponse, NamespaceMode, Refused, flare_request::Command,
-    flare_response::Outcome, refused::Reason,
+use flaredb_proto::{
+    DEFAULT_NAMESPACE,
+    v1::{
+        Conflict, FlareRequest, FlareResponse, NamespaceMode, Refused, flare_request::Command,
+        flare_response::Outcome, refused::Reason,
+    },
 };
 use flaredb_raft::{ProposeError, ReadError, Role};
 use prost::Message as _;
 
 use crate::{
-    budget::Budget,
+    budget::{self, Budget},
+    default_namespace::{self, PLACEHOLDER},
     session::Session,
     status::{Refusal, mode_name},
 };
@@ -52,6 +56,11 @@ impl Commands for FlareCommands {
     fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<Bytes>, EngineError> {
         let responses = self.0.apply(entries, applied)?;
         Ok(responses.iter().map(|response| response.encode_to_vec().into()).collect())
+    }
+
+    fn makes_room(&self, command: &[u8]) -> bool {
+        let command = FlareRequest::decode(command).ok().and_then(|request| request.command);
+        command.is_some_and(|command| makes_room(&command) || budget::is_deletion(&self.0, &command))
     }
 
     /// A Strong namespace of FlareDB's has no aux rows; the only one of ChainFire's has.
@@ -90,6 +99,15 @@ impl Regions {
     }
 }
 
+/// How a command reaches the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// This node proposes it, or redirects the caller to the leader.
+    Local,
+    /// This node forwards it to the leader.
+    Forward,
+}
+
 /// What a write came to.
 #[derive(Debug)]
 pub(crate) enum Written {
@@ -118,19 +136,36 @@ impl Region {
     /// # Errors
     /// Any [`Refusal`]; only [`Refusal::Indeterminate`] leaves open whether it happened.
     pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, Refusal> {
-        self.submit(makes_room(&command), command).await
+        self.propose_via(Route::Local, command).await
     }
 
-    async fn propose_in(&self, namespace: &NamespaceInfo, command: Command) -> Result<Outcome, Refusal> {
+    /// Like [`Region::propose`], by the given route.
+    pub(crate) async fn propose_via(&self, route: Route, command: Command) -> Result<Outcome, Refusal> {
+        self.submit(route, makes_room(&command), command).await
+    }
+
+    async fn propose_in(
+        &self,
+        route: Route,
+        namespace: &NamespaceInfo,
+        command: Command,
+    ) -> Result<Outcome, Refusal> {
         let admitted = self.budget.admit(&self.state, namespace, &command);
-        // A follower's disk decides nothing.
-        self.submit(admitted.map_err(|refusal| self.check_leader().err().unwrap_or(refusal))?, command).await
+        // The leader applies no budget to forwarded writes, so this node's decision is final for them.
+        if admitted.is_err() && route == Route::Local {
+            self.check_leader()?;
+        }
+        self.submit(route, admitted?, command).await
     }
 
-    async fn submit(&self, makes_room: bool, command: Command) -> Result<Outcome, Refusal> {
+    async fn submit(&self, route: Route, makes_room: bool, command: Command) -> Result<Outcome, Refusal> {
         let request = FlareRequest { command: Some(command) };
         let bytes = request.encoded_len();
-        let response = self.proposals.propose(makes_room, bytes, || request.encode_to_vec().into()).await?;
+        let encode = || request.encode_to_vec().into();
+        let response = match route {
+            Route::Local => self.proposals.propose(makes_room, bytes, encode).await?,
+            Route::Forward => Box::pin(self.proposals.propose_anywhere(makes_room, bytes, encode)).await?,
+        };
         let response = FlareResponse::decode(response).map_err(|error| Refusal::Storage(Box::new(error)))?;
         response.outcome.ok_or_else(|| unexpected("a proposal"))
     }
@@ -141,19 +176,18 @@ impl Region {
     /// As [`Region::propose`].
     pub(crate) async fn write(
         &self,
+        route: Route,
         name: &str,
         mode: NamespaceMode,
         command: impl Fn(u32) -> Command,
     ) -> Result<Written, Refusal> {
-        let mut namespace = self.namespace(name).await?;
-        check_mode(&namespace, mode)?;
-        let mut outcome = self.propose_in(&namespace, command(namespace.id.0)).await?;
+        let mut namespace = self.writable(route, name, mode).await?;
+        let mut outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
         if is_refused(&outcome, Reason::NoSuchNamespace) {
             // The name may have got another id that this replica had not applied yet; nothing was written.
             self.read_index().await?;
-            namespace = self.known(name)?;
-            check_mode(&namespace, mode)?;
-            outcome = self.propose_in(&namespace, command(namespace.id.0)).await?;
+            namespace = self.writable(route, name, mode).await?;
+            outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
         }
         if is_refused(&outcome, Reason::Moved) {
             // This replica may not have applied yet where they went.
@@ -164,6 +198,21 @@ impl Region {
             )));
         }
         self.written(&namespace, outcome)
+    }
+
+    /// Returns the stored namespace that takes a write of this mode.
+    async fn writable(
+        &self,
+        route: Route,
+        name: &str,
+        mode: NamespaceMode,
+    ) -> Result<NamespaceInfo, Refusal> {
+        let mut namespace = self.namespace(name).await?;
+        if namespace.id == PLACEHOLDER && namespace.mode == mode {
+            namespace = Box::pin(default_namespace::create(self, route)).await?;
+        }
+        check_mode(&namespace, mode)?;
+        Ok(namespace)
     }
 
     /// The namespace of that name, known here or to the leader.
@@ -227,7 +276,11 @@ impl Region {
 
     /// The namespace of that name, as this replica knows it.
     pub(crate) fn known(&self, name: &str) -> Result<NamespaceInfo, Refusal> {
-        self.state.namespace(name).ok_or_else(|| Refusal::NoNamespace(name.to_owned()))
+        match self.state.namespace(name) {
+            Some(namespace) => Ok(namespace),
+            None if name == DEFAULT_NAMESPACE => default_namespace::describe(self),
+            None => Err(Refusal::NoNamespace(name.to_owned())),
+        }
     }
 
     fn written(&self, namespace: &NamespaceInfo, outcome: Outcome) -> Result<Written, Refusal> {
@@ -240,7 +293,7 @@ impl Region {
     }
 }
 
-fn is_refused(outcome: &Outcome, reason: Reason) -> bool {
+pub(crate) fn is_refused(outcome: &Outcome, reason: Reason) -> bool {
     matches!(outcome, Outcome::Refused(refused) if refused.reason() == reason)
 }
 
@@ -281,6 +334,9 @@ fn refusal(namespace: &NamespaceInfo, refused: &Refused) -> Refusal {
         Reason::OutsideKeyPrefix => {
             let prefix = String::from_utf8_lossy(&namespace.key_prefix);
             Refusal::invalid("key", refused.message.clone(), format!("keys that start with {prefix:?}"))
+        }
+        Reason::Invalid if refused.message == REUSED_IDEMPOTENCY_ID => {
+            Refusal::invalid("idempotency_id", REUSED_IDEMPOTENCY_ID, "a new id, or the same request again")
         }
         Reason::QuotaExceeded => quota(namespace, &refused.message),
         Reason::StaleTs => Refusal::invalid(

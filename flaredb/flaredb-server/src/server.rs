@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use flaredb_node::{
     BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL,
     audit::{Answers, Schedule},
-    dial, peers_only, until,
+    dial, open_or_rebuild, peers_only, until,
 };
 use flaredb_proto::v1::{
     cluster_server::ClusterServer, kv_cas_server::KvCasServer, kv_raw_server::KvRawServer,
@@ -53,8 +53,8 @@ impl Service for FlareDb {
         let storage = context.health.condition("storage");
         storage.not_ready("the data folder is being opened");
         // Boxed: it is large, and what starts servers in tests holds several of them.
-        let open = Box::pin(Node::open(&config, Connector::new(dial(context.tls.as_ref())), &context));
-        let node = open.await?;
+        let open = || Box::pin(Node::open(&config, Connector::new(dial(context.tls.as_ref())), &context));
+        let node = open_or_rebuild(open).await?;
         let node = Arc::new(node);
         storage.ok();
         register(&node, &context);
@@ -71,7 +71,7 @@ impl Service for FlareDb {
 
 /// What is served, and how large a request may be.
 fn services(node: &Arc<Node>, request_bytes_max: usize) -> GrpcServer {
-    let api = Api(Arc::clone(node));
+    let api = Api::new(Arc::clone(node));
     let audits = Answers::service(node.regions.iter().map(|region| Arc::clone(region.hosted())));
     GrpcServer::new()
         .descriptors(flaredb_proto::FILE_DESCRIPTOR_SET)

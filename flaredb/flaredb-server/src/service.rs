@@ -5,6 +5,7 @@
 //! [`crate::status`] alone.
 
 pub(crate) mod cas;
+mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commits;
 pub(crate) mod diagnostics;
@@ -12,31 +13,40 @@ pub(crate) mod maintenance;
 pub(crate) mod moves;
 pub(crate) mod namespaces;
 pub(crate) mod raw;
+mod response_size;
 pub(crate) mod state_hash;
 pub(crate) mod watch;
 
 use std::{ops::Deref, sync::Arc};
 
 use flaredb_engine::ReadError;
-use flaredb_proto::validate::InvalidField;
+use flaredb_proto::{DEFAULT_NAMESPACE, validate::InvalidField};
 use photon_runtime::{Action, Principal, Resource, authorize, principal};
 use tonic::{Request, Status};
 
+use self::clients::Clients;
 use crate::{node::Node, region::Region, status::Refusal};
 
-/// What all services share: the node.
+/// What all services share.
 #[derive(Debug, Clone)]
-pub(crate) struct Api(pub(crate) Arc<Node>);
+pub(crate) struct Api {
+    node: Arc<Node>,
+    clients: Arc<Clients>,
+}
 
 impl Deref for Api {
     type Target = Node;
 
     fn deref(&self) -> &Node {
-        &self.0
+        &self.node
     }
 }
 
 impl Api {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, clients: Arc::default() }
+    }
+
     /// Lets the caller do `action` in a namespace, and names the region that holds it.
     fn allow<T>(
         &self,
@@ -63,6 +73,13 @@ impl Api {
     fn allow_cluster<T>(&self, request: &Request<T>, action: Action) -> Result<&Arc<Region>, Status> {
         authorize(principal(request)?, action, &Resource::Cluster)?;
         Ok(self.regions.first()?)
+    }
+}
+
+/// Replaces an empty name by `default`. Data calls do this first, so that the resolved name is the one authorized.
+fn resolve(namespace: &mut String) {
+    if namespace.is_empty() {
+        namespace.push_str(DEFAULT_NAMESPACE);
     }
 }
 

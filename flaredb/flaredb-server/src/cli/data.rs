@@ -120,7 +120,7 @@ async fn read(client: &RdbClient, namespace: &str, key: Bytes) -> anyhow::Result
 }
 
 async fn mode(client: &RdbClient, namespace: &str) -> anyhow::Result<NamespaceMode> {
-    Ok(describe(client, namespace).await?.mode())
+    Ok(describe(client, flaredb_proto::resolve_namespace(namespace)).await?.mode())
 }
 
 impl Put {

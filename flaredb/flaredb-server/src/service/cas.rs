@@ -16,9 +16,13 @@ use flaredb_proto::{
 use photon_runtime::{Action, Principal, principal};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Api, commits::Commits, off_the_reactor, watch::Watch};
+use super::{
+    Api, clients::ClientKind, commits::Commits, off_the_reactor, resolve, response_size::trim_conflicts,
+    watch::Watch,
+};
 use crate::{
-    region::{Region, Written, check_here},
+    default_namespace::{self, PLACEHOLDER},
+    region::{Region, Route, Written, check_here},
     status::Refusal,
 };
 
@@ -30,28 +34,40 @@ impl KvCas for Api {
     type CommitEachStream = Commits;
     type WatchStream = Watch;
 
-    async fn compare_and_swap(&self, request: Request<CasRequest>) -> Result<Response<CasResponse>, Status> {
+    async fn compare_and_swap(
+        &self,
+        mut request: Request<CasRequest>,
+    ) -> Result<Response<CasResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::cas(&request).map_err(Refusal::from)?;
-        Ok(Response::new(self.swap(region, request).await?))
+        let route = client.route(region).await?;
+        Ok(Response::new(self.swap(region, route, request).await?))
     }
 
-    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+    async fn get(&self, mut request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::get(&request).map_err(Refusal::from)?;
         Ok(Response::new(get(region, &request).await?))
     }
 
-    async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
+    async fn get_many(
+        &self,
+        mut request: Request<GetManyRequest>,
+    ) -> Result<Response<GetManyResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::get_many(&request).map_err(Refusal::from)?;
         Ok(Response::new(get_many(region, &request).await?))
     }
 
-    async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
+    async fn scan(&self, mut request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::scan(&request).map_err(Refusal::from)?;
@@ -60,17 +76,24 @@ impl KvCas for Api {
 
     async fn compare_and_delete(
         &self,
-        request: Request<CasDeleteRequest>,
+        mut request: Request<CasDeleteRequest>,
     ) -> Result<Response<CasDeleteResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::cas_delete(&request).map_err(Refusal::from)?;
-        Ok(Response::new(self.compared_delete(region, request).await?))
+        let route = client.route(region).await?;
+        Ok(Response::new(self.compared_delete(region, route, request).await?))
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let caller = principal(&request)?.clone();
-        Ok(Response::new(self.commit_one(&caller, request.into_inner()).await?))
+        let client = self.clients.classify_commit(&request);
+        let mut request = request.into_inner();
+        let region = self.allow_commit(&caller, &mut request)?;
+        let route = client.route(region).await?;
+        Ok(Response::new(self.commit_one(region, client, route, request).await?))
     }
 
     async fn commit_each(
@@ -78,11 +101,14 @@ impl KvCas for Api {
         request: Request<Streaming<CommitRequest>>,
     ) -> Result<Response<Commits>, Status> {
         let caller = principal(&request)?.clone();
-        self.regions.first()?.check_leader()?;
-        Ok(Response::new(self.open_commits(caller, request.into_inner())))
+        let region = self.regions.first()?;
+        region.check_leader().inspect_err(|_| self.clients.record_redirected_stream(&request))?;
+        let client = ClientKind::of(&request);
+        Ok(Response::new(self.open_commits(caller, client, request.into_inner())))
     }
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Watch>, Status> {
+    async fn watch(&self, mut request: Request<WatchRequest>) -> Result<Response<Watch>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = Arc::clone(self.allow(&request, Action::Read, &request.get_ref().namespace)?);
         let request = request.into_inner();
         validate::watch(&request).map_err(Refusal::from)?;
@@ -91,7 +117,7 @@ impl KvCas for Api {
 }
 
 impl Api {
-    async fn swap(&self, region: &Region, request: CasRequest) -> Result<CasResponse, Refusal> {
+    async fn swap(&self, region: &Region, route: Route, request: CasRequest) -> Result<CasResponse, Refusal> {
         let ts = self.clock.now();
         let command = |namespace_id| {
             Command::CasPut(CasPut {
@@ -103,7 +129,7 @@ impl Api {
                 idempotency_id: request.idempotency_id.clone(),
             })
         };
-        Ok(match region.write(&request.namespace, NamespaceMode::Strong, command).await? {
+        Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
             Written::Done(new_version) => CasResponse {
                 success: true,
                 current_version: request.expected_version,
@@ -120,6 +146,7 @@ impl Api {
     async fn compared_delete(
         &self,
         region: &Region,
+        route: Route,
         request: CasDeleteRequest,
     ) -> Result<CasDeleteResponse, Refusal> {
         let ts = self.clock.now();
@@ -132,7 +159,7 @@ impl Api {
                 idempotency_id: request.idempotency_id.clone(),
             })
         };
-        Ok(match region.write(&request.namespace, NamespaceMode::Strong, command).await? {
+        Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
             Written::Done(revision) => CasDeleteResponse {
                 success: true,
                 current_version: request.expected_version,
@@ -150,19 +177,40 @@ impl Api {
         })
     }
 
-    /// Lets the caller commit a batch, and does it.
-    pub(super) async fn commit_one(
+    /// Authorizes and validates a batch, and returns its region.
+    pub(super) fn allow_commit(
         &self,
         caller: &Principal,
-        request: CommitRequest,
-    ) -> Result<CommitResponse, Status> {
+        request: &mut CommitRequest,
+    ) -> Result<&Arc<Region>, Status> {
+        resolve(&mut request.namespace);
         let region = self.allow_principal(caller, Action::Write, &request.namespace)?;
-        validate::commit(&request).map_err(Refusal::from)?;
-        check_known(region, &request)?;
-        Ok(self.batch(region, request).await?)
+        validate::commit(request).map_err(Refusal::from)?;
+        Ok(region)
     }
 
-    async fn batch(&self, region: &Region, request: CommitRequest) -> Result<CommitResponse, Refusal> {
+    /// Commits a batch that has passed [`Api::allow_commit`].
+    pub(super) async fn commit_one(
+        &self,
+        region: &Region,
+        client: ClientKind,
+        route: Route,
+        request: CommitRequest,
+    ) -> Result<CommitResponse, Status> {
+        check_known(region, &request)?;
+        let mut response = self.batch(region, route, request).await?;
+        if client == ClientKind::Generic {
+            trim_conflicts(&mut response.conflicts);
+        }
+        Ok(response)
+    }
+
+    async fn batch(
+        &self,
+        region: &Region,
+        route: Route,
+        request: CommitRequest,
+    ) -> Result<CommitResponse, Refusal> {
         let ts = self.clock.now();
         let command = |namespace_id| {
             Command::CasCommit(CasCommit {
@@ -173,7 +221,7 @@ impl Api {
                 idempotency_id: request.idempotency_id.clone(),
             })
         };
-        Ok(match region.write(&request.namespace, NamespaceMode::Strong, command).await? {
+        Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
             Written::Done(revision) => {
                 CommitResponse { success: true, revision, ..CommitResponse::default() }
             }
@@ -220,6 +268,9 @@ async fn get_many(region: &Region, request: &GetManyRequest) -> Result<GetManyRe
 
 /// What a replica that is up to date has under a key.
 fn read(region: &Region, namespace: &NamespaceInfo, key: &[u8]) -> Result<GetResponse, Refusal> {
+    if namespace.id == PLACEHOLDER {
+        return Ok(GetResponse { revision: namespace.revision, ..GetResponse::default() });
+    }
     let found = region.state.get(namespace.id, key);
     let (record, revision) = found.map_err(|error| Refusal::unreadable(&namespace.name, error))?;
     Ok(match record {
@@ -233,6 +284,9 @@ async fn scan(region: &Region, request: ScanRequest) -> Result<ScanResponse, Ref
         true => region.strong(&request.namespace).await?,
         false => region.serving(&request.namespace).await?,
     };
+    if namespace.id == PLACEHOLDER {
+        return default_namespace::scan(&namespace, &request);
+    }
     let state = region.state.clone();
     let folds = request.fold.is_some();
     let read = move || state.scan(namespace.id, range(request));

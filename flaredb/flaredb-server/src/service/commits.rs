@@ -17,7 +17,8 @@ use photon_runtime::Principal;
 use prost::Message as _;
 use tonic::{Status, Streaming};
 
-use super::Api;
+use super::{Api, clients::ClientKind};
+use crate::region::Route;
 
 /// Batches of one stream under way.
 const UNDER_WAY_MAX: usize = 64;
@@ -27,13 +28,29 @@ pub(crate) type Commits = Pin<Box<dyn Stream<Item = Result<CommitOutcome, Status
 
 impl Api {
     /// Commits whatever comes, until the client has no more or this node stops.
-    pub(super) fn open_commits(&self, caller: Principal, requests: Streaming<CommitRequest>) -> Commits {
+    pub(super) fn open_commits(
+        &self,
+        caller: Principal,
+        client: ClientKind,
+        requests: Streaming<CommitRequest>,
+    ) -> Commits {
         let (api, caller, stopped) = (self.clone(), Arc::new(caller), self.stop.clone().cancelled_owned());
         let commit = move |request: Result<CommitRequest, Status>| {
             let (api, caller) = (api.clone(), Arc::clone(&caller));
-            async move { Ok(outcome(api.commit_one(&caller, request?).await)) }
+            async move { Ok(outcome(api.commit_streamed(&caller, client, request?).await)) }
         };
         Box::pin(requests.take_until(stopped).map(commit).buffered(UNDER_WAY_MAX))
+    }
+
+    /// A stream's batches are never forwarded: its client must learn that the leader has changed.
+    async fn commit_streamed(
+        &self,
+        caller: &Principal,
+        client: ClientKind,
+        mut request: CommitRequest,
+    ) -> Result<CommitResponse, Status> {
+        let region = self.allow_commit(caller, &mut request)?;
+        self.commit_one(region, client, Route::Local, request).await
     }
 }
 

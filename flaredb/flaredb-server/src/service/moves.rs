@@ -10,7 +10,7 @@ use flaredb_proto::{
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, namespaces::changed};
+use super::{Api, clients::ClientKind, namespaces::changed};
 use crate::status::Refusal;
 
 #[tonic::async_trait]
@@ -20,31 +20,39 @@ impl Moves for Api {
         request: Request<BeginImportRequest>,
     ) -> Result<Response<Namespace>, Status> {
         let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::begin_import(&request).map_err(Refusal::from)?;
+        let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose(Command::BeginImport(request)).await?)
+        changed(&name, region.propose_via(route, Command::BeginImport(request)).await?)
     }
 
     async fn import(&self, request: Request<ImportRequest>) -> Result<Response<Namespace>, Status> {
         let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::import(&request).map_err(Refusal::from)?;
+        let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose(Command::Import(request)).await?)
+        changed(&name, region.propose_via(route, Command::Import(request)).await?)
     }
 
     async fn end_import(&self, request: Request<EndImportRequest>) -> Result<Response<Namespace>, Status> {
         let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
+        let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose(Command::EndImport(request)).await?)
+        changed(&name, region.propose_via(route, Command::EndImport(request)).await?)
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<Namespace>, Status> {
         let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
+        let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose(Command::Leave(request)).await?)
+        changed(&name, region.propose_via(route, Command::Leave(request)).await?)
     }
 }

@@ -1,18 +1,19 @@
 //! `Namespaces`: made, listed, described and deleted through the log like any other write.
 
 use flaredb_proto::{
+    DEFAULT_NAMESPACE,
     v1::{
         CreateNamespaceRequest, DeleteNamespaceRequest, DeleteNamespaceResponse, DescribeNamespaceRequest,
         ListNamespacesRequest, ListNamespacesResponse, Namespace, flare_request::Command,
-        flare_response::Outcome, namespaces_server::Namespaces,
+        flare_response::Outcome, namespaces_server::Namespaces, refused::Reason,
     },
     validate,
 };
 use photon_runtime::{Action, principal};
 use tonic::{Request, Response, Status};
 
-use super::{Api, may_read};
-use crate::{region, status::Refusal};
+use super::{Api, clients::ClientKind, may_read};
+use crate::{default_namespace, region, status::Refusal};
 
 #[tonic::async_trait]
 impl Namespaces for Api {
@@ -21,10 +22,12 @@ impl Namespaces for Api {
         request: Request<CreateNamespaceRequest>,
     ) -> Result<Response<Namespace>, Status> {
         let region = self.allow(&request, Action::Write, &request.get_ref().name)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::create_namespace(&request).map_err(Refusal::from)?;
+        let route = client.route(region).await?;
         let name = request.name.clone();
-        changed(&name, region.propose(Command::CreateNamespace(request)).await?)
+        changed(&name, region.propose_via(route, Command::CreateNamespace(request)).await?)
     }
 
     async fn list_namespaces(
@@ -35,8 +38,11 @@ impl Namespaces for Api {
         self.quarantine.check().map_err(Refusal::from)?;
         let region = self.regions.first()?;
         region.read_index().await?;
-        let visible =
-            region.state.namespaces().into_iter().filter(|namespace| may_read(caller, &namespace.name));
+        let mut namespaces = region.state.namespaces();
+        if !namespaces.iter().any(|namespace| namespace.name == DEFAULT_NAMESPACE) {
+            namespaces.push(default_namespace::describe(region)?);
+        }
+        let visible = namespaces.into_iter().filter(|namespace| may_read(caller, &namespace.name));
         Ok(Response::new(ListNamespacesResponse { namespaces: visible.map(Into::into).collect() }))
     }
 
@@ -55,10 +61,16 @@ impl Namespaces for Api {
         request: Request<DeleteNamespaceRequest>,
     ) -> Result<Response<DeleteNamespaceResponse>, Status> {
         let region = self.allow(&request, Action::Admin, &request.get_ref().name)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
+        let route = client.route(region).await?;
         let name = request.name.clone();
-        match region.propose(Command::DeleteNamespace(request)).await? {
+        match region.propose_via(route, Command::DeleteNamespace(request)).await? {
             Outcome::Done(_) => Ok(Response::new(DeleteNamespaceResponse {})),
+            // `default` is already empty if it is not stored.
+            outcome if name == DEFAULT_NAMESPACE && region::is_refused(&outcome, Reason::NoSuchNamespace) => {
+                Ok(Response::new(DeleteNamespaceResponse {}))
+            }
             outcome => Err(unexpected(&name, outcome).into()),
         }
     }

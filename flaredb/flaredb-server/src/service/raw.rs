@@ -22,10 +22,10 @@ use photon_runtime::Action;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::{Api, off_the_reactor};
+use super::{Api, clients::ClientKind, off_the_reactor, resolve};
 use crate::{
     clock,
-    region::{self, Region, Written, check_mode},
+    region::{self, Region, Route, Written, check_mode},
     session::Session,
     status::Refusal,
 };
@@ -38,10 +38,13 @@ const SESSION_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[tonic::async_trait]
 impl KvRaw for Api {
-    async fn raw_put(&self, request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
+    async fn raw_put(&self, mut request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::raw_put(&request).map_err(Refusal::from)?;
+        let route = client.route(region).await?;
         let ts = self.stamp(region, &request.namespace, &request.key, request.ts)?;
         let command = |namespace_id| {
             Command::KvPut(KvPut {
@@ -52,11 +55,12 @@ impl KvRaw for Api {
                 origin: request.origin,
             })
         };
-        let (ts, session_token) = write(region, &request.namespace, command).await?;
+        let (ts, session_token) = write(region, route, &request.namespace, command).await?;
         Ok(Response::new(RawPutResponse { success: true, ts, session_token }))
     }
 
-    async fn raw_get(&self, request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
+    async fn raw_get(&self, mut request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::raw_get(&request).map_err(Refusal::from)?;
@@ -72,7 +76,11 @@ impl KvRaw for Api {
         }))
     }
 
-    async fn raw_scan(&self, request: Request<RawScanRequest>) -> Result<Response<RawScanResponse>, Status> {
+    async fn raw_scan(
+        &self,
+        mut request: Request<RawScanRequest>,
+    ) -> Result<Response<RawScanResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::raw_scan(&request).map_err(Refusal::from)?;
@@ -81,16 +89,19 @@ impl KvRaw for Api {
 
     async fn raw_delete(
         &self,
-        request: Request<RawDeleteRequest>,
+        mut request: Request<RawDeleteRequest>,
     ) -> Result<Response<RawDeleteResponse>, Status> {
+        resolve(&mut request.get_mut().namespace);
         let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::of(&request);
         let request = request.into_inner();
         validate::raw_delete(&request).map_err(Refusal::from)?;
+        let route = client.route(region).await?;
         let ts = self.stamp(region, &request.namespace, &request.key, request.ts)?;
         let command = |namespace_id| {
             Command::KvDelete(KvDelete { namespace_id, key: request.key.clone(), ts, origin: request.origin })
         };
-        let (ts, session_token) = write(region, &request.namespace, command).await?;
+        let (ts, session_token) = write(region, route, &request.namespace, command).await?;
         Ok(Response::new(RawDeleteResponse { success: true, ts, session_token }))
     }
 }
@@ -111,13 +122,23 @@ impl Api {
 
 async fn write(
     region: &Region,
+    route: Route,
     namespace: &str,
     command: impl Fn(u32) -> Command,
 ) -> Result<(u64, Bytes), Refusal> {
-    match region.write(namespace, NamespaceMode::Eventual, command).await? {
-        Written::Done(ts) => Ok((ts, region.session().encode())),
+    match region.write(route, namespace, NamespaceMode::Eventual, command).await? {
+        Written::Done(ts) => Ok((ts, session_after_write(region, route).await.encode())),
         Written::Conflicts(_) => Err(region::unexpected("an eventual write")),
     }
+}
+
+/// Returns a session that includes a committed write. A follower may not have applied a forwarded write yet.
+async fn session_after_write(region: &Region, route: Route) -> Session {
+    if route == Route::Local || matches!(timeout(PROOF_TIMEOUT, region.read_index()).await, Ok(Ok(_))) {
+        return region.session();
+    }
+    // The write's index is unknown. An index beyond the log makes `wait_for` catch up with the leader.
+    Session { region: region.id, index: u64::MAX }
 }
 
 /// The namespace, on a replica that has applied what the session saw.

@@ -19,7 +19,7 @@ use std::{
 use bytes::Bytes;
 use flaredb_engine::{EventLimits, NamespaceId, RevisionEvents};
 use flaredb_node::{Counted, Subscription};
-use flaredb_proto::v1::{WatchEvent, WatchRequest, WatchResponse, r#move::State};
+use flaredb_proto::v1::{NamespaceMode, WatchEvent, WatchRequest, WatchResponse, r#move::State};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -28,8 +28,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{Api, off_the_reactor};
+use super::{Api, off_the_reactor, response_size::split_revision};
 use crate::{
+    default_namespace::PLACEHOLDER,
     region::{self, Region},
     status::Refusal,
 };
@@ -79,6 +80,7 @@ impl Api {
             namespace: namespace.id,
             name: request.namespace,
             prefix: request.prefix,
+            fragment: request.fragment,
             next,
             opened: asked,
             ready: VecDeque::new(),
@@ -105,6 +107,8 @@ struct Watcher {
     namespace: NamespaceId,
     name: String,
     prefix: Bytes,
+    /// Whether the client accepts a revision in several responses.
+    fragment: bool,
     /// The first revision that has not been delivered.
     next: u64,
     opened: Instant,
@@ -126,8 +130,19 @@ enum Wake {
 impl Watcher {
     async fn next(&mut self) -> Result<WatchResponse, Refusal> {
         loop {
-            if let Some(response) = self.ready.pop_front() {
+            if let Some(mut response) = self.ready.pop_front() {
+                if self.fragment
+                    && let Some(rest) = split_revision(&mut response)
+                {
+                    self.ready.push_front(rest);
+                }
                 return Ok(response);
+            }
+            if self.namespace == PLACEHOLDER {
+                self.wait().await?;
+                if !self.attach()? {
+                    return Ok(WatchResponse { revision: self.next - 1, ..WatchResponse::default() });
+                }
             }
             // Seen before the read: a change during the read wakes the wait behind it.
             self.subscription.changes.mark_unchanged();
@@ -143,6 +158,19 @@ impl Watcher {
                 return self.progress();
             }
         }
+    }
+
+    /// Switches from the placeholder of `default` to the stored namespace. Returns false if there is none yet.
+    fn attach(&mut self) -> Result<bool, Refusal> {
+        let Some(namespace) = self.region.state.namespace(&self.name) else { return Ok(false) };
+        region::check_mode(&namespace, NamespaceMode::Strong)?;
+        // A restore or an import adds records without events.
+        if namespace.oldest_revision != self.next || namespace.moving.is_some() {
+            return Err(Refusal::TooOld { requested: self.next, oldest: namespace.oldest_revision });
+        }
+        self.namespace = namespace.id;
+        self.subscription = self.region.hub.subscribe(namespace.id);
+        Ok(true)
     }
 
     /// Reads what follows; whether there is something to deliver or more to read.
@@ -176,7 +204,7 @@ impl Watcher {
     /// Says how far the delivery is.
     fn progress(&self) -> Result<WatchResponse, Refusal> {
         let newest = self.region.known(&self.name)?.revision;
-        Ok(WatchResponse { revision: newest.min(self.next.saturating_sub(1)), events: Vec::new() })
+        Ok(WatchResponse { revision: newest.min(self.next.saturating_sub(1)), ..WatchResponse::default() })
     }
 
     async fn wait(&mut self) -> Result<Wake, Refusal> {
@@ -212,5 +240,5 @@ fn response(revision: RevisionEvents) -> WatchResponse {
             previous_version: event.previous_version,
         })
         .collect();
-    WatchResponse { revision: revision.revision, events }
+    WatchResponse { revision: revision.revision, events, fragment: false }
 }

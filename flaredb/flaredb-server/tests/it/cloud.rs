@@ -133,6 +133,11 @@ impl Running {
     }
 }
 
+pub(crate) async fn namespace_names(client: &RdbClient) -> Vec<String> {
+    let namespaces = client.namespaces().list().await.unwrap();
+    namespaces.into_iter().map(|namespace| namespace.name).collect()
+}
+
 /// Makes a namespace without prefix and quota.
 pub(crate) async fn create(client: &RdbClient, name: &str, mode: NamespaceMode) {
     let request = CreateNamespaceRequest {

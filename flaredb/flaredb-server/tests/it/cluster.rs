@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use crate::cloud::{Cloud, Running, create, free_address, wait_for};
 
-async fn cluster(cloud: &Cloud, nodes: usize) -> Vec<Running> {
+pub(crate) async fn cluster(cloud: &Cloud, nodes: usize) -> Vec<Running> {
     let members: Vec<SocketAddr> = (0..nodes).map(|_| free_address()).collect();
     let mut running = Vec::new();
     for (id, address) in (1..).zip(&members) {
@@ -24,7 +24,7 @@ async fn cluster(cloud: &Cloud, nodes: usize) -> Vec<Running> {
     running
 }
 
-async fn leader(cloud: &Cloud, nodes: &[Running]) -> usize {
+pub(crate) async fn leader(cloud: &Cloud, nodes: &[Running]) -> usize {
     let client = cloud.client(nodes);
     wait_for("there is a leader", async || {
         let status = client.cluster().status().await.ok()?;

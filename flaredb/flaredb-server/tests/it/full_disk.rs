@@ -10,7 +10,9 @@ use std::{
 };
 
 use flaredb_client::{Error, RdbClient, Swap};
-use flaredb_proto::v1::{CasRequest, NamespaceMode, kv_cas_client::KvCasClient};
+use flaredb_proto::v1::{
+    CasRequest, CommitRequest, NamespaceMode, Write, kv_cas_client::KvCasClient, write::Op,
+};
 use photon_testkit::disk::Disk;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -87,6 +89,52 @@ async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
     resumed(&client, Instant::now()).await;
     ready(&node).await;
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_cluster_accepts_only_deletions_at_every_node() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(400);
+    let members = [free_address(), free_address()];
+    let mut nodes = Vec::new();
+    for (id, address) in (1..).zip(members) {
+        let mut config = cloud.config(id, address, &members);
+        config.node.data_dir = disk.path().join(id.to_string());
+        config.storage.space_low_bytes = 64 << 20;
+        nodes.push(cloud.start(config).await.unwrap());
+    }
+    for node in &nodes {
+        ready(node).await;
+    }
+    let client = cloud.client(&nodes);
+    create(&client, "notes", NamespaceMode::Strong).await;
+    for node in &nodes {
+        put(&client, &node.endpoint).await.unwrap();
+    }
+
+    disk.fill();
+    wait_for("writes are refused", async || {
+        let probe = client.cas_put("notes", "probe", "v", 1).await;
+        matches!(probe, Err(Error::NoSpace { .. })).then_some(())
+    })
+    .await;
+
+    for node in &nodes {
+        let mut cas = KvCasClient::new(node.caller(&cloud.operator()).await);
+        let request = |op| CommitRequest {
+            namespace: "notes".to_owned(),
+            writes: vec![Write { key: node.endpoint.clone().into(), op: Some(op) }],
+            ..CommitRequest::default()
+        };
+        let status = cas.commit(request(Op::Put("larger".into()))).await.unwrap_err();
+        assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+        cas.commit(request(Op::Delete(true))).await.unwrap();
+        assert_eq!(client.get("notes", &node.endpoint).await.unwrap().record, None);
+    }
+    disk.free();
+    for node in nodes {
+        node.stop().await;
+    }
 }
 
 /// Writes until told to stop, and counts what is refused for want of room; returns what was acknowledged.

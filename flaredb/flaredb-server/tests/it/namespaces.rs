@@ -10,7 +10,7 @@ use flaredb_proto::{
 };
 use tonic::Code;
 
-use crate::cloud::{Cloud, create};
+use crate::cloud::{Cloud, create, namespace_names};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn namespace_is_made_listed_described_and_deleted_with_everything_in_it() {
@@ -28,9 +28,10 @@ async fn namespace_is_made_listed_described_and_deleted_with_everything_in_it() 
     client.cas_put("notes", "key", "value", 0).await.unwrap();
     let described = namespaces.describe("notes").await.unwrap();
     assert_eq!((described.mode(), described.keys, described.bytes), (NamespaceMode::Strong, 1, 8));
-    assert_eq!(namespaces.list().await.unwrap(), [described]);
+    let default = namespaces.describe("default").await.unwrap();
+    assert_eq!(namespaces.list().await.unwrap(), [described, default]);
     namespaces.delete("notes").await.unwrap();
-    assert!(namespaces.list().await.unwrap().is_empty());
+    assert_eq!(namespace_names(&client).await, ["default"]);
     for gone in [
         namespaces.describe("notes").await.map(drop),
         namespaces.delete("notes").await,

@@ -11,7 +11,7 @@ use flaredb_proto::v1::{
 use futures::{StreamExt as _, TryStreamExt as _, future::join_all};
 use tonic::{Code, Status};
 
-use crate::cloud::{Cloud, Running, create};
+use crate::cloud::{Cloud, Running, create, wait_for};
 
 async fn strong(cloud: &Cloud) -> (Running, RdbClient) {
     let node = cloud.single().await;
@@ -76,8 +76,16 @@ fn batch(keys: &[&'static str]) -> CommitRequest {
 async fn batch_with_an_id_takes_effect_once_and_is_one_revision() {
     let cloud = Cloud::new();
     let (node, client) = strong(&cloud).await;
+    wait_for("the format is raised", async || {
+        let label = std::fs::read_to_string(cloud.path("node1/identity.json")).ok()?;
+        label.contains("format").then_some(())
+    })
+    .await;
     let request = batch(&["a", "b"]);
     assert_eq!(client.commit(request.clone()).await.unwrap(), 1);
+    let reused = CommitRequest { idempotency_id: request.idempotency_id.clone(), ..batch(&["c"]) };
+    let error = client.commit(reused).await.unwrap_err();
+    assert!(matches!(&error, Error::Invalid { field, .. } if field == "idempotency_id"), "{error}");
     client.cas_put("notes", "a", "later", 1).await.unwrap();
     assert_eq!(client.commit(request).await.unwrap(), 1);
     assert_eq!(client.get("notes", "a").await.unwrap().record.unwrap().value, "later");

@@ -4,7 +4,7 @@ use flaredb_client::{Error, SnapshotChunk, Swap};
 use flaredb_proto::v1::NamespaceMode;
 use futures::{TryStreamExt as _, stream};
 
-use crate::cloud::{Cloud, create};
+use crate::cloud::{Cloud, create, namespace_names};
 
 async fn saved() -> Vec<SnapshotChunk> {
     let cloud = Cloud::new();
@@ -58,9 +58,9 @@ async fn restore_of_damaged_chunks_leaves_nothing_and_can_be_begun_again() {
     for broken in [damaged, short, chunks[1..].to_vec()] {
         let failed = client.maintenance().restore_snapshot(stream::iter(broken)).await;
         assert!(failed.is_err());
-        assert!(client.namespaces().list().await.unwrap().is_empty());
+        assert_eq!(namespace_names(&client).await, ["default"]);
     }
     client.maintenance().restore_snapshot(stream::iter(chunks)).await.unwrap();
-    assert_eq!(client.namespaces().list().await.unwrap().len(), 2);
+    assert_eq!(namespace_names(&client).await, ["notes", "sessions", "default"]);
     node.stop().await;
 }
