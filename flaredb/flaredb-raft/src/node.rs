@@ -64,6 +64,11 @@ impl Regions {
         self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&region_id);
     }
 
+    /// Whether a region other than this one takes part in its cluster.
+    pub(crate) fn has_active_besides(&self, region_id: u64) -> bool {
+        self.all().iter().any(|replica| replica.region_id != region_id && !replica.newcomer.is_new())
+    }
+
     fn insert(&self, replica: Arc<Replica>) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).insert(replica.region_id, replica);
     }

@@ -294,8 +294,9 @@ impl Replica {
 
     async fn find_standing(&self) -> ReplicaStatus {
         let mut enough_since = None;
-        // A replica that is being rebuilt knows that the region exists.
-        let is_rebuilt = self.dir.has_peers();
+        // A replica that is being rebuilt knows that the region exists. The marker belongs to the whole node,
+        // so it says nothing about a region that is added beside a running one.
+        let is_rebuilt = self.dir.has_peers() && !self.regions.has_active_besides(self.region_id);
         loop {
             let Others { first, endpoints, have_begun } = self.newcomer.others().clone();
             let asked = endpoints.iter().map(|(id, endpoint)| self.ask(*id, endpoint));
