@@ -59,6 +59,9 @@ pub(in super::super) async fn objects_move_from_chainfire_to_flaredb_while_they_
     cloud.photon(&["migrate", "complete", SERVICE])?;
     writers.run_on().await?;
     let (writes, written) = writers.end().await?;
+    // FlareDB is not registered here, so the service finds the projects through the gate.
+    cloud.photon(&["project", "create", "shop"])?;
+    cloud.photon(&["storage", "key", "create", "--project", "shop"])?;
     // Its configuration still names ChainFire.
     cloud.kill_9(FIRST)?;
     cloud.restart(FIRST).await?;
