@@ -1,6 +1,6 @@
 //! The admission service: a voter's API for joining nodes and for workers.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use photon_join_proto::v1::{
     File, JoinRequest, JoinResponse, Key, RefreshRequest, RefreshResponse, joining_server::Joining,
@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     PROBED_PORTS, SERVICES,
+    backends::{self, CHAINFIRE_SERVICES_FILE, SUPPORT_HEADER},
     credentials::{CredentialError, CredentialStore, MACHINE_KEY, ROSTER, file, is_due},
     records::{Records, roster},
     worker::signed,
@@ -32,11 +33,14 @@ pub(crate) struct Admission {
     pub(crate) papers: CredentialStore,
     /// Of the certificates that are issued.
     pub(crate) lifetime: Duration,
+    /// A new node gets the metadata backends that the files in this directory name.
+    pub(crate) config_dir: PathBuf,
 }
 
 #[tonic::async_trait]
 impl Joining for Admission {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let supports_chainfire = request.metadata().contains_key(SUPPORT_HEADER);
         let JoinRequest { secret, name, address, unix_ms: theirs_ms, keys, is_listening } =
             request.into_inner();
         check_clock(theirs_ms, unix_ms())?;
@@ -50,6 +54,15 @@ impl Joining for Admission {
             Ok(([own, self.papers.shared()?].concat(), self.papers.for_voters()?))
         };
         let (mut files, for_voters) = papers().map_err(|error| unprepared(&error))?;
+        let on_chainfire = backends::on_chainfire(&self.config_dir).map_err(|error| unprepared(&error))?;
+        if !on_chainfire.is_empty() {
+            if !supports_chainfire {
+                return Err(Status::failed_precondition(
+                    "this cloud has services on ChainFire; upgrade `photon` on the new node first",
+                ));
+            }
+            files.push(file(CHAINFIRE_SERVICES_FILE, backends::lines(&on_chainfire)));
+        }
         // Without a valid token, nobody makes this node connect anywhere.
         if is_listening
             && self

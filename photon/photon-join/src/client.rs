@@ -74,6 +74,7 @@ fn call(tls: &ClientTls, endpoint: &str, request: JoinRequest) -> Result<JoinRes
         let channel = tls.endpoint(endpoint)?.connect_lazy();
         let mut client = JoiningClient::new(channel).max_decoding_message_size(BYTES_MAX);
         let mut request = Request::new(request);
+        request.metadata_mut().insert(crate::backends::SUPPORT_HEADER, 1.into());
         request.set_timeout(ANSWER_WITHIN);
         let answer = client.join(request).await.map_err(|status| refusal(tls, &status))?;
         Ok(answer.into_inner())

@@ -21,6 +21,7 @@
 
 mod admission;
 mod api;
+pub mod backends;
 mod client;
 mod config;
 mod credentials;

@@ -5,14 +5,14 @@ use std::{ops::RangeInclusive, sync::Arc};
 use metadata_store::LazyStore;
 use photon_console::Console;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
-use photon_projects::{Editor, Projects};
+use photon_projects::{Editor, Projects, credentials};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, HasCommon as _, OpenPort, Service, StartError, Started,
 };
 
 use crate::{
-    admission::Admission, api::Api, config::Config, credentials::CredentialStore, records::Records, voter,
-    worker::Worker,
+    admission::Admission, api::Api, backends::MigrationWatcher, config::Config, credentials::CredentialStore,
+    records::Records, voter, worker::Worker,
 };
 
 /// Largest question.
@@ -60,6 +60,9 @@ impl Service for PhotonJoin {
         let papers = CredentialStore::new(&config.join.credentials);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
         let console = start_console(&config, Arc::clone(&projects), &context).await;
+        let registry = config.metadata.registry.clone();
+        let watcher = MigrationWatcher::new(config.join.clone(), registry, credentials(&context));
+        until_shutdown(&context, "migrations", watcher.run());
         let serve = |records| {
             let api = Api::new(records, &config.join, context.authenticator.clone(), console);
             Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
@@ -77,7 +80,7 @@ impl Service for PhotonJoin {
             return Ok(started);
         }
         let port = OpenPort::introduce("join.listen", join.listen, &context).await?;
-        let door = Admission { records, papers, lifetime: join.lifetime() };
+        let door = Admission { records, papers, lifetime: join.lifetime(), config_dir: join.config_dir };
         let service = JoiningServer::new(door).max_decoding_message_size(REQUEST_BYTES_MAX);
         let open = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
         Ok(started.open(port, open))

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use photon_runtime::output::remark;
 
 use crate::{
-    Options, deployment,
+    Options, backends, deployment,
     files::{PLAIN, read, write},
     machine::{Machine, Part, called, checked, is_alone},
     paths::Paths,
@@ -90,6 +90,7 @@ fn change(place: &Paths, node: &Machine) -> Result<()> {
     let pending = place.data.join(PENDING);
     write(&pending, &node.address.to_string(), PLAIN)?;
     recovery::force_new_clusters(&new)?;
+    backends::accept_new_address(&new)?;
     node.write(place)?;
     fs::remove_file(pending)?;
     fs::File::open(&place.data)?.sync_all()?;

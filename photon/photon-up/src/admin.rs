@@ -1,5 +1,7 @@
 //! Runs the operator's commands against the cloud of a folder, whatever context the user has chosen.
 
+mod chainfire;
+
 use std::{
     env, fs,
     net::{Ipv4Addr, TcpListener},
@@ -41,8 +43,8 @@ pub struct Admin {
     pub layout: Layout,
     binaries: Binaries,
     context: PathBuf,
-    /// A node of FlareDB that runs only for this operator.
-    database: Option<Process>,
+    /// Database nodes that run only for this operator.
+    databases: Vec<Process>,
 }
 
 impl Workspace {
@@ -102,8 +104,12 @@ impl Workspace {
     }
 
     fn admin_of(&self, layout: Layout, context: &str) -> Result<Admin> {
-        let admin =
-            Admin { layout, binaries: self.binaries.clone(), context: self.path(context), database: None };
+        let admin = Admin {
+            layout,
+            binaries: self.binaries.clone(),
+            context: self.path(context),
+            databases: Vec::new(),
+        };
         admin.run("photon", &admin.layout.context_command("local"))?;
         Ok(admin)
     }
@@ -162,12 +168,18 @@ impl Admin {
     /// # Errors
     /// As [`Admin::run`]. The database may be empty then.
     pub fn replace_records(&self, snapshot: &Path) -> Result<()> {
+        self.delete_records()?;
+        self.snapshot("flaredb", "restore", snapshot)
+    }
+
+    /// Deletes everything in FlareDB, so that it accepts a snapshot.
+    pub fn delete_records(&self) -> Result<()> {
         let listed = self.run("flaredb", &["--output", "json", "namespace", "list"])?;
         for namespace in serde_json::from_str::<Vec<serde_json::Value>>(&listed)? {
             let name = namespace["name"].as_str().context("a namespace has no name")?;
             self.run("flaredb", &["--timeout-s", "60", "namespace", "delete", "--yes", "--", name])?;
         }
-        self.snapshot("flaredb", "restore", snapshot)
+        Ok(())
     }
 
     /// Whether this node's FlareDB runs, ready or not.
@@ -193,7 +205,7 @@ impl Admin {
             ensure!(is_starting, "FlareDB did not start. Last log lines:\n{}", process.last_words());
             sleep(Duration::from_millis(100));
         }
-        self.database = Some(process);
+        self.databases.push(process);
         Ok(self)
     }
 }

@@ -27,7 +27,7 @@ use crate::{
     paths::Paths,
     screen,
     starting::Wait,
-    units::{self, BACKUPS, GUESTS, PROMOTION, TARGET, USER},
+    units::{self, BACKUPS, GUESTS, MIGRATIONS, PROMOTION, TARGET, USER},
 };
 
 /// Where an administrator's units are.
@@ -64,7 +64,8 @@ pub(crate) fn run(
         write(&unit_file(&process.name), &text, PLAIN)?;
     }
     write(&Path::new(UNITS).join(TARGET), units::target(), PLAIN)?;
-    for (name, text) in units::maintenance(place, &site.layout, &site.binaries) {
+    let maintenance = units::maintenance(place, &site.layout, &site.binaries);
+    for (name, text) in maintenance.into_iter().chain(units::migrations(place, &site.binaries)) {
         write(&Path::new(UNITS).join(name), &text, PLAIN)?;
     }
     let is_worker = site.layout.agent.is_some();
@@ -92,7 +93,7 @@ pub(crate) fn run(
     if !start(last, has_run, || Ok(()), signals)? {
         return Ok(());
     }
-    run_command("systemctl", &["enable", "--quiet", "--now", TARGET, GUESTS, BACKUPS])?;
+    run_command("systemctl", &["enable", "--quiet", "--now", TARGET, GUESTS, BACKUPS, MIGRATIONS])?;
     if is_worker {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION])?;
     }

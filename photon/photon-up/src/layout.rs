@@ -1,6 +1,6 @@
 //! A node's layout: folders, ports, configuration files and processes.
 //!
-//! Pure but for [`Layout::write_configs`] and [`Layout::prepare_hosts`]; starting and watching processes is its callers' work: `photon up` for
+//! It writes files only in [`Layout::write_configs`] and [`Layout::prepare_hosts`]; starting and watching processes is its callers' work: `photon up` for
 //! people, `photon-e2e` for tests.
 
 mod balancers;

@@ -11,6 +11,7 @@
 
 mod address;
 pub mod admin;
+pub mod backends;
 mod binaries;
 mod deployment;
 pub mod exits;
@@ -50,7 +51,13 @@ use nix::sys::{
 use photon_join::JoinToken;
 
 pub use self::{binaries::Servers, unit::UnitEvent};
-use crate::{deployment::Deployment, paths::Paths, starting::Wait, supervisor::Supervisor};
+use crate::{
+    backends::{Backends, Cluster},
+    deployment::Deployment,
+    paths::Paths,
+    starting::Wait,
+    supervisor::Supervisor,
+};
 
 // Released names.
 #[doc(hidden)]
@@ -62,6 +69,9 @@ pub struct Options {
     /// Number of FlareDB and ChainFire nodes. Set when the cloud is created; later starts keep it.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: Option<u16>,
+    /// Where the five services keep their records. Set when the cloud is created; `photon migrate all` changes it. Default: flaredb.
+    #[arg(long, value_name = "BACKEND", value_enum, conflicts_with = "join")]
+    metadata: Option<Cluster>,
     /// Directory for all data and configuration. Default: /var/lib/photon and /etc/photon for root, otherwise ~/.local/share/photon.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
@@ -109,11 +119,20 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     } else {
         install::refuse_second(&place)?;
     }
+    let backends = Backends::at(&place);
+    if let Some(cluster) = options.metadata {
+        backends.check(cluster)?;
+    }
     match &options.join {
         Some(token) => joining::join(&place, token, options)?,
         None => address::choose(&place, options)?,
     }
     ports::remember(&place, &options.ports)?;
+    if let Some(cluster) = options.metadata {
+        backends.choose(cluster)?;
+    }
+    // The records may have been copied elsewhere while the node was stopped.
+    backends.take_request()?;
     if options.install {
         return install::run(&place, options.nodes, &photon, servers, &signals);
     }
@@ -127,6 +146,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         }
         screen::show(&site, started.elapsed(), "Ctrl-C stops everything.")?;
         schedule::start(&place, &site)?;
+        backends.follow_migrations()?;
         promotion::watch(&mut site, &mut supervisor, &signals)
     });
     if signals::keeps_guests() {

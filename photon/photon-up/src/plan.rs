@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::unistd::geteuid;
 
 use crate::{
+    backends::Backends,
     files::{PLAIN, write},
     layout::{Balancer, Database, Dns, FIRST_USER, Host, JoinService, Layout, Member, Net, QEMU, Storage},
     machine::Machine,
@@ -27,6 +28,7 @@ pub(crate) fn plan(place: &Paths, wanted: Option<u16>) -> Result<Layout> {
             place.data.display()
         );
     }
+    Backends::at(place).chainfire_services()?;
     let nodes = kept.or(wanted).unwrap_or(1);
     write(&file, &format!("{nodes}\n"), PLAIN)?;
     // Interfaces and programs in the kernel are root's.

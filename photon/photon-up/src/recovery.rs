@@ -17,10 +17,11 @@ use photon_runtime::output::remark;
 pub use self::edits::ConfigEdits;
 use crate::{
     admin::{Admin, Workspace},
+    backends,
     deployment::{self, Deployment},
     exits::now_s,
     files::{PLAIN, private_folder, write},
-    layout::{CLUSTER, Layout},
+    layout::Layout,
     machine::{self, Machine},
     paths::Paths,
     plan::layout,
@@ -46,7 +47,7 @@ pub struct Rebuild<'a> {
     pub chainfire: &'a Path,
 }
 
-/// A node whose FlareDB runs alone, so that its records can be corrected before any service sees them.
+/// A node whose databases run alone, so that its records can be corrected before any service sees them.
 #[derive(Debug)]
 pub struct Recovery {
     /// Its operator.
@@ -82,16 +83,8 @@ impl Recovery {
         site.prepare_hosts()?;
         from.edits.apply(&site.layout)?;
         let admin = workspace.admin()?;
-        for member in &site.layout.members {
-            let folder = site.layout.data_folders(&member.name()).0.display().to_string();
-            let own = format!("1=https://{}", SocketAddr::new(site.layout.address, member.port));
-            let options = ["--data-dir", &folder, "--cluster", CLUSTER, "--node-id", "1", "--member", &own];
-            admin.run(
-                "chainfire",
-                &[&["snapshot", "restore", &from.chainfire.to_string_lossy()], &options[..]].concat(),
-            )?;
-        }
-        let admin = admin.with_database(&[])?;
+        admin.restore_chainfire(from.chainfire)?;
+        let admin = admin.with_chainfire()?.with_database(&[])?;
         admin.snapshot("flaredb", "restore", from.flaredb)?;
         Ok(Self { admin, site })
     }
@@ -117,7 +110,7 @@ impl Recovery {
         write(&old.roster(), &roster.text(), PLAIN)?;
         force_new_clusters(&old)?;
         let site = Deployment::prepare(place, None, &env::current_exe()?, workspace.servers)?;
-        let admin = workspace.admin()?.with_database(&[])?;
+        let admin = workspace.admin()?.with_chainfire()?.with_database(&[])?;
         // Services on other nodes may know revisions that this replica never got. After a restore, they read everything anew.
         let snapshot = survivor_snapshot(&place.data);
         if !snapshot.exists() {
@@ -127,12 +120,13 @@ impl Recovery {
         Ok(Self { admin, site })
     }
 
-    /// Stops FlareDB, and lets `photon up` start the node.
+    /// Stops the databases, and lets `photon up` start the node.
     ///
     /// # Errors
     /// When the folder cannot be written.
     pub fn finish(self) -> Result<()> {
         drop(self.admin);
+        backends::accept_new_address(&self.site.layout)?;
         let data = &self.site.layout.folder;
         if survivor_snapshot(data).exists() {
             fs::remove_file(survivor_snapshot(data))?;

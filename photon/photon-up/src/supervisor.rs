@@ -20,6 +20,8 @@ use crate::{
 
 /// How often the processes are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A store that finds damage while the cloud starts exits, and rebuilds itself when it is restarted.
+const STORE_RESTARTS_MAX: u32 = 2;
 
 /// All processes that were started, and what starts them again.
 #[derive(Debug)]
@@ -119,15 +121,18 @@ impl Supervisor {
         Ok(true)
     }
 
-    /// While a cloud starts that has run before: restarts what has exited, and returns the names. Only a store's exit is an error.
+    /// While a cloud starts that has run before: restarts what has exited, and returns the names. Only a store that keeps exiting is an error.
     pub(crate) fn crashed(&mut self) -> Result<Vec<String>> {
         for kept in &mut self.kept {
-            match kept.is_store() {
-                true => kept.ensure_running()?,
-                false => kept.look(&self.binaries, &self.cloud)?,
+            if kept.is_store() && kept.ends.times >= STORE_RESTARTS_MAX {
+                kept.ensure_running()?;
+            }
+            kept.look(&self.binaries, &self.cloud)?;
+            if kept.is_store() && matches!(kept.state, State::Over) {
+                bail!("{} ended ({}); see {}", kept.planned.name, kept.ends.why, kept.planned.log.display());
             }
         }
-        let down = self.kept.iter().filter(|kept| !matches!(kept.state, State::Up(_)));
+        let down = self.kept.iter().filter(|kept| !kept.is_store() && !matches!(kept.state, State::Up(_)));
         Ok(down.map(|kept| kept.planned.name.clone()).collect())
     }
 
@@ -307,6 +312,23 @@ mod tests {
             assert_eq!(noted[0].why, format!("exit status: {code}: no luck"));
             supervisor.end().unwrap();
         }
+    }
+
+    #[test]
+    fn store_is_restarted_before_the_start_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut supervisor, planned) = site(dir.path(), "echo damaged; exit 1");
+        supervisor.add(&planned).unwrap();
+        let started = Instant::now();
+        let error = loop {
+            assert!(started.elapsed() < Duration::from_secs(20));
+            match supervisor.crashed() {
+                Ok(abandoned) => assert!(abandoned.is_empty()),
+                Err(error) => break error.to_string(),
+            }
+            thread::sleep(Duration::from_millis(5));
+        };
+        assert!(error.contains("damaged\ndamaged\ndamaged"), "{error}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 
 use crate::{
+    backends::Backends,
     exits::{self, ExitHistory},
     guests,
 };
@@ -37,6 +38,8 @@ enum Event {
     StopGuests,
     /// The host shutdown was cancelled.
     ResumeGuests,
+    /// Services were migrated to FlareDB. FILE lists them.
+    Migrated,
 }
 
 impl UnitEvent {
@@ -50,6 +53,9 @@ impl UnitEvent {
                 let left = exits::read(&self.file).map(|ends| ends.pause_left(exits::now_s()));
                 thread::sleep(left.unwrap_or_default());
                 Ok(())
+            }
+            Event::Migrated => {
+                Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
             Event::Ended => self.note(),
             Event::StopGuests => {

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
+    backends::Backends,
     binaries::Binaries,
     exits, guests,
     layout::{self, Layout},
@@ -20,6 +21,8 @@ pub(crate) const PROMOTION: &str = "photon-promote.path";
 pub(crate) const GUESTS: &str = "photon-guests.service";
 /// What takes scheduled backups.
 pub(crate) const BACKUPS: &str = "photon-backup.timer";
+/// Updates the services' configuration after a migration.
+pub(crate) const MIGRATIONS: &str = "photon-migrated.path";
 /// As whom the processes run that need not be root.
 pub(crate) const USER: &str = "photon";
 
@@ -248,6 +251,16 @@ pub(crate) fn maintenance(
         data_option(place),
     );
     [(GUESTS, guests), (BACKUPS, timer), ("photon-backup.service", backup)]
+}
+
+/// Names and texts of the units that set `metadata.backend` after a migration.
+pub(crate) fn migrations(place: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
+    let about = "[Unit]\nDescription=PhotonCloud, sets the metadata backend after a migration\n";
+    let request = Backends::at(place).request_file().display().to_string();
+    let photon = binaries.path("photon").display().to_string();
+    let path = format!("{about}\n[Path]\nPathExists={request}\n\n[Install]\nWantedBy={TARGET}\n");
+    let service = format!("{about}\n[Service]\nType=oneshot\nExecStart={photon} unit migrated {request}\n");
+    [(MIGRATIONS, path), ("photon-migrated.service", service)]
 }
 
 fn after(processes: impl Iterator<Item = layout::Process>) -> String {

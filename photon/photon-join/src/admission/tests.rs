@@ -20,7 +20,11 @@ async fn door() -> (TempDir, Admission) {
     let plain = ["images-key.json", "sealing.toml", "tokens.toml", "gossip.key", "admin.token", "cluster"];
     let files = plain.map(|name| file(name, "photon".to_owned()));
     papers.keep(&[&files[..], &[file("ca.crt", ca.cert_pem), file("ca.key", ca.key_pem)]].concat()).unwrap();
-    (folder, Admission { records: Records::new(Editor::new(Arc::new(store))), papers, lifetime: HOUR })
+    let config_dir = folder.path().to_owned();
+    (
+        folder,
+        Admission { records: Records::new(Editor::new(Arc::new(store))), papers, lifetime: HOUR, config_dir },
+    )
 }
 
 fn key(service: &str, private: &str) -> Key {
@@ -98,4 +102,28 @@ fn machine_whose_clock_is_a_day_off_is_told_so() {
         let words = format!("the clock of this node is 1440 minutes {side} the cloud's");
         assert!(refused.message().starts_with(&words), "{refused}");
     }
+}
+
+#[tokio::test]
+async fn new_node_inherits_chainfire_unless_it_is_too_old() {
+    let (dir, door) = door().await;
+    let config = "metadata = { backend = 'chainfire', endpoints = ['own'] }\nregistry.endpoints = ['own']";
+    std::fs::write(dir.path().join("flashdns.toml"), config).unwrap();
+    let ticket = Ticket { uses: 1, lifetime: HOUR, voter: true };
+    door.records.editor.create_join_token(&sha256_hex(b"secret"), ticket).await.unwrap();
+    let mut request = Request::new(JoinRequest {
+        secret: "secret".into(),
+        name: "m1".to_owned(),
+        address: "10.0.0.1".to_owned(),
+        unix_ms: unix_ms(),
+        keys: vec![key("photon-join", &pki::create_key().unwrap())],
+        is_listening: false,
+    });
+
+    let refusal = door.join(Request::new(request.get_ref().clone())).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::FailedPrecondition);
+
+    request.metadata_mut().insert(SUPPORT_HEADER, 1.into());
+    let files = door.join(request).await.unwrap().into_inner().files;
+    assert!(files.contains(&file(CHAINFIRE_SERVICES_FILE, "flashdns\n".to_owned())));
 }

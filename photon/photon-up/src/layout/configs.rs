@@ -3,6 +3,7 @@
 use std::{fs, io, net::SocketAddr, path::PathBuf};
 
 use super::{CLUSTER, Layout, list, quoted};
+use crate::backends::Backends;
 
 impl Layout {
     /// The configuration file of every process but PlasmaVMC's ([`Layout::host_configs`]), and what is to be in it.
@@ -99,6 +100,11 @@ impl Layout {
             return cluster("chainfire", self.key_ports.iter().map(|port| self.endpoint(*port)));
         }
         let (members, databases) = (self.member_urls(), self.database_endpoints());
+        // `plan` has reported a list that cannot be read.
+        let on_chainfire = Backends::of(self).chainfire_services().unwrap_or_default();
+        if on_chainfire.iter().any(|name| name == service) {
+            return cluster("chainfire", members.into_iter());
+        }
         if !databases.is_empty() && !members.is_empty() {
             return format!("backend = \"flaredb\"\nregistry = {}\n", list(members.into_iter()));
         }

@@ -27,6 +27,11 @@ impl ConfigEdits {
         Self(edits.collect())
     }
 
+    /// The text of a service's configuration file, if it was edited.
+    pub fn edited(&self, service: &str) -> Option<&str> {
+        self.0.get(service).map(|(_, edited)| edited.as_str())
+    }
+
     pub(super) fn apply(&self, layout: &Layout) -> Result<()> {
         for process in layout.processes() {
             let Some((written, edited)) = self.0.get(process.binary) else { continue };

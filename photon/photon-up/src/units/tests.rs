@@ -71,7 +71,9 @@ fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
     assert!(supervisor.contains(&format!("/photon-join {}\n", place.pki().display())), "{supervisor}");
     let [path, service] = promotion(&place, &binaries);
     assert!(service.1.contains(&format!("up --install --data {}\n", place.data.display())), "{}", service.1);
-    let units = [path, service, ("photon-join.service", supervisor), (TARGET, target().to_owned())];
+    let [trigger, update] = migrations(&place, &binaries);
+    let units =
+        [path, service, trigger, update, ("photon-join.service", supervisor), (TARGET, target().to_owned())];
     units.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     let files = units.map(|(name, _)| format!("./{name}"));
     let words: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();
