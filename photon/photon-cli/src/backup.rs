@@ -5,9 +5,11 @@
 
 mod age;
 pub(crate) mod archive;
+pub(crate) mod dump;
 pub(crate) mod holds;
 pub(crate) mod location;
 mod schedule;
+pub(crate) mod stores;
 
 use std::path::{Path, PathBuf};
 
@@ -29,6 +31,7 @@ use self::{
     archive::{Archive, Manifest},
     holds::{BackupRow, Holds},
     location::{Location, S3Options},
+    stores::Stores,
 };
 use crate::outcome::report;
 
@@ -149,8 +152,9 @@ pub(crate) async fn create(
         !workspace.data().join(RESTORE_JOURNAL).exists(),
         "a restore was interrupted; run `photon restore` again first"
     );
-    let (passphrase, manifest) =
-        (age::read_passphrase(passphrase_file)?, Manifest::new(&admin.layout, kind)?);
+    let passphrase = age::read_passphrase(passphrase_file)?;
+    let stores = Stores::locate(admin).await?;
+    let manifest = Manifest::new(&admin.layout, kind, stores.map.clone())?;
     let file = folder.join(&format!("{}{}", manifest.name, archive::EXTENSION));
     let backup = BackupRow {
         name: manifest.name.clone(),
@@ -158,10 +162,10 @@ pub(crate) async fn create(
         complete: true,
         location: file.to_string(),
     };
-    let holds = Holds::open(admin).await?;
+    let holds = Holds::of(&stores).await?;
     let written = async {
         holds.create(&backup).await?;
-        file.upload(&archive::pack(workspace, admin, &manifest, &passphrase)?).await
+        file.upload(&Box::pin(archive::pack(workspace, &stores, &manifest, &passphrase)).await?).await
     };
     let written = written.await;
     if written.is_err() && holds.remove(&backup.name).await.is_err() {

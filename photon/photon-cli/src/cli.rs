@@ -64,6 +64,7 @@ const CLUSTER_EXAMPLES: &str = "Examples:
 
 const MIGRATE_EXAMPLES: &str = "Examples:
   photon migrate plan
+  photon migrate all
   photon migrate run flashdns
   photon migrate status
   photon migrate complete flashdns";

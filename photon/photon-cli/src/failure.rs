@@ -4,7 +4,7 @@ use std::{error::Error, process::ExitCode};
 
 use http::StatusCode;
 use lightningstor_client::S3Error;
-use metadata_store::migrate::MigrateError;
+use metadata_store::migrate::{MigrateError, offline::CopyError};
 use photon_projects::EditError;
 use photon_runtime::operator::{ContextError, Exit};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
@@ -71,6 +71,9 @@ fn of_cause(cause: &(dyn Error + 'static)) -> Option<Exit> {
     }
     if let Some(exit) = cause.downcast_ref().and_then(of_edit) {
         return Some(exit);
+    }
+    if cause.downcast_ref().is_some_and(CopyError::is_conflict) {
+        return Some(Exit::Conflict);
     }
     let is_in_the_way = |error: &MigrateError| {
         use MigrateError::{Adrift, Differs, LockLost, Locked, NotNow, Occupied, Source, Target};

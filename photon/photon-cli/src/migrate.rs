@@ -3,12 +3,16 @@
 //! Every verb looks at the two clusters to find out how far a move is, so any of them may be typed anywhere, at any time,
 //! and again after a crash.
 
+mod all;
+mod copy;
 mod progress;
 
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result};
+use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
+use flaredb_client::RdbClient;
 use metadata_store::{
     Namespace, SERVICES,
     migrate::{Difference, Keys, MigrateError, Migration, Phase, Plan, Verified},
@@ -26,8 +30,23 @@ use crate::{
 /// Migration subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
+    #[command(flatten)]
+    Online(Online),
+    /// Copy a stopped service's records between any two backends.
+    Copy(copy::Options),
+}
+
+/// The subcommands that need both clusters.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Online {
     /// Preview a migration without changing anything.
     Plan(Services),
+    /// Migrate all services to FlareDB, complete the migrations and set `metadata.backend` on every node. Run it again to resume.
+    All {
+        /// Skip confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Migrate a service's records to FlareDB, then keep ChainFire in sync until `complete` or `rollback`. Resumes an interrupted
     /// migration.
     Run(Move),
@@ -94,24 +113,25 @@ impl Services {
     }
 
     /// What is found for each. Who has named none sees those that have records to move, by `has_records`; one that works with
-    /// FlareDB without ever having moved has none.
+    /// FlareDB without ever having moved has none, and is returned separately.
     async fn rows<T>(
         &self,
         clusters: &Clusters,
         ask: impl AsyncFn(Migration) -> Result<T, MigrateError>,
         has_records: impl Fn(&T) -> bool,
-    ) -> Result<Vec<T>> {
+    ) -> Result<(Vec<T>, Vec<Namespace>)> {
         let mut rows = Vec::new();
+        let mut occupied = Vec::new();
         for namespace in self.namespaces() {
             match ask(clusters.migration(namespace)?).await {
                 Err(MigrateError::Occupied { .. }) if self.services.is_empty() => {
-                    remark(&format!("{} works with FlareDB already: nothing to move", namespace.name));
+                    occupied.push(namespace);
                 }
                 Ok(row) if self.services.is_empty() && !has_records(&row) => {}
                 row => rows.push(row.with_context(|| format!("{} cannot be moved", namespace.name))?),
             }
         }
-        Ok(rows)
+        Ok((rows, occupied))
     }
 }
 
@@ -197,25 +217,34 @@ impl Row for VerifiedRow {
 /// # Errors
 /// When a cluster does not answer, or the move does not allow it; the message says what is in the way.
 pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+    let verb = match verb {
+        Verb::Copy(options) => return Box::pin(copy::run(options, context, output, timeout_s)).await,
+        Verb::Online(verb) => verb,
+    };
     let clusters = Clusters::new(context::load(context)?, Duration::from_secs(timeout_s))?;
     match verb {
-        Verb::Plan(services) => {
+        Online::All { yes } => Box::pin(all::run(&clusters, yes)).await,
+        Online::Plan(services) => {
             let plan = async |migration: Migration| migration.plan().await.map(PlanRow);
             let has_records = |PlanRow(plan): &PlanRow| plan.phase != Phase::Untouched || plan.records > 0;
-            Ok(output.rows(&services.rows(&clusters, plan, has_records).await?)?)
+            let (rows, occupied) = services.rows(&clusters, plan, has_records).await?;
+            clusters.explain_occupied(occupied).await?;
+            Ok(output.rows(&rows)?)
         }
-        Verb::Status(services) => {
+        Online::Status(services) => {
             let status = async |migration: Migration| migration.status().await.map(progress::StatusRow);
             let has_records = |progress::StatusRow(status): &progress::StatusRow| {
                 status.phase != Phase::Untouched || status.source_records > 0
             };
-            Ok(output.rows(&services.rows(&clusters, status, has_records).await?)?)
+            let (rows, occupied) = services.rows(&clusters, status, has_records).await?;
+            clusters.explain_occupied(occupied).await?;
+            Ok(output.rows(&rows)?)
         }
-        Verb::Run(Move { service, metrics }) => {
+        Online::Run(Move { service, metrics }) => {
             let migration = clusters.migration(service.namespace()?)?;
             ended(progress::shown(&migration, metrics.as_deref(), migration.run()).await?)
         }
-        Verb::Pause(service) => {
+        Online::Pause(service) => {
             clusters.migration(service.namespace()?)?.pause().await?;
             let Service { service } = service;
             remark(&format!(
@@ -223,7 +252,7 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             ));
             Ok(())
         }
-        Verb::Resume(Move { service, metrics }) => {
+        Online::Resume(Move { service, metrics }) => {
             let migration = clusters.migration(service.namespace()?)?;
             migration.resume().await?;
             match progress::shown(&migration, metrics.as_deref(), migration.run()).await {
@@ -234,16 +263,16 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
                 done => ended(done?),
             }
         }
-        Verb::Verify(service) => {
+        Online::Verify(service) => {
             let found = clusters.migration(service.namespace()?)?.verify().await?;
             output.row(&VerifiedRow::new(service.service, &found))?;
             Ok(found.check()?)
         }
-        Verb::Rollback(service) => {
+        Online::Rollback(service) => {
             let migration = clusters.migration(service.namespace()?)?;
             ended(progress::shown(&migration, None, migration.roll_back()).await?)
         }
-        Verb::Complete { service, yes } => {
+        Online::Complete { service, yes } => {
             let what = format!(
                 "This deletes {}'s records in ChainFire, and makes a rollback impossible.",
                 service.service
@@ -286,10 +315,35 @@ impl Clusters {
         Ok(Self { credentials: Credentials::read(&context)?, context, timeout })
     }
 
+    fn flaredb(&self) -> Result<RdbClient> {
+        self.credentials.flaredb(self.context.flaredb_endpoints.clone(), self.timeout)
+    }
+
+    async fn chainfire_keys(&self, service: Namespace) -> Result<i64> {
+        let client = self.credentials.chainfire(self.context.chainfire_endpoints.clone(), self.timeout)?;
+        let (key, range_end) = KeyRange::prefix(service.prefix.as_bytes().to_vec()).into_request();
+        let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
+        Ok(client.range(request).await?.count)
+    }
+
+    /// Reports the services that have records in FlareDB without a migration.
+    async fn explain_occupied(&self, services: Vec<Namespace>) -> Result<()> {
+        for service in services {
+            let name = service.name;
+            remark(&match self.chainfire_keys(service).await? {
+                0 => format!("{name} works with FlareDB already: nothing to move"),
+                _ => format!(
+                    "{name} has records in both ChainFire and FlareDB; see: photon migrate plan {name}"
+                ),
+            });
+        }
+        Ok(())
+    }
+
     fn migration(&self, namespace: Namespace) -> Result<Migration> {
         let Context { chainfire_endpoints: chainfire, flaredb_endpoints: flaredb, .. } = &self.context;
         let source = self.credentials.chainfire(chainfire.clone(), self.timeout)?;
-        let target = self.credentials.flaredb(flaredb.clone(), self.timeout)?;
+        let target = self.flaredb()?;
         Ok(Migration::new(namespace, (source, chainfire.clone()), (target, flaredb.clone())))
     }
 }
@@ -323,7 +377,7 @@ mod tests {
             asked.set(asked.get() + 1);
             Ok::<_, MigrateError>(u64::from(asked.get() == 2))
         };
-        services.rows(&clusters(), count, |records| *records > 0).await.unwrap()
+        services.rows(&clusters(), count, |records| *records > 0).await.unwrap().0
     }
 
     #[tokio::test]
@@ -343,6 +397,6 @@ mod tests {
             }
         };
         let all = Services { services: Vec::new() };
-        assert_eq!(all.rows(&clusters(), count, |_| true).await.unwrap(), [2, 3, 4, 5]);
+        assert_eq!(all.rows(&clusters(), count, |_| true).await.unwrap().0, [2, 3, 4, 5]);
     }
 }

@@ -2,9 +2,11 @@
 //!
 //! A restore takes users' records back, but not the infrastructure: which nodes and disks there are stays as it is now.
 
+mod backends;
 mod in_place;
 mod nodes;
 mod records;
+mod transfer;
 
 use std::{net::IpAddr, path::PathBuf};
 
@@ -18,7 +20,7 @@ use photon_up::{
 };
 
 use crate::{
-    backup::{Access, archive::Archive, shown_time},
+    backup::{Access, archive::Archive, shown_time, stores::Stores},
     failure::Misuse,
     outcome::report,
 };
@@ -78,8 +80,9 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
     let archive = Archive::open(&workspace, &restore.backup, &restore.access).await?;
     let time = shown_time(archive.manifest.created_unix_ms);
     if is_in_place {
-        in_place::run(&workspace, &archive, &restore).await?;
-        return Ok(report(&format!("The cloud is as it was at {time}.\n{ORPHANS}"))?);
+        let skipped = Box::pin(in_place::run(&workspace, &archive, &restore)).await?;
+        let exceptions: String = skipped.into_keys().flat_map(|name| [", except for ", name]).collect();
+        return Ok(report(&format!("The cloud is as it was at {time}{exceptions}.\n{ORPHANS}"))?);
     }
     if workspace.has_cloud() {
         confirm(
@@ -90,7 +93,7 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
             Alone::Refused,
         )?;
     }
-    rebuild(&workspace, &archive, &restore).await?;
+    Box::pin(rebuild(&workspace, &archive, &restore)).await?;
     Ok(report(&format!("This node has the cloud as it was at {time}. {NEXT}\n{ORPHANS}"))?)
 }
 
@@ -111,8 +114,9 @@ async fn rebuild(workspace: &Workspace, archive: &Archive, restore: &Restore) ->
         chainfire,
     };
     let recovery = Recovery::rebuild(workspace, &from)?;
-    records::forget_pending_uploads(&recovery.admin).await?;
-    nodes::replace_voters(&recovery.admin, Some(manifest.address)).await?;
+    let stores = backends::rebuild(&recovery.admin, archive).await?;
+    records::forget_pending_uploads(&stores).await?;
+    nodes::replace_voters(&stores, Some(manifest.address)).await?;
     in_place::remove_journal(workspace)?;
     recovery.finish()
 }
@@ -122,8 +126,9 @@ pub(crate) async fn recover(Recover { data, yes }: Recover, servers: Servers) ->
     let warning = "This removes all other voters for good. Changes that only they have stored are lost.";
     confirm(warning, yes, Alone::Refused)?;
     let recovery = Recovery::force_quorum(&workspace)?;
-    records::forget_pending_uploads(&recovery.admin).await?;
-    nodes::replace_voters(&recovery.admin, None).await?;
+    let stores = Stores::locate(&recovery.admin).await?;
+    records::forget_pending_uploads(&stores).await?;
+    nodes::replace_voters(&stores, None).await?;
     recovery.finish()?;
     Ok(report(&format!("This node is the only voter. {NEXT} Then join two more."))?)
 }

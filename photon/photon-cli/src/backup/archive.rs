@@ -1,4 +1,5 @@
-//! The file of a backup: an encrypted tar archive with a manifest, which has the keys, and a snapshot of each store.
+//! The file of a backup: an encrypted tar archive with a manifest, which has the keys, a snapshot of each database,
+//! and a dump of each service that uses neither.
 
 use std::{
     collections::BTreeMap,
@@ -10,20 +11,25 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::CredentialStore;
+use metadata_store::{Namespace, SERVICES};
+use photon_join::{CredentialStore, backends::StoreSettings};
 use photon_records::unix_ms;
-use photon_up::{
-    admin::{Admin, Workspace},
-    layout::Layout,
-    recovery::ConfigEdits,
-};
+use photon_up::{admin::Workspace, layout::Layout, recovery::ConfigEdits};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, age, location::Location, shown_time};
+use super::{
+    Access, age, dump,
+    location::Location,
+    shown_time,
+    stores::{Store, StoreMap, Stores},
+};
 
 pub(super) const EXTENSION: &str = ".tar.age";
+/// All records are in FlareDB.
 const FORMAT: u64 = 1;
+/// Some are elsewhere. Releases that would restore only FlareDB refuse this format.
+const FORMAT_ANY_BACKEND: u64 = 2;
 const MANIFEST: &str = "manifest.json";
 const FLAREDB: &str = "flaredb.snapshot";
 const CHAINFIRE: &str = "chainfire.snapshot";
@@ -41,6 +47,9 @@ pub(crate) struct Manifest {
     /// Files of the folder `pki`.
     pub(crate) keys: BTreeMap<String, String>,
     pub(crate) edits: ConfigEdits,
+    /// Empty in backups of earlier releases.
+    #[serde(default)]
+    stores: StoreMap,
 }
 
 /// A backup that was decrypted and found intact.
@@ -60,11 +69,13 @@ pub(super) fn name_prefix(layout: &Layout, kind: &str) -> Result<String> {
 }
 
 impl Manifest {
-    pub(super) fn new(layout: &Layout, kind: &str) -> Result<Self> {
+    pub(super) fn new(layout: &Layout, kind: &str, stores: StoreMap) -> Result<Self> {
         let (keys, now) = (CredentialStore::new(layout.pki()).cloud_keys()?.into_iter(), unix_ms());
         let time = shown_time(now).replace(['-', ':', 'Z'], "");
+        let is_flaredb_only = stores.values().all(|store| *store == Store::Flaredb);
         Ok(Self {
-            format: FORMAT,
+            format: if is_flaredb_only { FORMAT } else { FORMAT_ANY_BACKEND },
+            stores,
             name: format!("{}{time}.{:03}Z", name_prefix(layout, kind)?, now % 1_000),
             created_unix_ms: now,
             node: layout.machine.clone(),
@@ -78,20 +89,29 @@ impl Manifest {
 }
 
 /// Takes the snapshots, and returns the finished file in the workspace.
-pub(super) fn pack(
+pub(super) async fn pack(
     workspace: &Workspace,
-    admin: &Admin,
+    stores: &Stores<'_>,
     manifest: &Manifest,
     passphrase: &str,
 ) -> Result<PathBuf> {
+    let admin = stores.admin;
     admin.snapshot("flaredb", "save", &workspace.path(FLAREDB))?;
     admin.snapshot("chainfire", "save", &workspace.path(CHAINFIRE))?;
+    let mut members = MEMBERS.map(str::to_owned).to_vec();
+    for service in SERVICES.into_iter().filter(|service| stores.of(*service).needs_dump()) {
+        let name = dump::file_name(service);
+        dump::save(&*stores.open(service.prefix).await?, service, &workspace.path(&name)).await?;
+        members.push(name);
+    }
+    // After a cutover between the two snapshots, neither may have the records.
+    ensure!(Stores::locate(admin).await?.map == stores.map, "a service was migrated meanwhile; try again");
     photon_runtime::pki::write_private(&workspace.path(MANIFEST), &serde_json::to_vec_pretty(manifest)?)?;
     let ((plain, into), packed) = (io::pipe()?, workspace.path("packed"));
     let (tarred, encrypted) = beside(
         || {
             let mut archive = tar::Builder::new(into);
-            for name in MEMBERS {
+            for name in &members {
                 archive.append_path_with_name(workspace.path(name), name)?;
                 fs::remove_file(workspace.path(name))?;
             }
@@ -113,6 +133,21 @@ impl Archive {
         opened.await.with_context(|| format!("{backup} cannot be used, and nothing was changed"))
     }
 
+    /// Where a service's records were. `restored` is a FlareDB with the backup's snapshot.
+    pub(crate) async fn store_of(&self, service: Namespace, restored: &Stores<'_>) -> Result<Store> {
+        if let Some(store) = self.manifest.stores.get(service.name) {
+            return Ok(store.clone());
+        }
+        // In earlier releases, only an edit of the configuration could choose another backend.
+        let settings = self.manifest.edits.edited(service.name).map(StoreSettings::parse).transpose()?;
+        Ok(Store::resolve(settings.as_ref(), restored.migration(service).await?.as_ref()))
+    }
+
+    /// The path of a service's dump, which may not exist.
+    pub(crate) fn dump(&self, service: Namespace) -> PathBuf {
+        self.flaredb.with_file_name(dump::file_name(service))
+    }
+
     fn unpack(file: File, folder: &Path, passphrase: &str) -> Result<Self> {
         fs::create_dir(folder)?;
         let (mut plain, into) = io::pipe()?;
@@ -130,7 +165,7 @@ impl Archive {
             &fs::read(folder.join(MANIFEST)).context("it is not a PhotonCloud backup")?,
         )?;
         ensure!(
-            manifest["format"] == FORMAT,
+            manifest["format"] == FORMAT || manifest["format"] == FORMAT_ANY_BACKEND,
             "it has format {}; use the release that wrote it",
             manifest["format"]
         );
@@ -145,9 +180,11 @@ impl Archive {
 
 /// Writes the members that a backup has, and no other path.
 fn extract(archive: impl io::Read, folder: &Path) -> Result<()> {
+    let mut members = MEMBERS.map(str::to_owned).to_vec();
+    members.extend(SERVICES.map(dump::file_name));
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
-        if let Some(name) = MEMBERS.iter().find(|name| *entry.path_bytes() == *name.as_bytes()) {
+        if let Some(name) = members.iter().find(|name| *entry.path_bytes() == *name.as_bytes()) {
             io::copy(&mut entry, &mut File::create(folder.join(name))?)?;
         }
     }

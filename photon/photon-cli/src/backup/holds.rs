@@ -1,18 +1,20 @@
-//! The backups that a cloud knows: their holds in the namespaces of LightningSTOR and PlasmaVMC.
+//! The backups that a cloud knows: their holds in the stores of LightningSTOR and PlasmaVMC.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use anyhow::{Context as _, Result};
-use metadata_store::{Credentials, FlareDbStore, Namespace, SERVICES};
+use anyhow::Result;
+use metadata_store::{FlareDbStore, MetadataStore};
 use photon_records::{BackupHold, BackupHolds};
 use photon_runtime::output::Row;
 use photon_up::admin::Admin;
 use serde::Serialize;
 
-use super::shown_time;
+use super::{
+    shown_time,
+    stores::{Store, Stores, describe, namespace_of},
+};
 
 const HOLDERS: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A backup.
 #[derive(Debug, Serialize)]
@@ -33,34 +35,48 @@ impl Row for BackupRow {
     }
 }
 
-/// The namespace that has this key, opened as the operator.
-pub(crate) async fn store_of(admin: &Admin, key: &str) -> Result<FlareDbStore> {
-    let mut known = SERVICES.into_iter().chain([photon_projects::NAMESPACE]);
-    let namespace: Namespace = known
-        .find(|namespace| key.starts_with(namespace.prefix))
-        .with_context(|| format!("no service has {key}"))?;
-    let token = fs::read_to_string(admin.layout.admin_token())?.trim().to_owned();
-    let credentials = Credentials {
-        ca_pem: Some(fs::read(admin.layout.ca())?),
-        token: Some(token),
-        ..Credentials::default()
-    };
-    let opened =
-        FlareDbStore::open(admin.layout.database_endpoints(), TIMEOUT, credentials, namespace, true).await;
-    opened.context("FlareDB cannot be used; see: photon status")
+/// Opens a holder's store, and moves into it the holds that earlier releases wrote to FlareDB whatever the
+/// backend was. There they protected nothing, and blocked a migration.
+async fn open_holder(stores: &Stores<'_>, prefix: &str) -> Result<Arc<dyn MetadataStore>> {
+    let service = namespace_of(prefix)?;
+    let store = stores.open(prefix).await?;
+    if *stores.of(service) == Store::Flaredb {
+        return Ok(store);
+    }
+    let namespace = describe(&stores.flaredb, service).await?;
+    if namespace.is_none_or(|namespace| namespace.r#move.is_some()) {
+        return Ok(store);
+    }
+    let unused = FlareDbStore::over(stores.flaredb.clone(), service, false).await?;
+    let misplaced = BackupHolds::new(&unused, prefix);
+    let holds = BackupHolds::new(store.as_ref(), prefix);
+    let (known, _) = holds.list().await?;
+    for hold in misplaced.list().await?.0 {
+        if !known.iter().any(|known| known.name == hold.name) {
+            holds.create(&hold.name, &hold.location, hold.created_unix_ms).await?;
+            holds.mark_incomplete(&hold.name).await?;
+        }
+        misplaced.remove(&hold.name).await?;
+    }
+    Ok(store)
 }
 
 /// The holds of both services.
 #[derive(Debug)]
-pub(crate) struct Holds([FlareDbStore; 2]);
+pub(crate) struct Holds([Arc<dyn MetadataStore>; 2]);
 
 impl Holds {
     pub(crate) async fn open(admin: &Admin) -> Result<Self> {
-        Ok(Self([store_of(admin, HOLDERS[0]).await?, store_of(admin, HOLDERS[1]).await?]))
+        let stores = Box::pin(Stores::locate(admin)).await?;
+        Box::pin(Self::of(&stores)).await
+    }
+
+    pub(crate) async fn of(stores: &Stores<'_>) -> Result<Self> {
+        Ok(Self([open_holder(stores, HOLDERS[0]).await?, open_holder(stores, HOLDERS[1]).await?]))
     }
 
     fn each(&self) -> impl Iterator<Item = BackupHolds<'_>> {
-        self.0.iter().zip(HOLDERS).map(|(store, prefix)| BackupHolds::new(store, prefix))
+        self.0.iter().zip(HOLDERS).map(|(store, prefix)| BackupHolds::new(store.as_ref(), prefix))
     }
 
     /// All backups, the oldest first.

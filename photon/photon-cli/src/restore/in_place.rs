@@ -1,7 +1,7 @@
 //! Restores into a running cloud.
 //!
-//! The backup is first restored into a scratch database, where it gets today's infrastructure. The result replaces the cloud's records in
-//! one step, so no service ever sees the old list of nodes or disks.
+//! The backup is first restored into a scratch database, where it gets today's infrastructure. The result replaces the cloud's records
+//! while the services cannot read them, so no service ever sees the old list of nodes or disks.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use photon_runtime::{
     operator::{Alone, confirm},
     output::remark,
 };
-use photon_up::admin::{Admin, Workspace};
+use photon_up::admin::Workspace;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -24,8 +24,16 @@ use super::{
     Restore,
     nodes::REPORTS,
     records::{Records, edit, forget_pending_uploads, name_of, read},
+    transfer::{Destinations, Skipped, Transfer},
 };
-use crate::backup::{self, RESTORE_JOURNAL, archive::Archive, holds::Holds, location::Location, shown_time};
+use crate::backup::{
+    self, RESTORE_JOURNAL,
+    archive::Archive,
+    holds::Holds,
+    location::Location,
+    shown_time,
+    stores::{StoreMap, Stores},
+};
 
 /// Records that stay as they are now, beside the nodes' [`REPORTS`]: all under a prefix, or one key.
 const INFRASTRUCTURE: [&str; 7] = [
@@ -48,54 +56,68 @@ struct Journal {
     infrastructure: Records,
     /// The node of each volume.
     volumes: Records,
+    /// Missing in journals of earlier releases.
+    destinations: Option<Destinations>,
 }
 
-pub(super) async fn run(workspace: &Workspace, archive: &Archive, restore: &Restore) -> Result<()> {
-    let (live, manifest) = (workspace.admin()?, &archive.manifest);
-    let is_own = manifest.keys.get("ca.crt") == Some(&fs::read_to_string(live.layout.ca())?);
+pub(super) async fn run(workspace: &Workspace, archive: &Archive, restore: &Restore) -> Result<Skipped> {
+    let admin = workspace.admin()?;
+    let manifest = &archive.manifest;
+    let is_own = manifest.keys.get("ca.crt") == Some(&fs::read_to_string(admin.layout.ca())?);
     ensure!(is_own, "the backup is of another cloud; to replace this one, stop it and add --rebuild");
-    ensure!(live.is_running(), "the cloud does not run; start it, or add --rebuild if its database is lost");
+    ensure!(admin.is_running(), "the cloud does not run; start it, or add --rebuild if its database is lost");
     let file = workspace.data().join(RESTORE_JOURNAL);
-    if !file.exists()
-        && !Holds::open(&live)
-            .await?
-            .list()
-            .await?
-            .iter()
-            .any(|known| known.name == manifest.name && known.complete)
-    {
-        remark(
-            "Warning: the backup is incomplete. Objects and volumes that were deleted or overwritten since may be unreadable.",
-        );
+    let interrupted: Option<Journal> =
+        if file.exists() { Some(serde_json::from_slice(&fs::read(&file)?)?) } else { None };
+    let destinations = match interrupted.as_ref().and_then(|journal| journal.destinations.clone()) {
+        Some(destinations) => destinations,
+        None => Destinations::read(&Stores::locate(&admin).await?).await?,
+    };
+    let live = Stores::new(&admin, destinations.stores.clone())?;
+    if interrupted.is_none() {
+        let backups = Holds::of(&live).await?.list().await?;
+        if !backups.iter().any(|known| known.name == manifest.name && known.complete) {
+            remark(
+                "Warning: the backup is incomplete. Objects and volumes that were deleted or overwritten since may be unreadable.",
+            );
+        }
+    }
+    let scratch_admin = workspace.scratch()?;
+    let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
+    let transfer = Transfer { workspace, live: &live, scratch: &scratch, destinations: &destinations };
+    let staged = Box::pin(transfer.stage(archive)).await;
+    let skipped = staged.context("the backup cannot be restored, and nothing was changed")?;
+    for (service, reason) in &skipped {
+        remark(&format!("Warning: {service} will not be restored, because {reason}."));
     }
     confirm(
         &format!("This takes all projects back to {}.", shown_time(manifest.created_unix_ms)),
         restore.yes,
         Alone::Refused,
     )?;
-    let scratch = workspace.scratch()?;
-    scratch.snapshot("flaredb", "restore", &archive.flaredb)?;
-    let journal = if file.exists() {
-        serde_json::from_slice(&fs::read(&file)?)?
+    let journal = if let Some(journal) = interrupted {
+        Journal { destinations: Some(destinations.clone()), ..journal }
     } else {
         stop_displaced(&live, &scratch).await?;
         let folder = Location::Local(workspace.data().join("backups"));
         let undo =
-            backup::create(workspace, &live, &folder, "before-restore", &restore.access.passphrase_file)
-                .await?;
-        remark(&format!("to undo this restore, restore {}", undo.location));
-        Journal::read(&live, manifest.created_unix_ms).await?
+            backup::create(workspace, &admin, &folder, "before-restore", &restore.access.passphrase_file);
+        remark(&format!("to undo this restore, restore {}", Box::pin(undo).await?.location));
+        Journal::read(&live, manifest.created_unix_ms, destinations.clone()).await?
     };
     journal.apply(&scratch).await?;
-    let prepared = workspace.path("prepared");
-    scratch.snapshot("flaredb", "save", &prepared)?;
-    drop(scratch);
+    let targets = transfer.split(&skipped).await?;
+    if !file.exists() {
+        let current = Destinations::read(&Stores::locate(&admin).await?).await?;
+        ensure!(current.stores == destinations.stores, "a service was migrated meanwhile; run this again");
+    }
     let whole = WholeFile::create(&file)?;
     whole.file()?.write_all(&serde_json::to_vec(&journal)?)?;
     whole.finish()?;
-    live.replace_records(&prepared).context("the restore is unfinished; run the same command again")?;
+    transfer.commit(targets).await.context("the restore is unfinished; run the same command again")?;
     remove_journal(workspace)?;
-    adopt_moved(&live, journal.volumes).await
+    adopt_moved(&live, journal.volumes).await?;
+    Ok(skipped)
 }
 
 pub(super) fn remove_journal(workspace: &Workspace) -> Result<()> {
@@ -112,7 +134,7 @@ fn kept() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 impl Journal {
-    async fn read(live: &Admin, backup_unix_ms: u64) -> Result<Self> {
+    async fn read(live: &Stores<'_>, backup_unix_ms: u64, destinations: Destinations) -> Result<Self> {
         let mut infrastructure = Records::new();
         for (start, folder) in kept() {
             infrastructure.extend(
@@ -125,10 +147,10 @@ impl Journal {
                 hold["record"]["revision"] = 0.into();
             }
         }
-        Ok(Self { infrastructure, volumes: volume_nodes(live).await? })
+        Ok(Self { infrastructure, volumes: volume_nodes(live).await?, destinations: Some(destinations) })
     }
 
-    async fn apply(&self, scratch: &Admin) -> Result<()> {
+    async fn apply(&self, scratch: &Stores<'_>) -> Result<()> {
         for (start, folder) in kept() {
             let replace = |records: &mut Records| {
                 records.retain(|key, _| !key.starts_with(start));
@@ -145,19 +167,19 @@ impl Journal {
     }
 }
 
-async fn volume_nodes(admin: &Admin) -> Result<Records> {
-    read(admin, VOLUMES, |mut volume| Some(volume["record"]["machine"].take())).await
+async fn volume_nodes(stores: &Stores<'_>) -> Result<Records> {
+    read(stores, VOLUMES, |mut volume| Some(volume["record"]["machine"].take())).await
 }
 
 /// Shuts down the instances that the backup lacks or has on another node. Their nodes would power them off.
-async fn stop_displaced(live: &Admin, scratch: &Admin) -> Result<()> {
+async fn stop_displaced(live: &Stores<'_>, scratch: &Stores<'_>) -> Result<()> {
     let node = |instance: Value| Some(json!(instance["record"]["machine"]));
     let (now, then) = (read(live, INSTANCES, node).await?, read(scratch, INSTANCES, node).await?);
     let displaced: Vec<_> =
         now.iter().filter(|(key, node)| then.get(*key) != Some(node)).map(|(key, _)| name_of(key)).collect();
     for id in &displaced {
         remark(&format!("stopping instance {id}, which was created or moved after the backup"));
-        if let Err(error) = live.run("photon", &["vm", "stop", id, "--no-wait"]) {
+        if let Err(error) = live.admin.run("photon", &["vm", "stop", id, "--no-wait"]) {
             remark(&format!("{error:#}"));
         }
     }
@@ -174,7 +196,7 @@ async fn stop_displaced(live: &Admin, scratch: &Admin) -> Result<()> {
 }
 
 /// Has the records of volumes that have moved since the backup, and of their instances, say where they are.
-async fn adopt_moved(live: &Admin, mut moved: Records) -> Result<()> {
+async fn adopt_moved(live: &Stores<'_>, mut moved: Records) -> Result<()> {
     let started = Instant::now();
     loop {
         let restored = volume_nodes(live).await?;
@@ -182,7 +204,7 @@ async fn adopt_moved(live: &Admin, mut moved: Records) -> Result<()> {
         let mut failure = None;
         for (key, node) in &moved {
             let adopt = ["vm", "orphan", "adopt", name_of(key), "--node", node.as_str().unwrap_or_default()];
-            failure = live.run("photon", &adopt).err().or(failure);
+            failure = live.admin.run("photon", &adopt).err().or(failure);
         }
         match failure {
             None => return Ok(()),

@@ -2,7 +2,6 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
     time::Duration,
 };
 
@@ -10,14 +9,13 @@ use anyhow::Result;
 use photon_join::CredentialStore;
 use photon_projects::{Editor, Machine, NAMESPACE, Newcomer, Ticket};
 use photon_runtime::output::remark;
-use photon_up::admin::Admin;
 use uuid::Uuid;
 
 use super::{
     SOLE_NODE,
     records::{edit, name_of},
 };
-use crate::backup::holds::store_of;
+use crate::backup::stores::Stores;
 
 /// What nodes report of themselves, each under its name.
 pub(super) const REPORTS: [&str; 5] = [
@@ -30,8 +28,9 @@ pub(super) const REPORTS: [&str; 5] = [
 
 /// Leaves this node as the only voter. One that was rebuilt from a backup of the node at `origin` has new keys, and the disks of the node
 /// whose name it has taken, or else of that one.
-pub(super) async fn replace_voters(admin: &Admin, origin: Option<IpAddr>) -> Result<()> {
-    let (layout, editor) = (&admin.layout, Editor::new(Arc::new(store_of(admin, NAMESPACE.prefix).await?)));
+pub(super) async fn replace_voters(stores: &Stores<'_>, origin: Option<IpAddr>) -> Result<()> {
+    let layout = &stores.admin.layout;
+    let editor = Editor::new(stores.open(NAMESPACE.prefix).await?);
     let (name, nodes) = (layout.machine.as_deref().unwrap_or(SOLE_NODE), editor.machines().await?);
     let is_worker = |node: &&Machine| !node.voter && node.name != name && node.address != layout.address;
     let (workers, others): (Vec<_>, Vec<_>) = nodes.iter().partition(is_worker);
@@ -50,12 +49,12 @@ pub(super) async fn replace_voters(admin: &Admin, origin: Option<IpAddr>) -> Res
         }
         workers.iter().any(|worker| worker.address == address.ip())
     };
-    edit(admin, "/lightningstor/cluster/disks/", |disks| disks.retain(|_, disk| keep_disk(disk))).await?;
+    edit(stores, "/lightningstor/cluster/disks/", |disks| disks.retain(|_, disk| keep_disk(disk))).await?;
     let stays = |node: &str| node == name || workers.iter().any(|worker| worker.name == node);
     for prefix in REPORTS {
-        edit(admin, prefix, |reports| reports.retain(|key, _| stays(name_of(key)))).await?;
+        edit(stores, prefix, |reports| reports.retain(|key, _| stays(name_of(key)))).await?;
     }
-    edit(admin, "/photon/join-tokens/", super::records::Records::clear).await?;
+    edit(stores, "/photon/join-tokens/", super::records::Records::clear).await?;
     for node in others.into_iter().filter(|node| origin.is_some() || node.name != name) {
         editor.remove_machine(&node.name, None).await?;
         if node.name != name {

@@ -3,25 +3,24 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use metadata_store::{Commit, MetadataStore as _, Write};
-use photon_up::admin::Admin;
+use metadata_store::{Commit, Write};
 use serde_json::Value;
 
-use crate::backup::holds::store_of;
+use crate::backup::stores::Stores;
 
 /// Records of one commit.
-const RECORDS_MAX: usize = 200;
+const RECORDS_MAX: usize = 100;
 
 /// Records by their keys. The fields of each are under `record`.
 pub(super) type Records = BTreeMap<String, Value>;
 
 /// The records under a prefix that `select` takes something from.
 pub(super) async fn read(
-    admin: &Admin,
+    stores: &Stores<'_>,
     prefix: &str,
     select: impl Fn(Value) -> Option<Value>,
 ) -> Result<Records> {
-    let (store, mut records, mut token) = (store_of(admin, prefix).await?, Records::new(), None);
+    let (store, mut records, mut token) = (stores.open(prefix).await?, Records::new(), None);
     loop {
         let page = store.scan(prefix, 0, token.as_ref()).await?;
         for record in page.records {
@@ -35,23 +34,23 @@ pub(super) async fn read(
 }
 
 /// Lets `change` edit the records under a prefix.
-pub(super) async fn edit(admin: &Admin, prefix: &str, change: impl FnOnce(&mut Records)) -> Result<()> {
-    let before = read(admin, prefix, Some).await?;
+pub(super) async fn edit(stores: &Stores<'_>, prefix: &str, change: impl FnOnce(&mut Records)) -> Result<()> {
+    let before = read(stores, prefix, Some).await?;
     let mut after = before.clone();
     change(&mut after);
-    write(admin, prefix, &before, &after).await
+    write(stores, prefix, &before, &after).await
 }
 
 /// Uploads that were under way at the time of the snapshot may have been acknowledged since. Without their notes, their data is an orphan
 /// and not garbage.
-pub(super) async fn forget_pending_uploads(admin: &Admin) -> Result<()> {
+pub(super) async fn forget_pending_uploads(stores: &Stores<'_>) -> Result<()> {
     let prefix = "/lightningstor/dead/";
     let pending =
-        read(admin, prefix, |dead| (dead["record"]["is_pending"] == true).then_some(Value::Null)).await?;
-    write(admin, prefix, &pending, &Records::new()).await
+        read(stores, prefix, |dead| (dead["record"]["is_pending"] == true).then_some(Value::Null)).await?;
+    write(stores, prefix, &pending, &Records::new()).await
 }
 
-async fn write(admin: &Admin, prefix: &str, before: &Records, after: &Records) -> Result<()> {
+async fn write(stores: &Stores<'_>, prefix: &str, before: &Records, after: &Records) -> Result<()> {
     let gone =
         before.keys().filter(|key| !after.contains_key(*key)).map(|key| Write::Delete { key: key.clone() });
     let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
@@ -60,10 +59,7 @@ async fn write(admin: &Admin, prefix: &str, before: &Records, after: &Records) -
         .chain(gone)
         .collect();
     for writes in writes.chunks(RECORDS_MAX) {
-        store_of(admin, prefix)
-            .await?
-            .commit(Commit { writes: writes.to_vec(), ..Commit::default() })
-            .await?;
+        stores.open(prefix).await?.commit(Commit { writes: writes.to_vec(), ..Commit::default() }).await?;
     }
     Ok(())
 }

@@ -1,0 +1,181 @@
+//! A dump: one service's records in a file, independent of any backend.
+//!
+//! Records are in key order. Each key and each value follows its length, a big-endian `u32`.
+
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _},
+    mem,
+    path::Path,
+};
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use flaredb_proto::limits::BATCH_BYTES_MAX as FIELD_BYTES_MAX;
+use metadata_store::{Commit, MetadataStore, Namespace, Write, maintenance::RestoreTarget};
+
+/// The limits of a commit, unless one record is larger. ChainFire accepts 128 operations and 1.5 MiB.
+const WRITES_MAX: usize = 100;
+const COMMIT_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) fn file_name(service: Namespace) -> String {
+    format!("{}.records", service.name)
+}
+
+/// Dumps a service's records at one revision.
+pub(crate) async fn save(store: &dyn MetadataStore, service: Namespace, file: &Path) -> Result<()> {
+    let mut output = BufWriter::new(File::create(file)?);
+    let mut token = None;
+    loop {
+        let page = store.scan(service.prefix, 0, token.as_ref()).await?;
+        for field in page.records.iter().flat_map(|record| [record.key.as_bytes(), &record.value[..]]) {
+            output.write_all(&u32::try_from(field.len())?.to_be_bytes())?;
+            output.write_all(field)?;
+        }
+        token = page.next;
+        if token.is_none() {
+            return Ok(output.flush()?);
+        }
+    }
+}
+
+/// Loads a dump into an empty store that no service uses.
+pub(crate) async fn load(file: &Path, store: &dyn MetadataStore) -> Result<()> {
+    let mut reader = Reader::open(file)?;
+    let mut batch = Batch::default();
+    while let Some((key, value)) = reader.record()? {
+        if let Some(writes) = batch.push(Write::Put { key, value }) {
+            store.commit(Commit { writes, ..Commit::default() }).await?;
+        }
+    }
+    if let Some(writes) = batch.take() {
+        store.commit(Commit { writes, ..Commit::default() }).await?;
+    }
+    Ok(())
+}
+
+/// Makes a fenced store equal to a dump. It writes only the differences, which keeps the outage short.
+pub(crate) async fn apply(file: &Path, target: &dyn RestoreTarget) -> Result<()> {
+    let mut reader = Reader::open(file)?;
+    let mut desired = reader.record()?;
+    let mut page = VecDeque::from(target.read(Bytes::new()).await?);
+    let mut batch = Batch::default();
+    while desired.is_some() || !page.is_empty() {
+        // Take the smaller key, or both if they are equal.
+        let old = page.pop_front_if(|old| desired.as_ref().is_none_or(|(key, _)| old.key <= *key));
+        let new = desired.take_if(|(key, _)| old.as_ref().is_none_or(|old| old.key == *key));
+        if let Some(old) = old.as_ref().filter(|_| page.is_empty()) {
+            page = target.read(format!("{}\0", old.key).into()).await?.into();
+        }
+        if new.is_some() {
+            desired = reader.record()?;
+        }
+        let write = match (old, new) {
+            (Some(old), Some((_, value))) if old.value == value => None,
+            (_, Some((key, value))) => Some(Write::Put { key, value }),
+            (old, None) => old.map(|old| Write::Delete { key: old.key }),
+        };
+        if let Some(writes) = write.and_then(|write| batch.push(write)) {
+            target.write(writes).await?;
+        }
+    }
+    if let Some(writes) = batch.take() {
+        target.write(writes).await?;
+    }
+    Ok(())
+}
+
+struct Reader(BufReader<File>);
+
+impl Reader {
+    fn open(file: &Path) -> Result<Self> {
+        Ok(Self(BufReader::new(File::open(file)?)))
+    }
+
+    fn record(&mut self) -> Result<Option<(String, Bytes)>> {
+        if self.0.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        let key = String::from_utf8(self.field()?)?;
+        Ok(Some((key, self.field()?.into())))
+    }
+
+    fn field(&mut self) -> Result<Vec<u8>> {
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length)?;
+        let length = usize::try_from(u32::from_be_bytes(length))?;
+        ensure!(length <= FIELD_BYTES_MAX, "a record has {length} bytes; the limit is {FIELD_BYTES_MAX}");
+        let mut field = vec![0; length];
+        self.0.read_exact(&mut field)?;
+        Ok(field)
+    }
+}
+
+#[derive(Default)]
+struct Batch {
+    writes: Vec<Write>,
+    bytes: usize,
+}
+
+impl Batch {
+    /// Adds a write. Returns the earlier ones if it does not fit into their commit.
+    fn push(&mut self, write: Write) -> Option<Vec<Write>> {
+        let bytes = match &write {
+            Write::Put { key, value } => key.len() + value.len(),
+            Write::Delete { key } => key.len(),
+        };
+        let is_full = self.writes.len() == WRITES_MAX || self.bytes + bytes > COMMIT_BYTES_MAX;
+        let earlier = if is_full { self.take() } else { None };
+        self.writes.push(write);
+        self.bytes += bytes;
+        earlier
+    }
+
+    fn take(&mut self) -> Option<Vec<Write>> {
+        Some(mem::take(self).writes).filter(|writes| !writes.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use metadata_store::maintenance::EmbeddedAdmin;
+
+    use super::*;
+
+    const SERVICE: Namespace = Namespace { name: "test", prefix: "/test/" };
+
+    /// A store with every `step`th key. Two such stores share some keys, and some of their values.
+    async fn store(dir: &Path, step: usize) -> EmbeddedAdmin {
+        let store = Box::pin(EmbeddedAdmin::connect(dir, SERVICE)).await.unwrap();
+        let put = |index: usize| Write::Put {
+            key: format!("/test/{:05}", index * step),
+            value: (index % 5).to_string().into(),
+        };
+        for indexes in [0..600, 600..1_200] {
+            store.write(indexes.map(put).collect()).await.unwrap();
+        }
+        store
+    }
+
+    #[tokio::test]
+    async fn apply_adds_changes_and_deletes_across_pages() {
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let source = store(dirs[0].path(), 2).await;
+        let target = store(dirs[1].path(), 3).await;
+        let [backup, undo, result] = ["backup", "undo", "result"].map(|name| dirs[2].path().join(name));
+        save(&source, SERVICE, &backup).await.unwrap();
+        save(&target, SERVICE, &undo).await.unwrap();
+        let unchanged = target.fetch("/test/00000").await.unwrap();
+
+        for dump in [backup, undo] {
+            apply(&dump, &target).await.unwrap();
+            save(&target, SERVICE, &result).await.unwrap();
+            assert_eq!(fs::read(&result).unwrap(), fs::read(&dump).unwrap());
+        }
+
+        assert_eq!(target.fetch("/test/00000").await.unwrap(), unchanged);
+    }
+}
