@@ -1,5 +1,6 @@
 //! The scenarios: each starts a cloud of its own, says in its name what must hold, and fails when it does not.
 
+mod backends;
 mod balancing;
 pub(crate) mod catalog;
 mod conformance;

@@ -1,0 +1,24 @@
+//! Whole clouds on each metadata backend: migration with one command, backup and restore.
+
+mod five_services;
+
+use anyhow::Result;
+
+pub(super) use self::five_services::one_command_migrates_five_services;
+use super::{Run, scripts::script};
+
+pub(super) async fn migration_resumes_and_reaches_every_node(run: Run) -> Result<()> {
+    script(run, "backends/nodes.sh").await
+}
+
+pub(super) async fn chainfire_backup_is_restored_before_and_after_migration(run: Run) -> Result<()> {
+    script(run, "backends/chainfire.sh").await
+}
+
+pub(super) async fn embedded_store_is_backed_up_and_restored(run: Run) -> Result<()> {
+    script(run, "backends/embedded.sh").await
+}
+
+pub(super) async fn chainfire_backup_in_the_earlier_format_is_restored(run: Run) -> Result<()> {
+    script(run, "backends/earlier_format.sh").await
+}
