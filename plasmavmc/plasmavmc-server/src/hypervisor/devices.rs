@@ -134,18 +134,14 @@ impl Monitor {
     async fn add_disk(&self, disk: &Disk, seat: u16, is_tuned: bool) -> Result<(), HypervisorError> {
         // An earlier attempt may have come so far.
         self.forget_node(disk.id).await?;
-        let own = self.lend(files::disk(&disk.path, disk.is_read_only)?).await?;
+        let is_direct = is_tuned && files::has_direct_io(&disk.path);
+        let own = self.lend(files::volume(disk, is_direct)?).await?;
         let base = match &disk.base {
             Some((path, _)) => Some(self.lend(files::disk(path, true)?).await?),
             None => None,
         };
         let name = |set: i64| format!("/dev/fdset/{set}");
-        let nodes = parts::nodes(
-            disk,
-            &name(own),
-            base.map(name).as_deref(),
-            is_tuned && files::has_direct_io(&disk.path),
-        );
+        let nodes = parts::nodes(disk, &name(own), base.map(name).as_deref(), is_direct);
         let added = self.add_nodes(nodes).await;
         // By now, QEMU has opened them under other numbers.
         for set in [Some(own), base].into_iter().flatten() {

@@ -17,7 +17,7 @@ use super::{
     arguments::{Files, Shared},
     error::HypervisorError,
     folder::{AGENT, CLONE, CONSOLE, Folder, MONITOR},
-    guest_spec::{Boot, GuestSpec},
+    guest_spec::{Boot, Disk, GuestSpec},
     memory::Memory,
     protocol::LOG,
 };
@@ -40,6 +40,19 @@ struct Request {
 pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, HypervisorError> {
     let opened = File::options().read(true).write(!is_read_only).open(path);
     opened.map(OwnedFd::from).map_err(|error| HypervisorError::File(path.to_owned(), error))
+}
+
+/// Opens a disk's own file for the block nodes that `parts::nodes` returns for the same `is_direct`.
+///
+/// QEMU 9.1 and newer reject a descriptor whose `O_DIRECT` flag differs from the node's `cache.direct`.
+pub(super) fn volume(disk: &Disk, is_direct: bool) -> Result<OwnedFd, HypervisorError> {
+    let mut options = File::options();
+    options.read(true).write(!disk.is_read_only);
+    if is_direct && disk.is_written() {
+        options.custom_flags(libc::O_DIRECT);
+    }
+    let file = options.open(&disk.path).map_err(|error| HypervisorError::File(disk.path.clone(), error))?;
+    Ok(file.into())
 }
 
 /// Opens a device of PrismNET's: what is written there, the guest has sent. Packets may be larger than the network takes, and their checksums may be
@@ -97,7 +110,7 @@ impl Open {
             files.initrd = initrd.as_deref().map(program).transpose()?.map(|initrd| open.add(initrd));
         }
         for ordered in &order.disks {
-            let own = open.add(disk(&ordered.path, ordered.is_read_only)?);
+            let own = open.add(volume(ordered, files.has_direct_io)?);
             let base = ordered.base.as_ref().map(|(path, _)| disk(path, true)).transpose()?;
             files.disks.push((own, base.map(|base| open.add(base))));
         }

@@ -1,5 +1,6 @@
 //! With QEMU itself, where that is installed and the user is root. No system runs in these guests.
 
+mod direct_io;
 mod found;
 mod migration;
 mod mirrors;

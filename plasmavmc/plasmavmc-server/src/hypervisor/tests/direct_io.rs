@@ -1,0 +1,55 @@
+//! Disks that bypass the host's page cache.
+
+use std::os::fd::AsRawFd as _;
+
+use rustix::fs::{OFlags, fcntl_getfl};
+
+use super::*;
+use crate::hardware::Hardware;
+
+fn spec(disk: &Disk) -> GuestSpec {
+    GuestSpec { hardware: Some(Hardware::default()), disks: vec![disk.clone()], ..examples::order() }
+}
+
+/// Checks the rule of QEMU 9.1 and newer, whichever version is installed.
+#[tokio::test]
+async fn descriptor_flags_match_the_block_node() {
+    let site = Site::new().await;
+    let disk = site.disk();
+    let cases = [
+        (spec(&disk), files::has_direct_io(&disk.path)),
+        (GuestSpec { hardware: None, ..spec(&disk) }, false),
+        (spec(&Disk { is_read_only: true, ..disk.clone() }), false),
+        (spec(&Disk { format: Format::Raw, ..disk.clone() }), false),
+        // This file rejects O_DIRECT, as some file systems do.
+        (spec(&Disk { path: "/dev/null".into(), ..disk }), false),
+    ];
+    for (guest, expected) in cases {
+        let dir = Folder::make(site.hypervisor.place(guest.id)).unwrap();
+        let (open, numbers) = Open::all(&dir, &guest).unwrap();
+        let is_direct = |number| {
+            let file = open.0.iter().find(|file| file.as_raw_fd() == number).unwrap();
+            fcntl_getfl(file).unwrap().contains(OFlags::DIRECT)
+        };
+        let (own, base) = numbers.disks[0];
+        let nodes = parts::nodes(&guest.disks[0], "own", Some("base"), numbers.has_direct_io);
+
+        assert_eq!(nodes[0]["file"]["cache"]["direct"] == true, expected, "{guest:?}");
+        assert_eq!(is_direct(own), expected, "{guest:?}");
+        assert!(!is_direct(base.unwrap()), "{guest:?}");
+    }
+}
+
+#[tokio::test]
+async fn boot_disk_and_hot_plugged_disk_use_direct_io() {
+    let site = Site::new().await;
+    let disk = site.disk();
+    let guest = site.hypervisor.start(&spec(&disk)).await.unwrap();
+    guest.add_disk(&site.disk()).await.unwrap();
+
+    let nodes = guest.monitor().call("query-named-block-nodes", serde_json::json!({})).await.unwrap();
+    let nodes = nodes.as_array().unwrap();
+    let writable = nodes.iter().filter(|node| node["drv"] == "file" && node["ro"] == false);
+    let modes: Vec<_> = writable.map(|node| node["cache"]["direct"] == true).collect();
+    assert_eq!(modes, [files::has_direct_io(&disk.path); 2]);
+}
