@@ -5,6 +5,7 @@
 //!
 //! A leader that is to leave, by a removal that another leader began, changes nothing: it hands over. With a second
 //! change on top of its removal it would lead without being in any membership, which openraft takes for a bug and ends.
+//! Only earlier releases leave such a removal half done: they change even a single voter through a joint membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 

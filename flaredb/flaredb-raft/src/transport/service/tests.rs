@@ -2,13 +2,19 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::{BufMut as _, Bytes};
 use futures::{FutureExt as _, future::BoxFuture};
-use openraft::{BasicNode, RaftNetworkFactory as _, RaftNetworkV2 as _, network::RPCOption};
+use openraft::{
+    BasicNode, RaftNetworkFactory as _, RaftNetworkV2 as _, entry::RaftPayload as _, network::RPCOption,
+};
+use photon_testkit::wait_for;
 use tempfile::TempDir;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -24,8 +30,9 @@ use super::{
     *,
 };
 use crate::{
-    Connector, FatalHook, Group, Node, NodeConfig, ProposeError, TransportServer,
+    ChangeError, Connector, FatalHook, Group, Node, NodeConfig, ProposeError, TransportServer,
     codec::HostState,
+    entry::Payload,
     journal::Journal,
     simulation::{Body, Link, LinkError},
     types::{CommittedLeaderId, Membership, StoredMembership, position},
@@ -319,6 +326,44 @@ async fn first_member_with_an_empty_disk_begins_nothing_beside_one_that_lacks_th
     assert!(emptied.group.is_new(), "it would begin without what the silent one has");
     emptied.node.shutdown().await;
     behind.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn leader_whose_removal_another_began_hands_over_instead_of_changing_members() {
+    let servers = Arc::new(OnceLock::<BTreeMap<String, TransportServer>>::new());
+    let peers = Arc::clone(&servers);
+    let connector =
+        Connector::links(move |endpoint| Arc::new(Direct(peers.get().unwrap().get(endpoint).cloned())));
+    let nodes = future::join_all((1..=3).map(|id| Fixture::of(id, connector.clone()))).await;
+    servers.get_or_init(|| {
+        nodes.iter().map(|fixture| (fixture.node.id().to_string(), fixture.node.service())).collect()
+    });
+    let members: BTreeMap<u64, String> = (1..=3).map(|id| (id, id.to_string())).collect();
+    future::try_join_all(nodes.iter().map(|fixture| fixture.group.form(members.clone()))).await.unwrap();
+    let leader = || nodes.iter().map(|fixture| &fixture.group).find(|group| group.leads());
+
+    // What an earlier release leaves when its leader dies halfway through removing node 1.
+    let endpoints: BTreeMap<u64, BasicNode> =
+        (1..=3).map(|id| (id, BasicNode::new(id.to_string()))).collect();
+    let joint = Membership::new(vec![[1, 2, 3].into(), [2, 3].into()], endpoints).unwrap();
+    wait_for("half of the removal is committed", async || {
+        leader()?.0.raft.append_membership(joint.clone(), Payload::blank(), []).await.ok()
+    })
+    .await;
+    wait_for("the leaving node leads", async || {
+        leader()?.transfer_leader(Some(1)).await.ok().filter(|id| *id == 1)
+    })
+    .await;
+    nodes[0].group.read_index().await.unwrap();
+
+    let refused = nodes[0].group.remove(3).await;
+    assert!(matches!(refused, Err(ChangeError::NotLeader { .. })), "{refused:?}");
+    wait_for("its successor finishes the removal", async || leader()?.remove(1).await.ok()).await;
+    nodes[1].group.propose_anywhere("after".into()).await.unwrap();
+    wait_for("two voters remain", async || (nodes[1].group.0.voters() == [2, 3]).then_some(())).await;
+    for fixture in &nodes {
+        fixture.node.shutdown().await;
+    }
 }
 
 /// The way to a follower whose answers to appends wait until they may pass.
