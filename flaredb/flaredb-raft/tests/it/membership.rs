@@ -181,7 +181,8 @@ async fn removal_without_a_quorum_completes_when_the_quorum_returns() {
     assert_eq!(cluster.group(old).remove(leaving).await, Err(ChangeError::Indeterminate));
     cluster.kill(leaving).await;
     cluster.restart(away).await;
-    cluster.converged().await;
+    wait_for("the removal arrives", async || (cluster.group(away).status().members.len() == 2).then_some(()))
+        .await;
     let members: Vec<u64> = cluster.group(away).status().members.iter().map(|m| m.id).collect();
     assert_eq!(members, [1, 2, 3].into_iter().filter(|id| *id != leaving).collect::<Vec<_>>());
     cluster.propose("after").await.unwrap();
