@@ -3,6 +3,7 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/common.sh"
 . "$(dirname "$0")/resources.sh"
+declare -A pids
 
 keys() {
     etcdctl --endpoints https://127.0.0.1:2379 --cacert data/pki/ca.crt \

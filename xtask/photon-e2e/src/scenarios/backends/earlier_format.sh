@@ -13,7 +13,8 @@ create_all first
 sed -i '1i # edited' data/config/*.toml
 run_age --decrypt --output backup.tar "$(take_backup)"
 tar --extract --file backup.tar
-tar --extract --file backup.tar --to-stdout manifest.json | jq '.format = 1 | del(.stores)' > manifest.json
+mv manifest.json current.json
+jq '.format = 1 | del(.stores)' current.json > manifest.json
 tar --create --file backup.tar manifest.json ./*.snapshot --transform 's|^\./||'
 run_age --passphrase --output earlier.tar.age backup.tar
 

@@ -63,6 +63,11 @@ pub(crate) async fn one_command_migrates_five_services(run: Run) -> Result<()> {
     Ok(())
 }
 
+/// DNS zones belong to no project.
+fn project_flag(resource: &str) -> &'static str {
+    if resource == "dns zone" { "" } else { " --project shop" }
+}
+
 fn has_resources(output: &str) -> bool {
     output.contains("before-migration") && output.contains("after-migration")
 }
@@ -75,14 +80,14 @@ async fn create_resources(layout: &Layout, name: &str) -> Result<()> {
             "lb" => format!(" --address 127.0.0.1 --listen {}", ports::free(1)?[0]),
             _ => String::new(),
         };
-        cli(layout, &format!("photon {resource} create {name}{suffix} --project shop"))?;
+        cli(layout, &format!("photon {resource} create {name}{suffix}{}", project_flag(resource)))?;
     }
     Ok(())
 }
 
 /// Waits until the service has loaded the project.
 async fn list(layout: &Layout, resource: &str) -> Result<String> {
-    let command = format!("photon {resource} list --project shop");
+    let command = format!("photon {resource} list{}", project_flag(resource));
     wait_for(&command, READY_TIMEOUT, async || cli(layout, &command).ok()).await
 }
 

@@ -17,9 +17,9 @@ stop n3 TERM
 # One migration is complete, and the migrator of another was killed.
 for service in fiberlb prismnet; do
     "$PHOTON" migrate run $service &
-    pids[migrator]=$!
+    migrator=$!
     eventually prints moved photon migrate status $service
-    stop migrator KILL
+    kill -KILL $migrator
 done
 photon migrate complete fiberlb
 photon migrate all
