@@ -29,6 +29,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Chainfire  60 backends::migration_resumes_and_reaches_every_node "root ip dig python3 qemu-system-x86_64 qemu-img nft",
     Full Chainfire  90 backends::chainfire_backup_is_restored_before_and_after_migration "root ip dig python3 qemu-system-x86_64 qemu-img etcdctl",
     Full Chainfire  40 backends::chainfire_backup_in_the_earlier_format_is_restored "root ip dig python3 qemu-system-x86_64 qemu-img age jq script",
+    Full Chainfire 120 backends::instances_and_volumes_are_restored_on_chainfire "root ip curl dig python3 qemu-system-x86_64 busybox qemu-img qemu-io syslinux mcopy",
+    Full Chainfire  90 backends::lost_quorum_is_recovered_on_chainfire "root ip python3",
     Full Embedded   60 backends::embedded_store_is_backed_up_and_restored "root ip dig python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    76 containers::clusters_in_containers_survive_kills_and_an_upgrade "root ip dig docker dockerd" exclusive,
     Full Flaredb    36 installation::unpacked_tarball_is_a_whole_cloud "root ip dig",

@@ -6,7 +6,7 @@
 export PHOTON_PASSPHRASE_FILE=$PWD/passphrase LIGHTNINGSTOR__DISKS__GRACE_S=0
 echo 'correct horse' > passphrase
 for file in old new; do head -c 100000 /dev/urandom > $file; done
-start cloud "$PHOTON" up --data data
+start cloud "$PHOTON" up --data data --metadata "${METADATA:=flaredb}"
 
 # Each service takes a change.
 change() {
@@ -45,7 +45,9 @@ photon vm delete first
 photon vm volume delete marked
 change second 2
 photon vm stop second --now
-eventually prints retained/ data/bin/flaredb scan lightningstor --prefix /lightningstor/retained/
+if [[ $METADATA == flaredb ]]; then
+    eventually prints retained/ data/bin/flaredb scan lightningstor --prefix /lightningstor/retained/
+fi
 eventually test ! -e "data/plasmavmc/volumes/$volume.qcow2"
 
 head -c -1 "$backup" > damaged
