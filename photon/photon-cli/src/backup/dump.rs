@@ -139,43 +139,63 @@ impl Batch {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{collections::BTreeMap, fs, sync::Mutex};
 
-    use metadata_store::maintenance::EmbeddedAdmin;
+    use metadata_store::{Record, StoreError, Version};
 
     use super::*;
 
-    const SERVICE: Namespace = Namespace { name: "test", prefix: "/test/" };
+    /// A target with short pages. It rejects writes that change nothing.
+    struct MemoryTarget(Mutex<BTreeMap<String, Bytes>>);
 
-    /// A store with every `step`th key. Two such stores share some keys, and some of their values.
-    async fn store(dir: &Path, step: usize) -> EmbeddedAdmin {
-        let store = Box::pin(EmbeddedAdmin::connect(dir, SERVICE)).await.unwrap();
-        let put = |index: usize| Write::Put {
-            key: format!("/test/{:05}", index * step),
-            value: (index % 5).to_string().into(),
-        };
-        for indexes in [0..600, 600..1_200] {
-            store.write(indexes.map(put).collect()).await.unwrap();
+    #[tonic::async_trait]
+    impl RestoreTarget for MemoryTarget {
+        async fn fence(&self) -> Result<(), StoreError> {
+            Ok(())
         }
-        store
+
+        async fn read(&self, from: Bytes) -> Result<Vec<Record>, StoreError> {
+            let records = self.0.lock().unwrap().clone();
+            let page = records.into_iter().filter(|(key, _)| key.as_bytes() >= &from[..]).take(7);
+            Ok(page.map(|(key, value)| Record { key, value, version: Version(1) }).collect())
+        }
+
+        async fn write(&self, writes: Vec<Write>) -> Result<(), StoreError> {
+            assert!((1..=WRITES_MAX).contains(&writes.len()));
+            let mut records = self.0.lock().unwrap();
+            for write in writes {
+                match write {
+                    Write::Put { key, value } => assert_ne!(records.insert(key, value.clone()), Some(value)),
+                    Write::Delete { key } => assert!(records.remove(&key).is_some()),
+                }
+            }
+            Ok(())
+        }
+
+        async fn release(&self) -> Result<(), StoreError> {
+            Ok(())
+        }
     }
 
     #[tokio::test]
-    async fn apply_adds_changes_and_deletes_across_pages() {
-        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let source = store(dirs[0].path(), 2).await;
-        let target = store(dirs[1].path(), 3).await;
-        let [backup, undo, result] = ["backup", "undo", "result"].map(|name| dirs[2].path().join(name));
-        save(&source, SERVICE, &backup).await.unwrap();
-        save(&target, SERVICE, &undo).await.unwrap();
-        let unchanged = target.fetch("/test/00000").await.unwrap();
+    async fn apply_writes_only_the_differences() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let target = MemoryTarget(Mutex::default());
+        // Consecutive dumps share some keys, and some of their values.
+        for (count, step) in [(250, 3), (250, 2), (250, 3), (0, 1)] {
+            let mut expected = BTreeMap::new();
+            let mut dump = Vec::new();
+            for index in 0..count {
+                let key = format!("/test/{:03}", index * step);
+                let value = (index % 5).to_string();
+                write!(dump, "\0\0\0\x09{key}\0\0\0\x01{value}").unwrap();
+                expected.insert(key, Bytes::from(value));
+            }
+            fs::write(&file, dump).unwrap();
 
-        for dump in [backup, undo] {
-            apply(&dump, &target).await.unwrap();
-            save(&target, SERVICE, &result).await.unwrap();
-            assert_eq!(fs::read(&result).unwrap(), fs::read(&dump).unwrap());
+            apply(file.path(), &target).await.unwrap();
+
+            assert_eq!(*target.0.lock().unwrap(), expected);
         }
-
-        assert_eq!(target.fetch("/test/00000").await.unwrap(), unchanged);
     }
 }
