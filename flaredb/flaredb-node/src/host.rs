@@ -157,8 +157,10 @@ impl Host {
             files_max: files.database,
             small_disk: disk.is_small(),
         };
+        quarantine.repair().pin_tables();
         let engine = open_engine(&settings.data_dir.join("state"), options).await;
-        let engine = engine.map_err(OpenError::engine).map_err(diagnose)?;
+        let engine = engine.map_err(OpenError::engine).map_err(diagnose);
+        let engine = engine.inspect_err(|_| quarantine.repair().unpin_tables())?;
         claim.repair_label();
         if verification != Verification::Waived {
             verify_and_watch(&engine, &quarantine, verification).await.map_err(diagnose)?;
@@ -218,6 +220,7 @@ impl Host {
             Ok(group) => group,
             Err(error) => return Err(self.fail(error.into()).await),
         };
+        self.quarantine.repair().unpin_tables();
         let proposals = Proposals {
             group: group.clone(),
             writes: Writes::new(limits),

@@ -20,6 +20,8 @@ use crate::{host::OpenError, quarantine};
 const REPORT: &str = "damage.txt";
 /// Holds the files of damaged replicas, in one directory for each.
 const ARCHIVE: &str = "damaged";
+/// Hard links to the tables as they were before this start.
+const PINNED_TABLES: &str = "tables-before-start";
 /// Created by the operator of a node without peers. It counts for one start.
 const ACCEPT_LOSS: &str = "accept-data-loss";
 /// Archived replicas that remain after a successful rebuild.
@@ -99,7 +101,7 @@ impl Repair {
         let reported_ms = reported.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let archive = self.dir.join(ARCHIVE).join(reported_ms.to_string());
         self.raft.move_aside(&archive.join("raft"))?;
-        for name in ["state", quarantine::FILE, REPORT] {
+        for name in ["state", PINNED_TABLES, quarantine::FILE, REPORT] {
             if self.dir.join(name).exists() {
                 fs::rename(self.dir.join(name), archive.join(name))?;
                 File::open(&self.dir)?.sync_all()?;
@@ -107,6 +109,34 @@ impl Repair {
         }
         tracing::warn!(files = %archive.display(), "rebuilding the damaged replica from its peers");
         Ok(())
+    }
+
+    /// Keeps the tables until the start has succeeded. RocksDB takes a manifest that lost its end for a torn
+    /// write, and deletes the tables that the rest does not list.
+    pub(crate) fn pin_tables(&self) {
+        let pinned = self.dir.join(PINNED_TABLES);
+        for entry in fs::read_dir(self.dir.join("state")).into_iter().flatten().flatten() {
+            let table = entry.path();
+            let link = pinned.join(entry.file_name());
+            if table.extension().is_none_or(|extension| extension != "sst") || link.exists() {
+                continue;
+            }
+            if let Err(error) = fs::create_dir_all(&pinned).and_then(|()| fs::hard_link(table, link)) {
+                tracing::warn!(%error, "cannot link the tables; starting without that safeguard");
+                return;
+            }
+        }
+    }
+
+    /// Releases the pinned tables, unless there is damage.
+    pub(crate) fn unpin_tables(&self) {
+        let pinned = self.dir.join(PINNED_TABLES);
+        if pinned.exists()
+            && !self.dir.join(REPORT).exists()
+            && let Err(error) = fs::remove_dir_all(pinned)
+        {
+            tracing::warn!(%error, "cannot delete {PINNED_TABLES}");
+        }
     }
 
     /// Records the first damage of this run durably, and returns the error that describes it.

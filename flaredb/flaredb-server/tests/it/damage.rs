@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     cloud::{Cloud, create, free_address, wait_for},
-    damaged_files::overwrite,
+    damaged_files::{files, overwrite},
 };
 
 /// A value that compression leaves as it is.
@@ -137,7 +137,7 @@ impl Cluster {
         let hashes = wait_for("the replicas are at one index", async || {
             let mut hashes = Vec::new();
             for client in &clients {
-                hashes.push(client.maintenance().state_hash().await.ok()?);
+                hashes.push(timeout(TIMEOUT, client.maintenance().state_hash()).await.ok()?.ok()?);
             }
             hashes.iter().all(|(index, _)| *index == hashes[0].0).then_some(hashes)
         })
@@ -263,21 +263,66 @@ async fn single_node_refuses_a_damaged_table() {
 }
 
 #[tokio::test]
-async fn damaged_voter_keeps_the_quorum_until_it_can_be_rebuilt() {
-    let mut cluster = Cluster::start(3, flush_often).await;
-    cluster.kill(2).await;
-    cluster.write(1, MARKED).await;
-    cluster.damage_table(0).await;
+async fn single_node_keeps_the_tables_that_a_damaged_manifest_omits() {
+    let mut cluster = Cluster::start(1, |config| {
+        flush_often(config);
+        config.storage.log_entries_kept = 1;
+    })
+    .await;
+    let is_manifest = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST");
+    let manifest = files(&cluster.path(0, "state")).into_iter().rfind(is_manifest).unwrap();
+    let outdated = fs::read(&manifest).unwrap();
+    cluster.write(3, MARKED).await;
+    wait_for("the log is purged", async || {
+        let region = cluster.client().cluster().status().await.ok()?.regions.pop()?;
+        (region.purged_index + 1 >= region.last_log_index).then_some(())
+    })
+    .await;
+    // The purge reaches the disk before this write does.
+    cluster.write(1, "later").await;
+    cluster.kill(0).await;
+    fs::write(manifest, outdated).unwrap();
 
-    cluster.client_of(0).maintenance().state_hash().await.unwrap_err();
-    assert!(cluster.quarantine_reason(0).await.contains(".sst"));
-    let snapshot = cluster.cloud.path("snapshot");
-    let (is_saved, output) = cluster.cli(&["snapshot", "save", snapshot.to_str().unwrap()]).await;
-    assert!(is_saved, "{output}");
+    for _start in 0..2 {
+        cluster.spawn(0);
+        assert!(cluster.failure(0).await.contains("Restore a backup"));
+    }
+
+    assert!(overwrite(&cluster.path(0, "tables-before-start"), MARKED, 1), "the table is gone");
+}
+
+#[tokio::test]
+async fn damaged_voter_keeps_the_quorum_until_it_can_be_rebuilt() {
+    let mut cluster = Cluster::start(3, scrub_often).await;
+    cluster.kill(2).await;
+    cluster.write(3, MARKED).await;
+    assert!(overwrite(&cluster.path(0, "raft"), MARKED, 1));
+
+    assert!(cluster.quarantine_reason(0).await.contains("rebuilds it"));
     cluster.write(3, "meanwhile").await;
 
     cluster.spawn(2);
     cluster.failure(0).await;
+    cluster.spawn(0);
+    cluster.assert_complete().await;
+}
+
+#[tokio::test]
+async fn leader_with_a_damaged_table_is_rebuilt_and_snapshots_still_work() {
+    let mut cluster = Cluster::start(3, |config| {
+        flush_often(config);
+        config.storage.audit_interval_ms = 2_000;
+    })
+    .await;
+    cluster.write(1, MARKED).await;
+    cluster.client().cluster().transfer_leader(1).await.unwrap();
+    cluster.damage_table(0).await;
+
+    let snapshot = cluster.cloud.path("snapshot");
+    let (is_saved, output) = cluster.cli(&["snapshot", "save", snapshot.to_str().unwrap()]).await;
+    assert!(is_saved, "{output}");
+
+    assert!(cluster.failure(0).await.contains("block checksum mismatch"));
     cluster.spawn(0);
     cluster.assert_complete().await;
     let (_, report) = cluster.cli(&["doctor", "--output", "json"]).await;
