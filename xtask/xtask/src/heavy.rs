@@ -84,6 +84,10 @@ pub(crate) fn sim_command(arguments: &[OsString]) -> Result<Command> {
 fn harness(release: bool) -> Result<Command> {
     let folder =
         if release { binaries::build_with(&["photon-e2e"], true)? } else { binaries::build_for_tests()? };
+    if !release {
+        // The scenario of `cargo xtask up` must not spend its start-up deadline compiling.
+        binaries::build_photon(false)?;
+    }
     let mut command = Command::new(folder.join("photon-e2e"));
     // Scenarios call this program again. It must use the same build, and not wait for the lock that this process holds.
     command.env("XTASK", env::current_exe()?).env("CARGO_TARGET_DIR", workspace::target());
