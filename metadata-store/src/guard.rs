@@ -40,6 +40,7 @@ pub struct StoreGuard {
     config: MetadataConfig,
     namespace: Namespace,
     data_dir: PathBuf,
+    create_dir: bool,
     registry: Vec<String>,
     has_local_data: Arc<dyn Fn() -> bool + Send + Sync>,
 }
@@ -51,9 +52,19 @@ impl StoreGuard {
             config,
             namespace,
             data_dir: data_dir.to_owned(),
+            create_dir: true,
             registry: Vec::new(),
             has_local_data: Arc::new(|| false),
         }
+    }
+
+    /// Sets whether a missing `data_dir` is created, which is the default. Without the directory, the store
+    /// is not recorded.
+    ///
+    /// Pass `false` for a default path that the process has no other use for.
+    #[must_use]
+    pub fn create_dir(self, create_dir: bool) -> Self {
+        Self { create_dir, ..self }
     }
 
     /// Also looks for records in this ChainFire cluster, and in the FlareDB that is registered there.
@@ -118,7 +129,11 @@ impl StoreGuard {
             Some(store) => store,
             None => open(self.config.clone(), credentials.clone()).await?,
         };
-        LastStore::new(&self.config, contents.has_resources).save(&self.data_dir).await;
+        if self.create_dir || self.data_dir.exists() {
+            LastStore::new(&self.config, contents.has_resources).save(&self.data_dir).await;
+        } else {
+            tracing::info!("set data_dir to let this process detect a change of its metadata store");
+        }
         Ok(store)
     }
 

@@ -84,3 +84,18 @@ async fn released_data_directory_accepts_only_a_used_store() {
     }
     start(guard(dir, "used").with_local_data(|| true)).await.unwrap();
 }
+
+#[tokio::test]
+async fn optional_directory_is_used_only_if_it_exists() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("default");
+    let config = MetadataConfig { data_dir: Some(temp.path().join("store")), ..MetadataConfig::default() };
+    let optional = || StoreGuard::new(config.clone(), NAMESPACE, &dir).create_dir(false);
+
+    start(optional()).await.unwrap();
+    assert!(!dir.exists());
+
+    fs::create_dir(&dir).unwrap();
+    start(optional()).await.unwrap();
+    assert!(dir.join("metadata-store.json").exists());
+}

@@ -82,6 +82,7 @@ impl Service for PrismNet {
         let machine = config.node.as_ref().map(NodeConfig::machine).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
+            .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
