@@ -1,8 +1,8 @@
 //! The namespace `default`, which every cluster has.
 //!
-//! Until its first write, it is an empty placeholder that is not stored. That write creates it with the ordinary command.
-//! So new, upgraded and restored clusters need no migration, replicas of older releases stay identical, and an unused
-//! `default` does not block a restore.
+//! Until its first write, it is an empty placeholder that is not stored. That write creates it with the
+//! ordinary command. So new, upgraded and restored clusters need no migration, replicas of older releases
+//! stay identical, and an unused `default` does not block a restore.
 
 use flaredb_engine::{NamespaceId, NamespaceInfo};
 use flaredb_proto::{

@@ -33,7 +33,7 @@ pub enum GateState {
     Open,
     /// A restore has fenced the service off.
     Fenced,
-    /// A migration has begun its cutover, and can still be rolled back.
+    /// A migration is in its cutover, and can still be rolled back.
     Migrating,
     /// A migration to FlareDB is complete.
     Migrated,

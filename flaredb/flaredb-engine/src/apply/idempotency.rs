@@ -1,7 +1,7 @@
 //! Idempotency ids: recognizes a retry, and rejects a different request with the same id.
 //!
-//! An id's row holds the revision that the request wrote. From format 3 on, a digest of the request follows. The digest is
-//! replicated state, so its encoding must never change.
+//! An id's row holds the revision that the request wrote. From format 3 on, a digest of the request follows.
+//! The digest is replicated state, so its encoding must never change.
 
 use bytes::Bytes;
 use flaredb_proto::v1::{Compare, Write, refused::Reason, write::Op};

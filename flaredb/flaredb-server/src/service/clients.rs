@@ -1,8 +1,8 @@
 //! Distinguishes `flaredb-client`, which followers redirect, from other clients, whose writes they forward.
 //!
-//! `flaredb-client` sends [`CLIENT_HEADER`]. Its older releases do not, and would stay at a follower without their stream of
-//! writes. They are recognized in two ways: by the certificate of one of our services, or by falling back from a redirected
-//! `CommitEach` to `Commit`. The kind grants no rights.
+//! `flaredb-client` sends [`CLIENT_HEADER`]. Its older releases do not, and would stay at a follower without
+//! their stream of writes. They are recognized in two ways: by the certificate of one of our services, or by
+//! falling back from a redirected `CommitEach` to `Commit`. The kind grants no rights.
 
 use std::{
     collections::VecDeque,

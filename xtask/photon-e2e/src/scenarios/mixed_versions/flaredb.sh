@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A FlareDB cluster of this version and the release in ./release. Every step runs twice, with the versions' roles swapped.
+# A FlareDB cluster of this version and the release in ./release.
+# Every step runs twice, with the versions' roles swapped.
 # shellcheck source=/dev/null disable=SC2154 # `pids` is common.sh's.
 . "$(dirname "$0")/../scripts/common.sh"
 unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
