@@ -7,6 +7,8 @@ pub mod budget;
 pub mod disk;
 pub mod monitoring;
 pub mod program;
+mod tier;
 mod wait;
 
+pub use tier::cases;
 pub use wait::{TIMEOUT, wait_for, wait_until};

@@ -29,6 +29,7 @@ fn translated(site: &Site<'_>, packet: &Packet, port: u16) -> Packet {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn members_get_packets_and_clients_their_answers() {
     each(|site| {
         let first = Packet { data: b"hello".to_vec(), ..site.first() };
@@ -49,6 +50,7 @@ fn members_get_packets_and_clients_their_answers() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn two_clients_with_the_same_port_have_two_towards_the_member() {
     each(|site| {
         let first = site.first();
@@ -63,6 +65,7 @@ fn two_clients_with_the_same_port_have_two_towards_the_member() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn flow_keeps_its_member_whatever_becomes_of_the_others() {
     each(|site| {
         let first = site.first();
@@ -83,6 +86,7 @@ fn flow_keeps_its_member_whatever_becomes_of_the_others() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn datagrams_leave_a_member_that_is_down_and_connections_do_not() {
     each(|site| {
         let first = site.first();
@@ -98,6 +102,7 @@ fn datagrams_leave_a_member_that_is_down_and_connections_do_not() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn only_a_syn_begins_a_connection_unless_another_machine_may_have_had_it() {
     each(|site| {
         if !site.is_tcp() {
@@ -114,6 +119,7 @@ fn only_a_syn_begins_a_connection_unless_another_machine_may_have_had_it() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn port_that_is_used_again_gets_a_new_member() {
     each(|site| {
         if !site.is_tcp() {
@@ -136,6 +142,7 @@ fn port_that_is_used_again_gets_a_new_member() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn members_with_the_services_address_get_packets_as_they_are() {
     each(|site| {
         site.serve(|service| service.is_direct = true);
@@ -150,6 +157,7 @@ fn members_with_the_services_address_get_packets_as_they_are() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn errors_reach_whoever_has_sent_the_packet() {
     each(|site| {
         let first = site.first();
@@ -168,6 +176,7 @@ fn errors_reach_whoever_has_sent_the_packet() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn fragments_go_where_the_first_one_goes() {
     each(|site| {
         let first = Packet { data: (0..=255).cycle().take(1_000).collect(), ..site.first() };
@@ -179,6 +188,7 @@ fn fragments_go_where_the_first_one_goes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn frames_that_are_not_ours_or_have_no_hops_left_go_nowhere() {
     each(|site| {
         let first = site.first();
@@ -195,6 +205,7 @@ fn frames_that_are_not_ours_or_have_no_hops_left_go_nowhere() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn frames_that_end_too_soon_are_left_to_the_kernel() {
     each(|site| {
         let frame = site.first().frame();
@@ -215,6 +226,7 @@ fn frames_that_end_too_soon_are_left_to_the_kernel() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn kernel_and_workers_choose_the_same_members() {
     each(|site| {
         let seats = (1..=10).map(|id| Seat::new(Arc::new(fiberlb_balance::Member::new(id, ()))));

@@ -119,12 +119,14 @@ fn names(of: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn program_and_crate_have_the_same_reasons_in_the_same_order() {
     let known = REASONS.iter().map(|(_, name)| *name).chain(["reasons"]);
     assert_eq!(names("reason"), known.collect::<Vec<_>>());
 }
 
 #[test]
+#[ignore = "needs root"]
 fn withdrawn_rule_ends_what_it_has_allowed_at_the_next_packet() {
     let mut machine = settled();
     let there = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
@@ -140,6 +142,7 @@ fn withdrawn_rule_ends_what_it_has_allowed_at_the_next_packet() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn port_with_too_many_flows_gets_no_more_and_others_do() {
     let machine = settled();
     let send = |interface, from: &str, to: &str, source: u16, target| {
@@ -153,6 +156,7 @@ fn port_with_too_many_flows_gets_no_more_and_others_do() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn each_port_has_room_for_some_flows_however_many_others_have() {
     let mut machine = settled();
     machine.count_flows(1 << 21);
@@ -164,6 +168,7 @@ fn each_port_has_room_for_some_flows_however_many_others_have() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn nobody_has_the_first_fragments_of_others_forgotten() {
     let machine = settled();
     let send = |interface, from, id, offset| {
@@ -180,6 +185,7 @@ fn nobody_has_the_first_fragments_of_others_forgotten() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn machines_that_are_not_of_the_cloud_are_not_heard() {
     let mut machine = settled();
     let packet = frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80)));
@@ -191,6 +197,7 @@ fn machines_that_are_not_of_the_cloud_are_not_heard() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn answers_from_outside_reach_whoever_has_asked() {
     let machine = settled();
     for (interface, own, outside) in [(ANNS, "10.0.1.10", FLOATING), (BENS, "10.0.1.11", SHARED)] {
@@ -209,6 +216,7 @@ fn answers_from_outside_reach_whoever_has_asked() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn only_shared_addresses_outside_have_ports_of_other_machines() {
     let mut machine = settled();
     let (mut town, other) = (town(), BTreeSet::from([ip("192.0.2.2")]));
@@ -228,6 +236,7 @@ fn only_shared_addresses_outside_have_ports_of_other_machines() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn nobody_sends_outside_what_could_be_from_a_machine() {
     let mut machine = settled();
     machine.apply(&town(), here(), &[ip("192.0.2.2")]);

@@ -32,6 +32,7 @@ async fn alarms(node: &Running) -> (Vec<AlarmType>, Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn full_disk_loses_nothing_and_writes_resume_when_there_is_room() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(200));
     let node = node_on(&cloud, &disk).await;
@@ -58,6 +59,7 @@ async fn full_disk_loses_nothing_and_writes_resume_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn compaction_gives_a_small_disk_that_history_has_filled_its_room_back() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
     let node = node_on(&cloud, &disk).await;

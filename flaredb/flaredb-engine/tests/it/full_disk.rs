@@ -47,6 +47,7 @@ fn written(region: &Region, index: u64) -> Result<(), EngineError> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is_room() {
     let disk = Disk::of_mib(96);
     let region = open(&disk);
@@ -79,6 +80,7 @@ fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is
 
 /// What deletes it is little, and on a full disk nothing comes after it.
 #[test]
+#[ignore = "needs root"]
 fn what_was_forgotten_gives_its_room_back_though_nothing_new_is_written() {
     const KEYS: u64 = 8;
     const REVISIONS: u64 = 400;

@@ -116,16 +116,19 @@ impl LogStore {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn writes_that_meet_a_full_disk_wait_for_room_and_are_acknowledged_then() {
     check(&Disk::of_mib(8), 0).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn files_written_ahead_are_used_up_before_a_write_waits() {
     check(&Disk::of_mib(8), 1 << 20).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn log_that_ends_on_a_full_disk_has_what_it_acknowledged() {
     let disk = Disk::of_mib(8);
     let mut log = Log::open(&disk, 0);

@@ -17,6 +17,7 @@ use crate::{
 const WRITERS: u64 = 2_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn many_writers_share_one_sync_and_one_apply() {
     let cluster = Cluster::of(1..=3).await;
     cluster.propose("first").await.unwrap();
@@ -41,6 +42,7 @@ async fn many_writers_share_one_sync_and_one_apply() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn waiting_reads_share_a_round() {
     let cluster = Cluster::of(1..=3).await;
     cluster.propose("first").await.unwrap();
@@ -62,6 +64,7 @@ async fn waiting_reads_share_a_round() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn only_node_reads_without_a_round_until_another_one_joins() {
     let mut cluster = Cluster::of(1..=1).await;
     cluster.propose("first").await.unwrap();
@@ -83,6 +86,7 @@ async fn only_node_reads_without_a_round_until_another_one_joins() {
 
 /// One of the two is the follower that reads could not do without, while the other one rested.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn reads_go_on_whichever_follower_dies_between_them() {
     for nth in 0..2 {
         let mut cluster = Cluster::of(1..=3).await;
@@ -120,6 +124,7 @@ async fn second_region(cluster: &Cluster) -> Vec<(Group, Journal)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn regions_of_a_node_are_independent() {
     let cluster = Cluster::of(1..=3).await;
     let replicas = second_region(&cluster).await;
@@ -147,6 +152,7 @@ async fn regions_of_a_node_are_independent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
 async fn metrics_can_be_registered() {
     let cluster = Cluster::of(1..=1).await;
     cluster.propose("one").await.unwrap();

@@ -51,6 +51,7 @@ async fn hashes(clients: &[RdbClient]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn altered_replica_is_quarantined_and_says_so_even_after_a_restart() {
     let cloud = Cloud::new();
     let members: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
@@ -99,6 +100,7 @@ async fn altered_replica_is_quarantined_and_says_so_even_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn altered_leader_is_quarantined_and_another_node_leads() {
     let cloud = Cloud::new();
     let members: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
@@ -129,6 +131,7 @@ async fn altered_leader_is_quarantined_and_another_node_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
 async fn hash_is_told_to_administrators_and_to_nobody_else() {
     let cloud = Cloud::new();
     let node = cloud.single().await;

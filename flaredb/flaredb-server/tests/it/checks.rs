@@ -67,6 +67,7 @@ fn what_would_keep_a_node_from_starting_is_found_without_starting_it() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn disk_that_is_mounted_read_only_is_found() {
     let cloud = Cloud::new();
     let address = free_address();

@@ -58,6 +58,7 @@ async fn resumed(client: &RdbClient, since: Instant) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(200));
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
@@ -92,6 +93,7 @@ async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn full_cluster_accepts_only_deletions_at_every_node() {
     let cloud = Cloud::new();
     let disk = Disk::of_mib(400);
@@ -188,6 +190,7 @@ fn noise(count: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_deletion() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
@@ -212,6 +215,7 @@ async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_del
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn deleted_namespaces_give_the_small_disk_that_they_have_filled_its_room_back() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
@@ -239,6 +243,7 @@ async fn deleted_namespaces_give_the_small_disk_that_they_have_filled_its_room_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(160));
     let node = start(&cloud, &disk, 1, &[free_address()], 0).await;
@@ -267,6 +272,7 @@ async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn node_that_somebody_else_fills_under_load_goes_on_to_serve_reads() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(400));
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
@@ -291,6 +297,7 @@ async fn node_that_somebody_else_fills_under_load_goes_on_to_serve_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn node_on_a_full_disk_stops_when_it_is_told_to() {
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(100));
     let node = start(&cloud, &disk, 1, &[free_address()], 0).await;
@@ -315,6 +322,7 @@ async fn leader(client: &RdbClient) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs root"]
 async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() {
     let cloud = Cloud::new();
     let disks: Vec<Disk> = (0..3).map(|_| Disk::of_mib(200)).collect();
@@ -361,6 +369,7 @@ async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() 
 
 /// It hears the leader all the time, so that says nothing of how old its records are.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs root"]
 async fn follower_that_has_no_room_for_the_log_tells_how_old_its_records_are() {
     const AGE_MAX: Duration = Duration::from_secs(1);
     let (cloud, disk) = (Cloud::new(), Disk::of_mib(160));

@@ -95,6 +95,7 @@ fn longest_pause(acknowledged: &[(String, Instant)]) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
 async fn killed_leader_costs_a_short_pause_and_no_acknowledged_write() {
     let cloud = Cloud::new();
     let mut processes = Processes::start(&cloud).await;

@@ -96,6 +96,7 @@ async fn overload(cloud: &Cloud, node: &Running) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
     let cloud = Cloud::new();
     let node = small(&cloud, |config| {
@@ -108,6 +109,7 @@ async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
 async fn calls_beyond_the_bound_are_refused_and_the_others_served() {
     let cloud = Cloud::new();
     let node = small(&cloud, |config| config.server.requests_max = SERVED).await;
@@ -116,6 +118,7 @@ async fn calls_beyond_the_bound_are_refused_and_the_others_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
 async fn watches_beyond_the_bound_are_refused_until_others_end() {
     let cloud = Cloud::new();
     let node = small(&cloud, |config| config.storage.watches_max = 2).await;

@@ -178,6 +178,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs age, script"]
     fn age_itself_opens_the_files() {
         let folder = tempfile::tempdir().unwrap();
         for bytes in [1, CHUNK_BYTES, CHUNK_BYTES + 1] {

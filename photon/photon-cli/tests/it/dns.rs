@@ -36,6 +36,7 @@ fn on_a_terminal(home: &Home, words: &str, typed: &str) -> (Option<i32>, String)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script"]
 async fn zone_is_deleted_on_a_terminal_when_somebody_agrees_and_by_a_script_at_once() {
     let (home, process) = cloud().await;
     let delete = "dns zone delete typed.test";

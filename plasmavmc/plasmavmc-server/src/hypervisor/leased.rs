@@ -97,6 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn lease_is_in_memory_and_that_of_one_data_folder() {
         let [one, other] = [(); 2].map(|()| TempDir::new().unwrap());
         assert!(geteuid().is_root(), "leases in shared memory need root");

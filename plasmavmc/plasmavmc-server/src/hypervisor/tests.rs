@@ -25,6 +25,7 @@ struct Site {
 
 /// The guard's program is not there when these tests run, but all that it is made of is in theirs.
 #[test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 fn guard() {
     if env::var_os(IS_GUARD).is_some() {
         let _code = supervise::stand();
@@ -92,6 +93,7 @@ impl Drop for Site {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_goes_on_without_the_process_that_has_started_it() {
     let site = Site::new().await;
     let (first, second) = (site.disk(), site.disk());
@@ -123,6 +125,7 @@ async fn guest_goes_on_without_the_process_that_has_started_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn disks_keep_what_they_were_and_grow_while_the_guest_runs() {
     let site = Site::new().await;
     let disks = vec![site.disk(), site.disk()];
@@ -150,6 +153,7 @@ async fn disks_keep_what_they_were_and_grow_while_the_guest_runs() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_ends_with_its_guard_and_runs_as_a_user_of_its_own() {
     let site = Site::new().await;
     let order = examples::order();
@@ -170,6 +174,7 @@ async fn guest_ends_with_its_guard_and_runs_as_a_user_of_its_own() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_that_cannot_be_started_says_why() {
     let site = Site::new().await;
     let kernel = site.place.path().join("kernel");

@@ -72,6 +72,7 @@ fn spec(format: ImageFormat) -> ImageSpec {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
 async fn disks_of_all_formats_become_what_every_machine_starts_from() {
     let machine = Machine::new();
     let disk = machine.disk();
@@ -97,6 +98,7 @@ async fn disks_of_all_formats_become_what_every_machine_starts_from() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
 async fn images_that_lie_leave_nothing() {
     let machine = Machine::new();
     machine.disk();
@@ -138,6 +140,7 @@ async fn images_that_lie_leave_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
 async fn compressed_images_are_unpacked_and_have_the_digest_of_what_was_sent() {
     let machine = Machine::new();
     let disk = machine.disk();
@@ -157,6 +160,7 @@ async fn compressed_images_are_unpacked_and_have_the_digest_of_what_was_sent() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
 async fn kernel_comes_with_what_it_starts_with() {
     let machine = Machine::new();
     let mut kernel = vec![0; 1024];
@@ -175,6 +179,7 @@ async fn kernel_comes_with_what_it_starts_with() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
 async fn copy_is_fetched_once_for_all_and_anew_when_it_is_damaged() {
     let machine = Machine::new();
     let disk = machine.disk();

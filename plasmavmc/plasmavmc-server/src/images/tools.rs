@@ -233,6 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs python3"]
     async fn many_threads_fit_into_the_memory_limit() {
         let script = "import threading as t\nall = t.Barrier(65)\n\
                       for _ in range(64): t.Thread(target=lambda: (bytearray(4096), all.wait()), daemon=True).start()\n\

@@ -38,6 +38,7 @@ fn snapshot(disk: &Path, name: Uuid) {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn volume_goes_on_from_its_image_also_when_its_folder_was_moved() {
     let (folder, volumes, copy) = machine();
     let id = Uuid::now_v7();
@@ -60,6 +61,7 @@ async fn volume_goes_on_from_its_image_also_when_its_folder_was_moved() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn volume_that_is_there_is_never_made_anew() {
     let (_folder, volumes, copy) = machine();
     let id = Uuid::now_v7();
@@ -73,6 +75,7 @@ async fn volume_that_is_there_is_never_made_anew() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn volume_whose_data_is_missing_is_not_taken_for_a_new_one() {
     let (_folder, volumes, copy) = machine();
     let id = Uuid::now_v7();
@@ -87,6 +90,7 @@ async fn volume_whose_data_is_missing_is_not_taken_for_a_new_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn disk_with_what_others_have_written_can_be_made_anew_before_it_is_used() {
     let (_folder, volumes, copy) = machine();
     let [other, id] = [(); 2].map(|()| Uuid::now_v7());
@@ -102,6 +106,7 @@ async fn disk_with_what_others_have_written_can_be_made_anew_before_it_is_used()
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn volume_grows_and_goes_back_to_a_snapshot() {
     let (_folder, volumes, copy) = machine();
     let (id, name) = (Uuid::now_v7(), Uuid::now_v7());
@@ -120,6 +125,7 @@ async fn volume_grows_and_goes_back_to_a_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn header_that_a_guest_has_changed_is_not_believed() {
     let (folder, volumes, _) = machine();
     let id = Uuid::now_v7();

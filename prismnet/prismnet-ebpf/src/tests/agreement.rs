@@ -105,6 +105,7 @@ fn is_excused(fabric: &Fabric, packet: &Packet, verdict: Verdict, journey: &Jour
 }
 
 #[test]
+#[ignore = "needs root"]
 fn program_and_model_agree() {
     let mut machines: Vec<Machine> = MACHINES.iter().map(|_| load()).collect();
     // The test runner's seed: fixed in the gate, and fresh in the full tier.
@@ -138,6 +139,7 @@ fn program_and_model_agree() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn outgoing_icmp_error_quotes_the_translated_port() {
     let mut machines: Vec<Machine> = MACHINES.iter().map(|_| load()).collect();
     let fabric = examples::fabric(&mut StdRng::seed_from_u64(SHARED_NAT_SEED));

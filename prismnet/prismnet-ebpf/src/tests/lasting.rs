@@ -43,6 +43,7 @@ fn vandalize(folder: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn next_process_goes_on_with_what_there_is() {
     let test = || {
         assert!(is_apart(), "creating namespaces needs root");

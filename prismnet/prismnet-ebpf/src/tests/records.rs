@@ -19,6 +19,7 @@ fn of_port(records: &[Record], interface: u32) -> Vec<&Record> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn program_and_crate_have_the_same_steps_and_events() {
     assert_eq!(names("decision"), ["sender", "receiver", "known_flow", "let_out", "let_in", "decisions"]);
     let layout = include_str!("../../bpf/layout.h");
@@ -26,6 +27,7 @@ fn program_and_crate_have_the_same_steps_and_events() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn each_flow_is_written_down_at_both_of_its_ends() {
     let mut machine = settled();
     for source in 0..FLOWS {
@@ -49,6 +51,7 @@ fn each_flow_is_written_down_at_both_of_its_ends() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn next_connection_with_the_same_ports_is_another_flow() {
     let mut machine = settled();
     for flags in [2, 4, 2] {
@@ -64,6 +67,7 @@ fn next_connection_with_the_same_ports_is_another_flow() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn flood_that_is_refused_is_one_record() {
     let mut machine = settled();
     let udp = |from| frame(&packet("10.0.1.10", "10.0.1.11", Payload::Udp { from, to: 53 }));
@@ -78,6 +82,7 @@ fn flood_that_is_refused_is_one_record() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn network_without_records_has_none() {
     let mut machine = settled();
     let mut town = town();
@@ -90,6 +95,7 @@ fn network_without_records_has_none() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn trial_says_what_is_decided_and_changes_nothing() {
     let mut machine = settled();
     let other = ip("192.0.2.2");

@@ -107,6 +107,7 @@ fn found_in(guest: &Guest) -> Option<(Link, BTreeSet<String>, Vec<String>)> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn port_in_a_namespace_has_all_that_it_needs_and_comes_back_when_somebody_deletes_it() {
     apart(|| {
         let (mut site, guest) = (Site::new(), guest());
@@ -144,6 +145,7 @@ fn port_in_a_namespace_has_all_that_it_needs_and_comes_back_when_somebody_delete
 }
 
 #[test]
+#[ignore = "needs root"]
 fn port_moves_from_namespace_to_namespace_and_waits_for_one_that_is_gone() {
     apart(|| {
         let (mut site, first, second) = (Site::new(), guest(), guest());
@@ -167,6 +169,7 @@ fn port_moves_from_namespace_to_namespace_and_waits_for_one_that_is_gone() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn virtual_machine_gets_a_device_that_is_of_its_own() {
     apart(|| {
         let mut site = Site::new();
@@ -208,6 +211,7 @@ fn ask() -> (String, String) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn guest_is_known_by_its_interface_and_answered_also_when_somebody_has_deleted_the_way_there() {
     apart(|| {
         let mut site = Site::new();

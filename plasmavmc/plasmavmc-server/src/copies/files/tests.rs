@@ -73,6 +73,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
 async fn file_whose_record_has_vanished_without_an_order_stays() {
     let site = Site::new().await;
     let [lost, deleted] = [site.volume().await, site.volume().await];
@@ -89,6 +90,7 @@ async fn file_whose_record_has_vanished_without_an_order_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
 async fn volume_that_has_come_back_outlives_an_order() {
     let site = Site::new().await;
     let id = site.volume().await;
@@ -99,6 +101,7 @@ async fn volume_that_has_come_back_outlives_an_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
 async fn cancelled_move_deletes_only_its_own_copy_and_the_other_file_is_adopted() {
     let site = Site::new().await;
     let Files { editor, volumes, .. } = &site.files;
@@ -121,6 +124,7 @@ async fn cancelled_move_deletes_only_its_own_copy_and_the_other_file_is_adopted(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
 async fn deleted_volume_stays_for_its_backup_until_space_is_short() {
     let site = Site::new().await;
     let Files { editor, volumes, .. } = &site.files;

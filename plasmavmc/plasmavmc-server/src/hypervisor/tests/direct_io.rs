@@ -13,6 +13,7 @@ fn spec(disk: &Disk) -> GuestSpec {
 
 /// Checks the rule of QEMU 9.1 and newer, whichever version is installed.
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn descriptor_flags_match_the_block_node() {
     let site = Site::new().await;
     let disk = site.disk();
@@ -41,6 +42,7 @@ async fn descriptor_flags_match_the_block_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn boot_disk_and_hot_plugged_disk_use_direct_io() {
     let site = Site::new().await;
     let disk = site.disk();

@@ -20,6 +20,7 @@ fn process(id: Uuid) -> Pid {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
     let site = Site::new().await;
     let order = examples::order();
@@ -45,6 +46,7 @@ async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_of_a_newer_program_runs_on() {
     let site = Site::new().await;
     let order = examples::order();
@@ -59,6 +61,7 @@ async fn guest_of_a_newer_program_runs_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn guest_that_needs_no_lease_any_more_does_not_end_with_it() {
     let site = Site::new().await;
     let until = since_boot().unwrap() + Duration::from_secs(3_600);

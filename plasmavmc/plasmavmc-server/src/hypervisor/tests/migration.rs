@@ -4,6 +4,7 @@ use super::*;
 use crate::hardware::Hardware;
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn neither_end_of_a_migration_runs_before_it_is_decided() {
     let (from, to) = (Site::new().await, Site::new().await);
     let order =

@@ -34,6 +34,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn disk_is_written_twice_until_one_machine_fails() {
     let site = Site::new().await;
     let (disk, copy) = (site.disk(), site.disk());

@@ -17,6 +17,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
 async fn clone_goes_on_and_is_found_by_nobody_before_it_has_secrets_of_its_own() {
     let site = Site::new().await;
     let order = GuestSpec { disks: vec![site.disk()], ..examples::order() };

@@ -137,6 +137,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs qemu-img"]
     async fn disks_are_back_only_when_a_new_process_will_know_that() {
         let place = TempDir::new().unwrap();
         let volumes = Volumes::new(place.path()).unwrap();
