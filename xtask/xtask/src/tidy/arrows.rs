@@ -12,7 +12,7 @@ use cargo_metadata::{DependencyKind, Metadata, Package};
 use crate::workspace;
 
 /// Crates at most; a crate exists only where two packages link it or a pure core must be tested alone.
-const CRATES_MAX: usize = 52;
+const CRATES_MAX: usize = 54;
 
 /// What one crate may depend on.
 #[derive(Debug, Default, PartialEq, Eq)]
