@@ -1,0 +1,1 @@
+//! Replaces criterion, which porcupine-rs 0.3 lists as a dependency although only its benchmarks use it.
