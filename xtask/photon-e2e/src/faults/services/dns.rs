@@ -50,11 +50,8 @@ impl FlashDns {
     /// When it is not built, or does not serve in time; with its last words.
     pub(super) async fn start(home: &Home, form: Form, folder: &Path) -> Result<(Program, Self)> {
         let config = folder.join("flashdns.json");
-        let own = vec![
-            ("data_dir", json!(folder.join("flashdns"))),
-            ("dns", json!({ "listen": [address(DNS_PORT)], "workers": 1 })),
-        ];
-        std::fs::write(&config, configuration(home, form, API_PORT, own)?)?;
+        let own = vec![("dns", json!({ "listen": [address(DNS_PORT)], "workers": 1 }))];
+        std::fs::write(&config, configuration(home, form, API_PORT, folder, own)?)?;
         let binary = crate::cloud::binary("flashdns")?.display().to_string();
         let words = vec![binary, "--config".to_owned(), config.display().to_string()];
         let mut program = Program::start(words, &folder.join("flashdns.log"))?;

@@ -40,11 +40,8 @@ pub(super) async fn start(
     folder: &Path,
 ) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
     let own = |port: u16| {
-        // Not on the disk that is broken, as little as other services' data.
-        let mut own = vec![("data_dir", json!(folder.join(format!("plasmavmc-{port}"))))];
         let node = json!({ "name": "matrix", "accelerator": "tcg", "cpus": CPUS });
-        own.extend((port == PORTS[0]).then_some(("node", node)));
-        own
+        if port == PORTS[0] { vec![("node", node)] } else { Vec::new() }
     };
     let programs = serving(home, form, PORTS, folder, own).await?;
     let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();

@@ -125,11 +125,20 @@ pub(super) fn apis(home: &Home, ports: &[u16]) -> Result<Vec<(Channel, BearerTok
 ///
 /// # Errors
 /// When the service gets no certificate.
-pub(super) fn configuration(home: &Home, form: Form, port: u16, own: Settings) -> Result<String> {
+pub(super) fn configuration(
+    home: &Home,
+    form: Form,
+    port: u16,
+    folder: &Path,
+    own: Settings,
+) -> Result<String> {
     let files = home.identity(form.namespace.name)?;
     let (cert, key) = files.identity.context("a certificate was issued")?;
     let ca = files.ca.context("a CA was made")?;
+    // Not on the faulty disk: uploads are rejected below 1 GiB of free space.
+    let data_dir = folder.join(format!("{}-{port}", form.namespace.name));
     let mut config = json!({
+        "data_dir": data_dir,
         "server": { "listen": address(port), "admin_listen": address(port + 1) },
         "tls": { "cert": cert, "key": key, "ca": ca },
         "auth": { "cluster": CLUSTER, "tokens_file": home.plan.tokens() },
@@ -159,7 +168,7 @@ pub(super) async fn serving(
     let mut programs = Vec::new();
     for &port in ports {
         let config = folder.join(format!("{name}-{port}.json"));
-        fs::write(&config, configuration(home, form, port, own(port))?)?;
+        fs::write(&config, configuration(home, form, port, folder, own(port))?)?;
         let words = vec![binary.clone(), "--config".to_owned(), config.display().to_string()];
         programs.push(Program::start(words, &folder.join(format!("{name}-{port}.log")))?);
     }

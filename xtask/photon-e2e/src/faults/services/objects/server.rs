@@ -36,8 +36,6 @@ pub(in super::super) async fn start(
     photon(folder, &["pki", "sealing-key", "--dir", &pki.display().to_string(), "--name", "first"])?;
     let own = |port: u16| {
         vec![
-            // Not on the disk that is broken: uploads are refused where less than 1 GiB is free.
-            ("data_dir", json!(folder.join(format!("lightningstor-{port}")))),
             ("sealing_keys_file", json!(pki.join("sealing.toml"))),
             ("s3", json!({ "listen": address(port + 2), "tls": "off" })),
         ]
