@@ -329,7 +329,7 @@ impl Cloud {
         let contexts = format!("PHOTON_CONFIG={}", self.contexts().display());
         let photon = binary("photon")?.display().to_string();
         let words = [&[contexts.as_str(), photon.as_str()], arguments].concat();
-        Process::start("env", &words, log)
+        Process::start("/usr/bin/env", &words, log)
     }
 
     /// The context file of `photon` that the cloud has to itself.

@@ -11,6 +11,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use domain::{
+    base::{
+        Message,
+        iana::{Rcode, Rtype},
+    },
+    rdata::A,
+};
 use tokio::task::JoinHandle;
 
 use crate::{budget, process::where_it_is_from};
@@ -122,6 +129,25 @@ impl Drop for Asking {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
+}
+
+/// Looks up the IPv4 addresses of `name` on a loopback port, without an external program.
+pub(crate) fn lookup(port: u16, name: &str) -> Result<Vec<String>> {
+    let mut client = DnsClient::new(port, budget::deadline(Duration::from_secs(1)))?;
+    addresses(&client.ask(&Query::new(name, Rtype::A.to_int()))?)
+}
+
+/// The sorted IPv4 addresses in a response, which must be NOERROR or NXDOMAIN.
+pub(crate) fn addresses(response: &[u8]) -> Result<Vec<String>> {
+    let message = Message::from_octets(response)?;
+    let rcode = message.header().rcode();
+    ensure!(rcode == Rcode::NOERROR || rcode == Rcode::NXDOMAIN, "the response is {rcode}");
+    let mut addresses = Vec::new();
+    for record in message.answer()?.limit_to::<A>() {
+        addresses.push(record?.data().addr().to_string());
+    }
+    addresses.sort();
+    Ok(addresses)
 }
 
 /// What `dig +short` prints, sorted.

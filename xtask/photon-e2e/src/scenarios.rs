@@ -12,6 +12,7 @@ mod differential;
 mod edits;
 mod elections;
 mod etcdctl;
+mod examples;
 mod faults;
 mod gateway;
 mod guide;

@@ -20,7 +20,7 @@ use crate::progress;
 /// No source file is larger; a disk image that lies in the checkout is.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Top-level folders with sources but without a crate.
-const SOURCE_FOLDERS: [&str; 5] = [".cargo", ".ci", ".config", "docs", "nix"];
+const SOURCE_FOLDERS: [&str; 6] = [".cargo", ".ci", ".config", "docs", "examples", "nix"];
 /// Above this, rustc's incremental caches are deleted. One build of everything leaves less than half of it.
 const INCREMENTAL_BYTES_MAX: u64 = 30 << 30;
 

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use super::Run;
 use crate::{
     cloud::{Backend, Cloud, Layout},
-    dns::dig,
-    etcd::{Etcd, free_ports},
+    dns::lookup,
+    etcd::{Etcd, Ports, free_ports},
 };
 
 const WATCHED_AT_MOST: Duration = Duration::from_secs(10);
@@ -122,8 +122,8 @@ async fn outside_is_refused(cloud: &Cloud, store: &dyn MetadataStore, service: &
 fn serves(cloud: &Cloud) -> Result<()> {
     cloud.photon(&["dns", "zone", "create", "backend.example"])?;
     cloud.photon(&["dns", "record", "create", "backend.example", "www", "A", "192.0.2.1"])?;
-    let answer = dig(cloud.dns_port(), "www.backend.example.", "A")?;
-    ensure!(answer == ["192.0.2.1"], "dig answers {answer:?}");
+    let answer = lookup(cloud.dns_port(), "www.backend.example.")?;
+    ensure!(answer == ["192.0.2.1"], "FlashDNS answers {answer:?}");
     Ok(())
 }
 
@@ -141,16 +141,29 @@ pub(super) async fn flashdns_serves_from_the_flaredb_backend(run: Run) -> Result
     flashdns_serves(&run, Backend::Flaredb).await
 }
 
-/// Zones live in three nodes that speak etcd's API, by TLS.
+/// Zones live in three ChainFire nodes, over TLS.
 pub(super) async fn flashdns_serves_from_the_chainfire_backend(run: Run) -> Result<()> {
-    let ports = free_ports(3)?;
-    let [a, b, c] = &ports[..] else { bail!("the ports of three nodes were asked for") };
-    let key_ports = [a.client, b.client, c.client];
-    let layout = Layout { backend: Backend::Chainfire, key_ports, services: &["etcd"], ..Layout::default() };
-    let mut cloud = Cloud::prepare(&run.folder, layout)?;
+    let (mut cloud, ports) = prepare_for_cluster(&run, &["chainfire"])?;
+    let _keys = Etcd::start_chainfire_with(&run.folder, &ports, &cloud.certificates_of("chainfire")).await?;
+    cloud.start_node(0)?;
+    cloud.ready().await?;
+    serves(&cloud)
+}
+
+/// Zones live in three etcd nodes, over TLS.
+pub(super) async fn flashdns_serves_from_etcd(run: Run) -> Result<()> {
+    let (mut cloud, ports) = prepare_for_cluster(&run, &["etcd"])?;
     let keys = Etcd::launch(&run.folder, &ports, Some(&cloud.certificates_of("etcd")))?;
     keys.leader().await?;
     cloud.start_node(0)?;
     cloud.ready().await?;
     serves(&cloud)
+}
+
+fn prepare_for_cluster(run: &Run, services: &'static [&'static str]) -> Result<(Cloud, Vec<Ports>)> {
+    let ports = free_ports(3)?;
+    let [a, b, c] = &ports[..] else { bail!("expected the ports of three nodes") };
+    let key_ports = [a.client, b.client, c.client];
+    let layout = Layout { backend: Backend::Chainfire, key_ports, services, ..Layout::default() };
+    Ok((Cloud::prepare(&run.folder, layout)?, ports))
 }

@@ -4,9 +4,12 @@ use super::{Backend, Scenario, Tier};
 
 pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded    8 differential::answers_agree_with_nsd_and_knot_where_those_agree "nsd knotd",
-    Gate Embedded    1 prefixes::flashdns_serves_from_the_embedded_backend "dig",
-    Gate Chainfire   3 prefixes::flashdns_serves_from_the_chainfire_backend "dig etcd",
-    Gate Flaredb     2 prefixes::flashdns_serves_from_the_flaredb_backend "dig",
+    Gate Embedded    1 prefixes::flashdns_serves_from_the_embedded_backend "",
+    Gate Chainfire   3 prefixes::flashdns_serves_from_the_chainfire_backend "",
+    Gate Chainfire   3 prefixes::flashdns_serves_from_etcd "etcd",
+    Gate Flaredb     2 prefixes::flashdns_serves_from_the_flaredb_backend "",
+    Gate Embedded    1 examples::standalone_example_serves_a_zone "",
+    Gate Embedded    2 examples::http_api_example_publishes_a_record "python3",
     Gate Embedded    2 typed::records_are_published_as_they_are_typed "dig",
     Gate Embedded    5 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
     Gate Flaredb    10 public_dns::knot_and_bind_follow_a_changing_zone "root ip jq python3 dig nsupdate knotd named named-compilezone nft iptables qemu-system-x86_64 qemu-img",

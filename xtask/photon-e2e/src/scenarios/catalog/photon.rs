@@ -40,6 +40,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   120 joining::certificates_are_renewed_under_load_and_after_a_rest "root ip dig" exclusive,
     Full Flaredb    34 programs::programs_use_the_control_apis_by_http "root ip curl python3 qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 console::console_logs_in_and_stores_an_object "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb    50 examples::shop_example_takes_an_order "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   240 console::console_builds_and_deletes_the_shop "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   120 console::console_enforces_access_and_submits_its_forms "root ip chromium node npm dig",
     Full Flaredb   120 console::console_works_through_outages_and_on_two_nodes "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",

@@ -16,7 +16,7 @@ use tokio::{runtime::Handle, task::block_in_place};
 use super::{House, ended, fill, operator, start, until};
 use crate::{
     cloud::{Cloud, Layout},
-    dns::dig,
+    dns::lookup,
     scenarios::Run,
     wait::Timeout,
 };
@@ -109,7 +109,7 @@ pub(in super::super) async fn flashdns_refuses_each_backend_until_offline_copy(r
         cloud.photon(&["dns", "record", "create", ZONE, backend, "A", "192.0.2.1"])?;
     }
     for name in ["embedded", "flaredb", "chainfire"] {
-        let answer = dig(cloud.dns_port(), &format!("{name}.{ZONE}"), "A")?;
+        let answer = lookup(cloud.dns_port(), &format!("{name}.{ZONE}"))?;
         ensure!(answer == ["192.0.2.1"], "{name}: {answer:?}");
     }
     Ok(())

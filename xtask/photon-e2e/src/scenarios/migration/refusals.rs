@@ -2,8 +2,14 @@
 
 use anyhow::{Context as _, Result, ensure};
 use chainfire_client::{Client, ClientConfig, User};
-use chainfire_proto::etcdserverpb::{
-    HashKvRequest, HashKvResponse, PutRequest, maintenance_client::MaintenanceClient,
+use chainfire_proto::{
+    KeyRange,
+    authpb::{Permission, permission::Type},
+    etcdserverpb::{
+        AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
+        AuthUserGrantRoleRequest, HashKvRequest, HashKvResponse, PutRequest, auth_client::AuthClient,
+        maintenance_client::MaintenanceClient,
+    },
 };
 use metadata_store::{
     Namespace, SERVICES,
@@ -14,7 +20,7 @@ use super::{House, fill, moved, start, until};
 use crate::{
     cloud::{Cloud, Layout},
     etcd::Etcd,
-    scenarios::{Run, etcdctl::Ctl, prefixes::NAMES},
+    scenarios::{Run, prefixes::NAMES},
 };
 
 const RECORDS: usize = 200;
@@ -56,27 +62,37 @@ pub(in super::super) async fn plans_write_nothing_and_moves_refuse_what_is_in_th
 /// ChainFire asks everybody for a password from then on.
 async fn user_of_two_prefixes_moves_records(house: &House, namespace: Namespace) -> Result<()> {
     fill(house.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
-    let ctl = Ctl::of(&house.folder, &house.keys);
-    let grant = |prefix: &str| format!("role grant-permission mover --prefix=true readwrite {prefix}");
-    for words in [
-        "user add root:secret",
-        "role add root",
-        "user grant-role root root",
-        "user add mover:secret",
-        "role add mover",
-        "user grant-role mover mover",
-        &grant(namespace.prefix),
-        &grant(&format!("/metadata-moves/{}/", namespace.name)),
-        "auth enable",
-    ] {
-        ctl.run(&words.split(' ').collect::<Vec<_>>())?;
-    }
+    enable_auth(house, namespace).await?;
     let user = User { name: "mover".to_owned(), password: "secret".to_owned() };
     let user = ClientConfig { endpoints: house.keys.urls(), user: Some(user), ..ClientConfig::default() };
     let source = (Client::connect(user).await?, house.keys.urls());
     let target = (house.cloud.rdb().await?, house.cloud.database_urls());
     let migration = Migration::new(namespace, source, target);
     until(&migration, Phase::Moved, &mut start(migration.clone())).await
+}
+
+/// Creates `root`, and `mover` with access to the two prefixes that a migration needs.
+async fn enable_auth(house: &House, namespace: Namespace) -> Result<()> {
+    let url = house.keys.leader().await?;
+    let mut auth = AuthClient::new(house.keys.credentials().endpoint(&url)?.connect().await?);
+    for name in ["root", "mover"] {
+        let user = AuthUserAddRequest {
+            name: name.to_owned(),
+            password: "secret".to_owned(),
+            ..AuthUserAddRequest::default()
+        };
+        auth.user_add(user).await?;
+        auth.role_add(AuthRoleAddRequest { name: name.to_owned() }).await?;
+        auth.user_grant_role(AuthUserGrantRoleRequest { user: name.to_owned(), role: name.to_owned() })
+            .await?;
+    }
+    for prefix in [namespace.prefix.to_owned(), format!("/metadata-moves/{}/", namespace.name)] {
+        let (key, range_end) = KeyRange::prefix(prefix.into_bytes()).into_request();
+        let perm = Some(Permission { perm_type: Type::Readwrite.into(), key, range_end });
+        auth.role_grant_permission(AuthRoleGrantPermissionRequest { name: "mover".to_owned(), perm }).await?;
+    }
+    auth.auth_enable(AuthEnableRequest {}).await?;
+    Ok(())
 }
 
 /// Everything that there is in either cluster.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# OpenTofu with the AWS provider applies the manual's example, changes it, and destroys it.
+# OpenTofu with the AWS provider applies examples/opentofu, changes it, and destroys it.
 # shellcheck source=/dev/null disable=SC2016 # Guests expand their own scripts.
 . "$(dirname "$0")/../scripts/lan.sh"
 
@@ -9,7 +9,7 @@ photon net create shop --subnet 10.1.0.0/24
 for name in web admin; do photon net group create $name; done
 photon storage key create > aws.config
 ssh-keygen -qt ed25519 -N '' -f ada
-sed -n '/^```hcl$/,/^```$/{/^```/!p}' "$(dirname "$0")/../../../../../docs/guides/plasmavmc-ec2.md" > main.tf
+cp "$(dirname "$0")/../../../../../examples/opentofu/main.tf" .
 tofu() { env -i HOME="$PWD" AWS_CONFIG_FILE=aws.config AWS_EC2_METADATA_DISABLED=true opentofu/bin/tofu "$@" -no-color >&2; }
 mkdir plugins && cp -rs "$(realpath opentofu/plugins/registry.terraform.io)" plugins/registry.opentofu.org
 tofu init -plugin-dir plugins
