@@ -274,7 +274,10 @@ fn faulty() -> State {
 
 #[test]
 fn increments_count_once_and_finish_while_the_counter_moves_and_goes_back() {
-    check(State { lost_locks: 2, ..State::start(2) }, &[Phase::Moved, Phase::Returning]);
+    check(
+        State { lost_locks: photon_testkit::cases(1, 2), ..State::start(2) },
+        &[Phase::Moved, Phase::Returning],
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::{
 
 use act::Act;
 use net::Block;
+use photon_testkit::cases;
 use report::{Report, p99};
 use world::{GENERATION, Plan, World};
 
@@ -62,7 +63,7 @@ fn rough(_seed: u64) -> Plan {
 
 #[test]
 fn no_healthy_node_is_marked_failed_and_failures_are_known_to_all_soon_while_a_quarter_stalls() {
-    let reports = play(100, rough);
+    let reports = play(cases(6, 100), rough);
     for (seed, report) in reports.iter().enumerate() {
         assert_eq!(report.wrongly_marked, [], "seed {seed}");
         assert_eq!((report.kills.len(), report.malformed, report.swim_errors), (3, 0, 0), "seed {seed}");
@@ -95,7 +96,7 @@ fn five_nodes_know_of_a_failure_within_two_seconds() {
 fn node_that_only_gossip_cannot_reach_is_not_marked_failed() {
     let plan =
         |_| Plan { script: vec![(secs(6), Act::Block(Some(Block::Gossip(3))))], ..quiet(8, 1, secs(20)) };
-    for (seed, report) in play(20, plan).iter().enumerate() {
+    for (seed, report) in play(cases(4, 20), plan).iter().enumerate() {
         assert!(report.wrong_hints >= 7, "seed {seed}: gossip thinks that it failed");
         assert_eq!(report.wrongly_marked, [], "seed {seed}");
     }
@@ -105,7 +106,7 @@ fn node_that_only_gossip_cannot_reach_is_not_marked_failed() {
 fn node_that_udp_cannot_reach_is_asked_over_tcp_and_not_even_thought_to_have_failed() {
     let plan =
         |_| Plan { script: vec![(secs(6), Act::Block(Some(Block::Datagrams(3))))], ..quiet(8, 0, secs(20)) };
-    for (seed, report) in play(20, plan).iter().enumerate() {
+    for (seed, report) in play(cases(4, 20), plan).iter().enumerate() {
         assert_eq!((report.wrong_hints, report.strangers), (0, 0), "seed {seed}");
     }
 }
@@ -115,7 +116,7 @@ fn two_sides_of_a_partition_and_a_node_that_was_alone_find_back() {
     for first in [1, 3] {
         let (part, heal) = (Act::Block(Some(Block::Split(first))), Act::Block(None));
         let plan = |_| Plan { script: vec![(secs(6), part), (secs(20), heal)], ..quiet(8, 1, secs(30)) };
-        for (seed, report) in play(20, plan).iter().enumerate() {
+        for (seed, report) in play(cases(4, 20), plan).iter().enumerate() {
             assert!(report.wrong_hints > 0, "seed {seed}: there was no partition");
             assert_eq!((report.strangers, report.untold), (0, 0), "seed {seed}, {first} apart");
         }
@@ -127,7 +128,7 @@ fn node_that_starts_again_is_known_at_once_even_when_its_clock_has_gone_back() {
     for generation in [1, GENERATION, GENERATION + 1] {
         let restart = Act::Restart { node: 3, generation };
         let plan = |_| Plan { script: vec![(secs(6), restart)], ..quiet(8, 1, secs(12)) };
-        for (seed, report) in play(20, plan).iter().enumerate() {
+        for (seed, report) in play(cases(4, 20), plan).iter().enumerate() {
             assert_eq!((report.strangers, report.untold), (0, 0), "seed {seed}, generation {generation}");
         }
     }
@@ -136,7 +137,7 @@ fn node_that_starts_again_is_known_at_once_even_when_its_clock_has_gone_back() {
 #[test]
 fn farewell_is_heard_by_all_and_taken_for_a_failure_by_none() {
     let plan = |_| Plan { script: vec![(secs(6), Act::Leave(3))], ..quiet(16, 5, secs(10)) };
-    for (seed, report) in play(50, plan).iter().enumerate() {
+    for (seed, report) in play(cases(10, 50), plan).iter().enumerate() {
         assert_eq!((report.farewells_missed, report.farewell_hints), (0, 0), "seed {seed}");
     }
 }
@@ -144,7 +145,7 @@ fn farewell_is_heard_by_all_and_taken_for_a_failure_by_none() {
 #[test]
 fn all_nodes_join_although_a_fifth_of_the_packets_is_lost() {
     let plan = |_| Plan { script: vec![(secs(10), Act::Rename(3))], ..quiet(64, 20, secs(15)) };
-    for (seed, report) in play(20, plan).iter().enumerate() {
+    for (seed, report) in play(cases(4, 20), plan).iter().enumerate() {
         assert_eq!(report.strangers, 0, "seed {seed}: pairs of nodes that do not know each other");
         assert_eq!(report.untold, 0, "seed {seed}: metadata that is not known");
     }

@@ -212,7 +212,7 @@ fn same<T: PartialEq + std::fmt::Debug>(found: Result<T, StoreError>, expected: 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(photon_testkit::cases(16, 64)))]
 
     #[test]
     fn store_answers_and_remembers_as_etcd_does(

@@ -133,7 +133,7 @@ fn replay(store: &Store, mut records: Records, from: u64) -> Records {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(photon_testkit::cases(16, 48)))]
 
     #[test]
     fn every_outcome_scan_and_event_is_the_models(

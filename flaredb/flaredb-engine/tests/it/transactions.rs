@@ -201,7 +201,7 @@ fn play(runs: Vec<Vec<Step>>, newest: bool) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(photon_testkit::cases(16, 48)))]
 
     #[test]
     fn commands_of_ones_own_see_each_other_and_leave_what_they_wrote(

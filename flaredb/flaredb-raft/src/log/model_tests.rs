@@ -194,7 +194,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: photon_testkit::cases(16, 48), ..ProptestConfig::default() })]
 
     #[test]
     fn log_holds_what_its_model_holds(steps in prop::collection::vec(step(), 1..60)) {

@@ -1,10 +1,10 @@
 //! A cluster in one process, whose nodes can be stopped, lose power and come back.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -27,8 +27,16 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A free port at an address of this process's own. The port of a killed node is free, and its leader goes on calling it: a node of another
 /// test that got it would join the wrong cluster.
 async fn listen() -> TcpListener {
+    // Under plain `cargo test`, all tests share the address.
+    static USED: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
     let [_, high, middle, low] = std::process::id().to_be_bytes();
-    TcpListener::bind(SocketAddr::from(([127, 128 | high, middle, low], 0))).await.unwrap()
+    loop {
+        let listener =
+            TcpListener::bind(SocketAddr::from(([127, 128 | high, middle, low], 0))).await.unwrap();
+        if USED.lock().unwrap().insert(listener.local_addr().unwrap()) {
+            return listener;
+        }
+    }
 }
 
 /// A node that runs.

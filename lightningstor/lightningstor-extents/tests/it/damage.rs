@@ -31,7 +31,7 @@ async fn fill(folder: &Path, random: &mut StdRng) -> Vec<(usize, Range<usize>)> 
 
 #[tokio::test]
 async fn damage_anywhere_costs_only_the_blocks_that_have_bytes_there() {
-    for seed in 0..120 {
+    for seed in 0..photon_testkit::cases(30, 120) {
         let (folder, mut random) = (TempDir::new().unwrap(), StdRng::seed_from_u64(seed));
         let blocks = fill(folder.path(), &mut random).await;
         if seed % 2 == 0 {

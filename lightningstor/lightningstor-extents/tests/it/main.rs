@@ -116,7 +116,7 @@ fn play(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: photon_testkit::cases(6, 32), ..ProptestConfig::default() })]
 
     #[test]
     fn acknowledged_blocks_are_there_and_deleted_ones_are_not(steps in prop::collection::vec(step(), 1..60)) {

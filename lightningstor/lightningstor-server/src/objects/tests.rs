@@ -172,7 +172,7 @@ async fn check(objects: &Objects, model: &Model, limit: usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: photon_testkit::cases(4, 12), ..ProptestConfig::default() })]
 
     #[test]
     fn versions_are_those_of_the_model_whatever_is_done(steps in prop::collection::vec(step(), 1..50), limit in 1_usize..5) {

@@ -235,7 +235,8 @@ async fn data_moves_to_new_disks_and_leaves_the_old_one() {
 async fn damaged_blocks_are_never_served_and_made_anew() {
     let site = TestCluster::new(3, ErasureCode::TwoAndOne).await;
     site.settled().await;
-    let written = written(&site, 1_000, 79).await;
+    let count: u16 = photon_testkit::cases(100, 1_000);
+    let written = written(&site, count.into(), 79).await;
     let folder = site.folder.path().join("disk-1");
     let site = site.restart(3, ErasureCode::TwoAndOne).await;
     // One byte in each record of a disk, behind the back of its process.
@@ -253,14 +254,14 @@ async fn damaged_blocks_are_never_served_and_made_anew() {
     site.check(&written).await;
     let disk = site.disks()[1].clone();
     let blocks = disk.disk().blocks(None, usize::MAX);
-    assert_eq!(blocks.len(), 1_000);
+    assert_eq!(blocks.len(), usize::from(count));
     wait_for("all blocks are as they were", || {
         blocks.iter().all(|block| disk.disk().read(*block, 0..usize::MAX).is_ok())
     })
     .await;
     site.check(&written).await;
     let counts = disk.counts();
-    wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= 1_000).await;
+    wait_for("all are counted", || counts.damaged.get().min(counts.repaired.get()) >= u64::from(count)).await;
 }
 
 fn new_block(code: ErasureCode, bytes: usize) -> (Block, Bytes) {

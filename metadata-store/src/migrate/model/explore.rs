@@ -1,6 +1,9 @@
 //! Every state that can be reached, breadth first, so the way to the first one that breaks a promise is a shortest one.
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    hash::{BuildHasherDefault, Hasher},
+};
 
 use super::{Action, State};
 
@@ -16,7 +19,8 @@ pub(super) struct Explored {
 
 impl Explored {
     pub(super) fn from(start: State) -> Explored {
-        let mut known = HashMap::from([(start.representative(), 0)]);
+        let mut known = HashMap::with_hasher(BuildHasherDefault::<FieldHasher>::new());
+        known.insert(start.representative(), 0_usize);
         let mut found =
             Explored { states: vec![start], ways: vec![None], before: vec![vec![]], broken: None };
         let mut at = 0;
@@ -62,5 +66,29 @@ impl Explored {
         let steps: Vec<String> = steps.map(|(_, action)| format!("- {action:?}\n")).collect();
         let steps: String = steps.into_iter().rev().collect();
         format!("{steps}{:?}", self.states[to])
+    }
+}
+
+/// One multiplication per field. A state has dozens of small fields, and SipHash is slow in a debug build.
+#[derive(Default)]
+struct FieldHasher(u64);
+
+impl Hasher for FieldHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u8(*byte);
+        }
+    }
+
+    fn write_u8(&mut self, value: u8) {
+        self.write_usize(usize::from(value));
+    }
+
+    fn write_usize(&mut self, value: usize) {
+        self.0 = self.0.wrapping_add(value as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 ^ (self.0 >> 32)
     }
 }

@@ -234,7 +234,7 @@ fn open_log_is_verified() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(photon_testkit::cases(16, 40)))]
 
     #[test]
     fn no_overwrite_loses_entries_silently(

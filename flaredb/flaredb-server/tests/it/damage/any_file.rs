@@ -56,7 +56,7 @@ fn damage(dir: &Path, round: usize, random: &mut StdRng) -> String {
 #[tokio::test]
 async fn damage_to_one_replica_loses_no_write() {
     let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let rounds = if env::var("TEST_TIER").is_ok_and(|tier| tier == "full") { 40 } else { 3 };
+    let rounds = photon_testkit::cases(3, 40);
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start(3, flush_often).await;
     for round in 0..rounds {

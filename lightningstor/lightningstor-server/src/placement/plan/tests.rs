@@ -145,7 +145,7 @@ fn only_disk_keeps_its_slots_while_it_is_away() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: photon_testkit::cases(4, 12), ..ProptestConfig::default() })]
 
     /// Disks come, go and are emptied in any order, while others are still filling.
     #[test]
