@@ -30,6 +30,7 @@ pub mod config;
 mod connections;
 pub mod errors;
 mod exit;
+pub mod feature_level;
 pub mod grpc;
 pub mod health;
 pub mod identity;
@@ -57,6 +58,7 @@ pub mod telemetry;
 mod text;
 mod tls;
 pub mod token;
+pub mod version;
 mod whole_file;
 
 pub use auth::{Authenticator, TokenSource, TokensUnread};

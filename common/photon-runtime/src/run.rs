@@ -90,7 +90,7 @@ fn command(name: &'static str) -> Command {
     let man = Command::new("man").about("Write the manual pages into a folder").arg(folder);
     ServeArgs::augment_args(Command::new(name))
         .about("Run the server, with or without the word `serve`")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(crate::version::description())
         .args_conflicts_with_subcommands(true)
         .subcommand(ServeArgs::augment_args(Command::new("serve")).about("Run the server"))
         .subcommand(completions)

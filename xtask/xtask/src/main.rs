@@ -19,6 +19,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use xtask::selection::Tier;
 
 /// PhotonCloud's commands for users and developers.
 #[derive(Debug, Parser)]
@@ -34,7 +35,11 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Install the system packages that building and testing need, and compile RocksDB once.
-    Setup,
+    Setup {
+        /// The tier to prepare for. `full` also compiles cargo-semver-checks.
+        #[arg(long, value_enum, default_value = "gate")]
+        tier: Tier,
+    },
     /// Start the whole cloud on this machine.
     Up(up::Options),
     /// Make container images of the seven services and `photon`: the same bytes each time.
@@ -109,7 +114,7 @@ fn main() -> ExitCode {
 
 fn run(verb: Verb) -> Result<()> {
     match verb {
-        Verb::Setup => setup::run(setup::Scope::Test),
+        Verb::Setup { tier } => setup::for_tier(tier),
         Verb::Up(options) => up::run(&options),
         Verb::Image { debug } => {
             prepare(setup::Scope::Build)?;

@@ -12,8 +12,11 @@ use std::{
 use anyhow::{Context as _, Result};
 use nix::unistd::geteuid;
 
-/// The need for root with the right to mount and to create namespaces. Every other need is in [`PROGRAMS`] or [`COMPONENTS`].
+/// The need for root with the right to mount and to create namespaces. Most other needs are in [`PROGRAMS`] or [`COMPONENTS`].
 pub const ROOT: &str = "root";
+
+/// The checker of the Rust API. Debian has no package of it, so `cargo xtask setup --tier full` compiles it.
+pub const SEMVER_CHECKS: &str = "cargo-semver-checks";
 
 /// External programs, or files by their absolute path, with their Debian packages.
 pub const PROGRAMS: &[(&str, &str)] = &[
@@ -131,6 +134,7 @@ fn is_met(need: &str) -> Result<bool> {
     Ok(match need {
         ROOT => is_privileged(),
         "python3" => *HAS_VENV,
+        SEMVER_CHECKS => succeeds("cargo", &["semver-checks", "--version"]),
         // rustup's proxies exist without their components.
         _ if lookup(&COMPONENTS, need).is_some() => succeeds(need, &["--version"]),
         _ => {
@@ -163,7 +167,12 @@ pub fn package(program: &str) -> Option<&'static str> {
 
 /// The command line that provides all missing needs.
 pub fn remedy(missing: &[String]) -> String {
-    if missing.iter().any(|need| need == ROOT) {
+    let lacks_root = missing.iter().any(|need| need == ROOT);
+    if missing.iter().any(|need| need == SEMVER_CHECKS) {
+        let rerun = if lacks_root { " && cargo xtask test --tier full  # as root" } else { "" };
+        return format!("cargo xtask setup --tier full{rerun}");
+    }
+    if lacks_root {
         return "cargo xtask setup && cargo xtask test  # as root".to_owned();
     }
     let install = |command, table| {
@@ -202,6 +211,7 @@ mod tests {
 
     #[test]
     fn remedy_is_one_command_line() {
+        assert_eq!(remedy(&["dig", SEMVER_CHECKS].map(str::to_owned)), "cargo xtask setup --tier full");
         assert_eq!(
             remedy(&["cargo-fmt", "qemu-img", "dig", "qemu-io"].map(str::to_owned)),
             "rustup component add rustfmt && \

@@ -14,7 +14,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::unistd::geteuid;
-use xtask::needs::{self, on_path};
+use xtask::{
+    needs::{self, on_path},
+    selection::Tier,
+};
 
 use crate::{progress, rocksdb, workspace};
 
@@ -48,6 +51,9 @@ const DAEMONS: [(&str, &str); 15] = [
     ("postgresql", "postgresql.service"),
     ("serf", "serf.service"),
 ];
+
+/// It must support the rustdoc JSON format of the workspace's Rust version.
+const SEMVER_CHECKS_VERSION: &str = "0.51.0";
 
 /// How much is set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +94,20 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
         rocksdb::build()?;
     }
     Ok(())
+}
+
+/// Installs the prerequisites of a tier.
+pub(crate) fn for_tier(tier: Tier) -> Result<()> {
+    run(Scope::Test)?;
+    if tier != Tier::Full || needs::missing(&[needs::SEMVER_CHECKS])?.is_empty() {
+        return Ok(());
+    }
+    let mut cargo = Command::new("cargo");
+    cargo.args(["install", "--locked", needs::SEMVER_CHECKS, "--version", SEMVER_CHECKS_VERSION]);
+    // Optimizing the tool takes longer than running it unoptimized.
+    cargo.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
+    cargo.env("CARGO_PROFILE_RELEASE_LTO", "off");
+    workspace::run(&mut cargo)
 }
 
 /// Installs what virtual machines need, if this user can. The cloud starts without it as well, and says so.

@@ -11,20 +11,35 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use cargo_metadata::{Metadata, MetadataCommand, Package};
-use xtask::cache;
+use xtask::{cache, process::output};
 
 use crate::{mirror::Mirror, progress, relay};
 
 /// Locked until this process ends.
 static MIRROR: OnceLock<Mirror> = OnceLock::new();
 
+/// The build-time variable from which binaries take their commit.
+const COMMIT_VARIABLE: &str = "PHOTON_COMMIT";
+
+/// The checkout's commit when it was mirrored. The mirror has no Git repository to read it from.
+static MIRRORED_COMMIT: OnceLock<String> = OnceLock::new();
+
 /// Updates the mirror, and makes it the [`root`] of all that follows.
 pub(crate) fn enter_mirror() -> Result<()> {
     if chosen_target().is_none() && MIRROR.get().is_none() {
         let mirror = Mirror::open(&cache::folder()?.join("build"), checkout())?;
         MIRROR.get_or_init(|| mirror);
+        if let Some(commit) = head_commit() {
+            MIRRORED_COMMIT.get_or_init(|| commit);
+        }
     }
     Ok(())
+}
+
+fn head_commit() -> Option<String> {
+    let mut git = Command::new("git");
+    git.args(["--git-dir=.git", "rev-parse", "HEAD"]).current_dir(checkout());
+    Some(output(&mut git).ok()?.trim().to_owned())
 }
 
 /// With `UPDATE_EXPECT` set, tests rewrite their expected results. Brings these from the mirror to the checkout.
@@ -65,6 +80,10 @@ pub(crate) fn artifacts() -> PathBuf {
 pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
     // The time of a build is in no binary, so that the same sources are the same images.
     let mut variables = vec![("SOURCE_DATE_EPOCH", PathBuf::from("0"))];
+    // Scenarios inherit the variable, so their calls of xtask find the binaries up to date.
+    if env::var_os(COMMIT_VARIABLE).is_none_or(|commit| commit.is_empty()) {
+        variables.extend(MIRRORED_COMMIT.get().map(|commit| (COMMIT_VARIABLE, PathBuf::from(commit))));
+    }
     if env::var_os("ROCKSDB_LIB_DIR").is_none() {
         let library = crate::rocksdb::folder(&metadata()?)?;
         if library.join(crate::rocksdb::LIBRARY).exists() {

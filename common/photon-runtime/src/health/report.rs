@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 
 use super::Readiness;
+use crate::{feature_level, version};
 
 /// The metadata with the report as JSON, in answers of `grpc.health.v1.Health/Check` for the whole process.
 pub const PROCESS_METADATA: &str = "photon-process-bin";
@@ -30,7 +31,9 @@ impl About {
             "ready": readiness.is_ready(),
             "service": self.service,
             "node": self.node,
-            "version": env!("CARGO_PKG_VERSION"),
+            "version": version::NUMBER,
+            "commit": version::commit(),
+            "feature_level": feature_level::CURRENT,
             "grpc": self.grpc,
             "draining": readiness.draining,
             "conditions": readiness.conditions,
