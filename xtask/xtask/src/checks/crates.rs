@@ -1,6 +1,7 @@
 //! Crate tests: builds the test executables, and runs each of their tests as a job.
 //!
 //! A crate declares what is special about its tests in `[package.metadata.tests]`; see [`Declarations`].
+//! Plain `cargo test` does not read them, so a test with prerequisites also has a matching `#[ignore]`.
 
 use std::{
     collections::BTreeMap,
@@ -49,6 +50,24 @@ impl Declarations {
     fn needs_of(&self, test: &str) -> Vec<String> {
         let matching = self.needs.iter().filter(|(prefix, _)| test.starts_with(*prefix));
         matching.flat_map(|(_, needs)| needs.clone()).collect()
+    }
+
+    /// Checks a test's `#[ignore]` reason against its declarations.
+    fn check_ignore(&self, test: &str, reason: Option<&str>) -> Result<()> {
+        let mut needs = self.needs_of(test);
+        if matches(&self.exclusive, test) {
+            needs.push("an idle host".to_owned());
+        }
+        if needs.is_empty() {
+            ensure!(reason.is_none(), "{test} has #[ignore], but no needs in package.metadata.tests");
+        } else {
+            let expected = format!("needs {}", needs.join(", "));
+            ensure!(
+                reason == Some(&expected),
+                "{test} must have #[ignore = {expected:?}], to match package.metadata.tests"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -127,7 +146,12 @@ fn jobs_of(package: &Package, executables: &[PathBuf], options: &Options, logs: 
     let folder = package.manifest_path.parent().context("a manifest has no folder")?;
     let mut tests = Vec::new();
     for executable in executables {
-        tests.extend(list(executable)?.into_iter().map(|test| (test, executable)));
+        let reasons = ignore_reasons(executable)?;
+        for test in list(executable, "--include-ignored")? {
+            let reason = reasons.get(&test).map(String::as_str);
+            declared.check_ignore(&test, reason).with_context(|| package.name.to_string())?;
+            tests.push((test, executable));
+        }
     }
     tests.sort();
     for prefix in declared.needs.keys().chain(&declared.exclusive).chain(&declared.timed) {
@@ -156,7 +180,44 @@ fn jobs_of(package: &Package, executables: &[PathBuf], options: &Options, logs: 
     Ok(jobs.collect())
 }
 
-fn list(executable: &Path) -> Result<Vec<String>> {
-    let listed = output(Command::new(executable).args(["--list", "--format=terse"]))?;
+fn list(executable: &Path, selection: &str) -> Result<Vec<String>> {
+    let listed = output(Command::new(executable).args(["--list", "--format=terse", selection]))?;
     Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+}
+
+/// The ignored tests with their reasons. The harness prints a reason only when it skips the test.
+fn ignore_reasons(executable: &Path) -> Result<BTreeMap<String, String>> {
+    let ignored = list(executable, "--ignored")?;
+    if ignored.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let report = output(Command::new(executable).args(["--exact", "--color=never"]).args(ignored))?;
+    Ok(report.lines().filter_map(parse_ignored).collect())
+}
+
+fn parse_ignored(line: &str) -> Option<(String, String)> {
+    let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
+    Some((test.to_owned(), reason.trim_start_matches(", ").to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignore_must_match_the_declarations() {
+        let json = r#"{"needs": {"disk::": ["root", "xz"]}, "exclusive": ["load::"]}"#;
+        let declared: Declarations = serde_json::from_str(json).unwrap();
+        let is_accepted = |line| {
+            let (test, reason) = parse_ignored(line).unwrap();
+            declared.check_ignore(&test, Some(&reason)).is_ok()
+        };
+
+        assert!(is_accepted("test disk::full ... ignored, needs root, xz"));
+        assert!(is_accepted("test load::peak ... ignored, needs an idle host"));
+        assert!(!is_accepted("test disk::full ... ignored, needs root"));
+        assert!(!is_accepted("test plain ... ignored"));
+        assert!(declared.check_ignore("disk::full", None).is_err());
+        assert!(declared.check_ignore("plain", None).is_ok());
+    }
 }
