@@ -72,10 +72,11 @@ enum Misfit {
 /// [`StoreError::Invalid`] when the type is one that JSON cannot hold.
 pub fn encode<E: Entity>(record: &E) -> Result<Bytes, StoreError> {
     let outgoing = Outgoing { kind: E::KIND, schema: E::SCHEMA, record };
-    let bytes = serde_json::to_vec(&outgoing);
-    bytes
-        .map(Bytes::from)
-        .map_err(|error| StoreError::invalid("value", error.to_string(), "a value that JSON can represent"))
+    serde_json::to_vec(&outgoing).map(Bytes::from).map_err(unrepresentable)
+}
+
+fn unrepresentable(error: serde_json::Error) -> StoreError {
+    StoreError::invalid("value", error.to_string(), "a value that JSON can represent")
 }
 
 /// The record in the value of `key`.
@@ -87,19 +88,31 @@ pub fn decode<E: Entity>(key: &str, value: &[u8]) -> Result<E, StoreError> {
 }
 
 fn read<E: Entity>(value: &[u8]) -> Result<E, Cause> {
+    let current = in_current_schema(value, E::KIND, E::SCHEMA, E::upgrade)?;
+    Ok(serde_json::from_slice::<Body<E>>(&current)?.record)
+}
+
+/// Checks a value's kind and upgrades it if necessary. Returns text, so that each record type needs only one deserializer.
+fn in_current_schema<'a>(
+    value: &'a [u8],
+    expected_kind: &'static str,
+    current_schema: u32,
+    upgrade: fn(u32, Value) -> Result<Value, UpgradeError>,
+) -> Result<Cow<'a, [u8]>, Cause> {
     let Head { kind, schema } = serde_json::from_slice(value)?;
-    if kind != E::KIND {
-        return Err(Misfit::Kind { found: kind.into_owned(), expected: E::KIND }.into());
+    if kind != expected_kind {
+        return Err(Misfit::Kind { found: kind.into_owned(), expected: expected_kind }.into());
     }
-    if schema > E::SCHEMA {
-        return Err(Misfit::Newer { found: schema, known: E::SCHEMA }.into());
+    if schema > current_schema {
+        return Err(Misfit::Newer { found: schema, known: current_schema }.into());
     }
-    if schema == E::SCHEMA {
-        return Ok(serde_json::from_slice::<Body<E>>(value)?.record);
+    if schema == current_schema {
+        return Ok(Cow::Borrowed(value));
     }
     let Body { record } = serde_json::from_slice::<Body<Value>>(value)?;
-    let upgraded = (schema..E::SCHEMA).try_fold(record, |record, from| E::upgrade(from, record))?;
-    Ok(serde_json::from_value(upgraded)?)
+    let record = (schema..current_schema).try_fold(record, |record, from| upgrade(from, record))?;
+    let upgraded = Outgoing { kind: expected_kind, schema: current_schema, record: &record };
+    Ok(Cow::Owned(serde_json::to_vec(&upgraded)?))
 }
 
 #[cfg(test)]

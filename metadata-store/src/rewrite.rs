@@ -15,13 +15,18 @@ use crate::{Entity, StoreError, decode, encode};
 pub fn rewrite<E: Entity>(key: &str, record: &E, before: &[u8]) -> Result<Bytes, StoreError> {
     let after = encode(record)?;
     let known = encode(&decode::<E>(key, before)?)?;
+    with_unknown_fields(key, after, &known, before)
+}
+
+/// `known` is `before` without the fields that this program does not know.
+fn with_unknown_fields(key: &str, after: Bytes, known: &[u8], before: &[u8]) -> Result<Bytes, StoreError> {
     if known == before {
         return Ok(after);
     }
     let read = |value: &[u8]| {
         serde_json::from_slice::<Value>(value).map_err(|error| StoreError::corrupt(key, error))
     };
-    let (mut whole, known, before) = (read(&after)?, read(&known)?, read(before)?);
+    let (mut whole, known, before) = (read(&after)?, read(known)?, read(before)?);
     // What is missing in a later schema is missing on purpose.
     if known["schema"] != before["schema"] {
         return Ok(after);

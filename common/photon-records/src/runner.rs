@@ -71,13 +71,25 @@ impl TransactionRunner {
         for attempt in 1..=ATTEMPTS_MAX {
             let mut transaction = Transaction::new(&self.store, attempt == 1);
             let made = change.decide(&mut transaction).await?;
-            if let Some(version) = self.commit(transaction.finish()?).await? {
+            if let Some(version) = Box::pin(self.commit_or_back_off(transaction, attempt)).await? {
                 return Ok((made, version));
             }
+        }
+        Err(CommitError::Contended.into())
+    }
+
+    /// Commits one attempt. After a conflict, pauses and returns `None`.
+    async fn commit_or_back_off(
+        &self,
+        transaction: Transaction<'_>,
+        attempt: u32,
+    ) -> Result<Option<Version>, CommitError> {
+        let version = self.commit(transaction.finish()?).await?;
+        if version.is_none() {
             // A writer that is further from the store would lose to a busy neighbour for as long as that has work.
             sleep(Duration::from_millis(1) * attempt.min(GIVE_WAY_MS_MAX)).await;
         }
-        Err(CommitError::Contended.into())
+        Ok(version)
     }
 
     /// Waits until no other change of this queue is under way in this process.

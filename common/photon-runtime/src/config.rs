@@ -20,7 +20,7 @@ mod unknown_variables;
 
 use std::path::PathBuf;
 
-use figment::{Figment, providers::Serialized};
+use figment::{Figment, providers::Serialized, value::Value};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::layer::Layer;
@@ -75,13 +75,9 @@ pub fn load<C>(sources: &Sources, validate: fn(&C) -> Result<(), ConfigError>) -
 where
     C: Serialize + DeserializeOwned + Default + HasCommon,
 {
-    let layers = sources.layers()?;
-    let mut figment = Figment::from(Serialized::defaults(C::default()));
-    for (index, layer) in layers.iter().enumerate() {
-        figment = figment.merge(layer.provider(index));
-    }
-    let found = Found { figment, layers };
-    let config: C = found.figment.extract().map_err(|error| found.explain(error))?;
+    let found = Found::merge(Figment::from(Serialized::defaults(C::default())), sources)?;
+    // `Figment::extract` would compile the deserializer of each section six times.
+    let config: C = found.root.deserialize().map_err(|error| found.explain(error))?;
     check_common(&config.common()).and_then(|()| validate(&config)).map_err(|error| found.locate(error))?;
     Ok(config)
 }
@@ -90,9 +86,30 @@ where
 struct Found {
     figment: Figment,
     layers: Vec<Layer>,
+    root: Value,
 }
 
 impl Found {
+    fn merge(defaults: Figment, sources: &Sources) -> Result<Self, ConfigError> {
+        let layers = sources.layers()?;
+        let mut figment = defaults;
+        for (index, layer) in layers.iter().enumerate() {
+            figment = figment.merge(layer.provider(index));
+        }
+        let root = figment.find_value("").map_err(|error| explain::explain(error, None, None))?;
+        Ok(Self { figment, layers, root })
+    }
+
+    /// The innermost value along a path. It stops at a list, whose elements all come from one layer.
+    fn innermost(&self, path: &[String]) -> &Value {
+        let mut value = &self.root;
+        for step in path {
+            let Some(child) = value.as_dict().and_then(|table| table.get(step)) else { break };
+            value = child;
+        }
+        value
+    }
+
     fn origin(&self, metadata: Option<&figment::Metadata>) -> Option<Origin> {
         let index: usize = metadata?.name.parse().ok()?;
         self.layers.get(index).map(|layer| layer.origin().clone())
@@ -104,7 +121,8 @@ impl Found {
     }
 
     fn explain(&self, error: figment::Error) -> ConfigError {
-        let origin = self.origin(error.metadata.as_ref());
+        let tag = self.innermost(&error.path).tag();
+        let origin = self.origin(self.figment.get_metadata(tag));
         let found = self.figment.find_value(&error.path.join(".")).ok();
         explain::explain(error, origin, found)
     }

@@ -92,10 +92,17 @@ pub fn remark(text: &str) {
 const MEASURED_CHARS_MAX: usize = 1 << 20;
 
 fn table<R: Row>(rows: &[R]) -> String {
-    let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
+    let mut cells = Vec::with_capacity(rows.len());
+    for row in rows {
+        cells.push(row.cells());
+    }
+    layout(R::COLUMNS, cells)
+}
+
+fn layout(columns: &[&str], cells: Vec<Vec<String>>) -> String {
     match cells.iter().flatten().map(String::len).sum::<usize>() {
-        0..=MEASURED_CHARS_MAX => aligned(R::COLUMNS, cells),
-        _ => simple(R::COLUMNS, &cells),
+        0..=MEASURED_CHARS_MAX => aligned(columns, cells),
+        _ => simple(columns, &cells),
     }
 }
 

@@ -4,8 +4,9 @@
 //! can be refused is refused without a trace. On the way out: NOT_SERVING, no new connections, the calls in flight,
 //! the tasks; each part gets what is left of `server.drain_timeout_ms`.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::{
     net::TcpListener,
     sync::oneshot,
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::Admin,
     auth::Authenticator,
-    config::{HasCommon as _, ServerConfig},
+    config::{CommonRef, HasCommon as _, ServerConfig},
     connections::Connections,
     grpc::{self, ConcurrencyLimit, Gates, GrpcMetrics, GrpcServer, Router, RouterError, Rules, Served},
     health::{self, About, Condition, Health},
@@ -112,7 +113,7 @@ impl Process {
     /// had been started has then ended.
     pub async fn start<S: Service>(config: S::Config) -> Result<Self, StartError> {
         S::prepare(&config).await?;
-        let prepared = Prepared::new::<S>(&config).await?;
+        let prepared = Prepared::prepare(S::NAME, config.common(), S::takeover_folder(&config)).await?;
         let context = prepared.context.clone();
         let condition = prepared.serving.clone();
         let drain_timeout = prepared.server.drain_timeout();
@@ -196,21 +197,34 @@ impl Process {
 
 impl Prepared {
     /// Reads the files, binds the ports, and answers on the admin port.
-    async fn new<S: Service>(config: &S::Config) -> Result<Self, StartError> {
-        let common = config.common();
+    ///
+    /// Boxed, because the body of an `async fn` is compiled in each crate that awaits it.
+    fn prepare<'a>(
+        service: &'static str,
+        common: CommonRef<'a>,
+        takeover_folder: Option<&'a Path>,
+    ) -> BoxFuture<'a, Result<Self, StartError>> {
+        Box::pin(Self::open(service, common, takeover_folder))
+    }
+
+    async fn open(
+        service: &'static str,
+        common: CommonRef<'_>,
+        takeover_folder: Option<&Path>,
+    ) -> Result<Self, StartError> {
         let server = common.server.clone();
         let keys = common.auth.machines_file.as_deref().map(Keys::load).transpose()?;
         if let (Some(cert), Some(_)) = (&common.tls.cert, &keys) {
             until_renewed(cert).await;
         }
-        let tls = Tls::load(common.tls, common.auth, S::NAME)?.map(Arc::new);
+        let tls = Tls::load(common.tls, common.auth, service)?.map(Arc::new);
         let authenticator = Authenticator::load(common.auth)?;
-        let takeover = Takeover::begin(S::takeover_folder(config)).await;
+        let takeover = Takeover::begin(takeover_folder).await;
         let (grpc, grpc_address) = bind("server.listen", server.listen, &takeover).await?;
         let (admin, admin_address) = bind("server.admin_listen", server.admin_listen, &takeover).await?;
-        let context = Context::new::<S>(tls, grpc_address, authenticator.clone(), takeover);
+        let context = Context::new(service, tls, grpc_address, authenticator.clone(), takeover);
         let node = context.tls.as_ref().map_or_else(String::new, |tls| tls.identity().node.clone());
-        let about = About { service: S::NAME, node, grpc: grpc_address };
+        let about = About { service, node, grpc: grpc_address };
         let answers =
             Admin { about: about.clone(), health: context.health.clone(), metrics: context.metrics.clone() };
         // Whoever asks for the health is answered from now on.
@@ -295,7 +309,8 @@ impl Prepared {
 }
 
 impl Context {
-    fn new<S: Service>(
+    fn new(
+        service: &'static str,
         tls: Option<Arc<Tls>>,
         grpc: SocketAddr,
         authenticator: Authenticator,
@@ -305,7 +320,7 @@ impl Context {
         let tasks = Tasks::new(shutdown.clone());
         Self {
             health: Health::default(),
-            metrics: Metrics::new(S::NAME),
+            metrics: Metrics::new(service),
             connections: Connections::default(),
             tasks,
             shutdown,

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use tokio::task::AbortHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -32,6 +32,9 @@ struct Running {
     next: u64,
     tasks: BTreeMap<u64, (&'static str, AbortHandle)>,
 }
+
+/// A task that resolves to its error, if any. Boxed, so that tokio's task code is compiled once for all of them.
+type BoxedTask = BoxFuture<'static, Option<BoxError>>;
 
 /// What a task may return: nothing, or a result whose error is logged.
 pub trait TaskOutcome {
@@ -68,6 +71,10 @@ impl Tasks {
     where
         F: Future<Output: TaskOutcome> + Send + 'static,
     {
+        self.spawn_boxed(name, boxed(task));
+    }
+
+    fn spawn_boxed(&self, name: &'static str, task: BoxedTask) {
         self.track(name, async move {
             if let Err(error) = outcome(task).await {
                 tracing::error!(task = name, error = %chain(error.as_ref()), "task failed");
@@ -80,6 +87,10 @@ impl Tasks {
     where
         F: Future<Output: TaskOutcome> + Send + 'static,
     {
+        self.spawn_critical_boxed(name, boxed(task));
+    }
+
+    fn spawn_critical_boxed(&self, name: &'static str, task: BoxedTask) {
         let shutdown = self.shutdown.clone();
         self.track(name, async move {
             let ended = outcome(task).await;
@@ -131,9 +142,13 @@ fn locked(running: &Mutex<Running>) -> MutexGuard<'_, Running> {
     running.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn outcome<F: Future<Output: TaskOutcome>>(task: F) -> Result<(), BoxError> {
+fn boxed(task: impl Future<Output: TaskOutcome> + Send + 'static) -> BoxedTask {
+    Box::pin(async move { task.await.failure() })
+}
+
+async fn outcome(task: BoxedTask) -> Result<(), BoxError> {
     match AssertUnwindSafe(task).catch_unwind().await {
-        Ok(outcome) => outcome.failure().map_or(Ok(()), Err),
+        Ok(failure) => failure.map_or(Ok(()), Err),
         Err(panic) => Err(format!("it panicked: {}", panic_message(panic.as_ref())).into()),
     }
 }

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::BoxFuture;
 use openraft::{
     Config, RaftLogReader as _, SnapshotPolicy,
     async_runtime::watch::WatchReceiver as _,
@@ -227,6 +228,19 @@ impl Node {
     /// # Errors
     /// [`OpenError`] if the log or the state machine cannot be read, or the region is open already.
     pub async fn region<S: StateMachine>(&self, id: u64, state_machine: Arc<S>) -> Result<Group, OpenError> {
+        self.add_region_boxed(id, state_machine).await
+    }
+
+    /// Without the box, each crate that awaits [`Self::region`] would compile all of openraft's core again.
+    fn add_region_boxed(
+        &self,
+        id: u64,
+        state_machine: Arc<dyn StateMachine>,
+    ) -> BoxFuture<'_, Result<Group, OpenError>> {
+        Box::pin(self.add_region(id, state_machine))
+    }
+
+    async fn add_region(&self, id: u64, state_machine: Arc<dyn StateMachine>) -> Result<Group, OpenError> {
         let _opening = self.0.opening.lock().await;
         if self.0.regions.get(id).is_some() {
             return Err(OpenError::AlreadyOpen { region_id: id });

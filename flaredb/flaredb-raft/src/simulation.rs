@@ -9,7 +9,9 @@
 //! [`Connector::links`]: crate::Connector::links
 
 use std::{
+    any::Any,
     cell::Cell,
+    convert::Infallible,
     fmt, io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::Path,
@@ -94,7 +96,13 @@ pub(crate) async fn blocking<T: Send + 'static>(
     }
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(called) => Ok(called),
-        // A task's end is all that becomes of a panic on a thread.
-        Err(panic) => TaskTracker::new().spawn(async move { resume_unwind(panic) }).await,
+        Err(panic) => Err(join_error(panic).await),
     }
+}
+
+/// Converts a panic to the error that it would have caused on a blocking thread.
+async fn join_error(panic: Box<dyn Any + Send>) -> JoinError {
+    let task = TaskTracker::new().spawn(async move { resume_unwind(panic) });
+    let Err(error): Result<Infallible, _> = task.await;
+    error
 }

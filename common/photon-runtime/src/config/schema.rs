@@ -3,7 +3,7 @@
 //! Nothing of it is written down. The configuration's own type is asked: it reads a value that tells what was expected of
 //! it, once for each place. So every key and kind is the one that is read from a file.
 
-use std::{cell::Cell, iter};
+use std::cell::Cell;
 
 use serde::{
     Deserializer, Serialize,
@@ -24,9 +24,22 @@ const ANY: &str = "*";
 /// The schema of a configuration. A section with the default `{}` is always there; one without a default is there only if it is
 /// written down, and then its keys have their defaults. A secret is `writeOnly`.
 pub(crate) fn schema<C: Serialize + DeserializeOwned>() -> Value {
-    let mut schema = describe::<C>(&[], None);
+    let config = ConfigType {
+        probe: |probe| drop(C::deserialize(probe)),
+        fill_defaults: |written| serde_json::to_value(written.deserialize::<C>().ok()?).ok(),
+    };
+    let mut schema = describe(config, &[], None);
     schema["$schema"] = DRAFT.into();
     schema
+}
+
+/// The operations that depend on the configuration's type.
+#[derive(Clone, Copy)]
+struct ConfigType {
+    /// Deserializes from a probe, which fails as soon as it has noted what is expected.
+    probe: fn(Probe<'_>),
+    /// Reads a configuration as `load` does, and serializes it with its defaults.
+    fill_defaults: fn(&figment::value::Value) -> Option<Value>,
 }
 
 /// What was expected at a place.
@@ -51,9 +64,9 @@ enum Kind {
 }
 
 /// Describes what is at `path`, which is `default` if it is left out.
-fn describe<C: Serialize + DeserializeOwned>(path: &[&'static str], default: Option<Value>) -> Value {
-    let (kind, is_optional) = expected::<C>(path);
-    let each = || describe::<C>(&[path, &[ANY]].concat(), None);
+fn describe(config: ConfigType, path: &[&'static str], default: Option<Value>) -> Value {
+    let (kind, is_optional) = expected(config, path);
+    let each = || describe(config, &[path, &[ANY]].concat(), None);
     let mut schema = match kind {
         Kind::Any => json!({ "type": ["number", "string"] }),
         Kind::Boolean => json!({ "type": "boolean" }),
@@ -67,15 +80,15 @@ fn describe<C: Serialize + DeserializeOwned>(path: &[&'static str], default: Opt
         Kind::List => json!({ "type": "array", "items": each() }),
         Kind::Table => json!({ "type": "object", "additionalProperties": each() }),
         Kind::Section(keys, true) => {
-            let mut section = section::<C>(path, keys);
+            let mut section = section(config, path, keys);
             if !is_optional && !path.is_empty() && !path.contains(&ANY) {
                 section["default"] = json!({});
             }
             return section;
         }
         Kind::Section(keys, false) => {
-            let mut section = section::<C>(path, keys);
-            let is_needed = |key: &&&'static str| !expected::<C>(&[path, &[**key]].concat()).1;
+            let mut section = section(config, path, keys);
+            let is_needed = |key: &&&'static str| !expected(config, &[path, &[**key]].concat()).1;
             section["required"] = keys.iter().filter(is_needed).copied().collect();
             return section;
         }
@@ -86,21 +99,22 @@ fn describe<C: Serialize + DeserializeOwned>(path: &[&'static str], default: Opt
     schema
 }
 
-fn section<C: Serialize + DeserializeOwned>(path: &[&'static str], keys: &[&'static str]) -> Value {
-    let mut defaults = defaults::<C>(path);
+fn section(config: ConfigType, path: &[&'static str], keys: &[&'static str]) -> Value {
+    let mut defaults = defaults(config, path);
     let mut properties = Map::new();
     for key in keys {
-        let property = describe::<C>(&[path, &[*key]].concat(), defaults.remove(*key));
+        let property = describe(config, &[path, &[*key]].concat(), defaults.remove(*key));
         properties.insert((*key).to_owned(), property);
     }
     json!({ "type": "object", "properties": properties, "additionalProperties": false })
 }
 
 /// What the keys of a section are if the section is there and empty.
-fn defaults<C: Serialize + DeserializeOwned>(path: &[&'static str]) -> Map<String, Value> {
+fn defaults(config: ConfigType, path: &[&'static str]) -> Map<String, Value> {
     let written = path.iter().rfold(json!({}), |within, key| json!({ *key: within }));
-    let read = serde_json::from_value::<C>(written).and_then(serde_json::to_value);
-    let section = read.ok().and_then(|read| read.pointer(&pointer(path)).cloned());
+    let written = figment::value::Value::serialize(written).ok();
+    let read = written.as_ref().and_then(config.fill_defaults);
+    let section = read.and_then(|read| read.pointer(&pointer(path)).cloned());
     match section {
         Some(Value::Object(defaults)) => defaults,
         _ => Map::new(),
@@ -112,10 +126,9 @@ fn pointer(path: &[&str]) -> String {
 }
 
 /// What `C` expects at `path`, and whether there may be nothing.
-fn expected<C: DeserializeOwned>(path: &[&'static str]) -> (Kind, bool) {
+fn expected(config: ConfigType, path: &[&'static str]) -> (Kind, bool) {
     let (kind, is_optional) = (Cell::default(), Cell::default());
-    // It ends in an error as soon as the place has been asked for.
-    drop(C::deserialize(Probe { path, kind: &kind, is_optional: &is_optional }));
+    (config.probe)(Probe { path, kind: &kind, is_optional: &is_optional });
     (kind.get(), is_optional.get())
 }
 
@@ -202,7 +215,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.path.split_first() {
             Some((key, path)) => {
-                visitor.visit_map(MapDeserializer::new([(*key, Self { path, ..self })].into_iter()))
+                visitor.visit_map(MapDeserializer::new(Some((*key, Self { path, ..self })).into_iter()))
             }
             None => self.note(Kind::Table),
         }
@@ -217,7 +230,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         if !self.path.is_empty() {
             return self.deserialize_map(visitor);
         }
-        let read = visitor.visit_map(MapDeserializer::new(iter::empty::<(&str, Self)>()));
+        let read = visitor.visit_map(MapDeserializer::new(None::<(&str, Self)>.into_iter()));
         self.kind.set(Kind::Section(keys, read.is_ok()));
         read
     }
