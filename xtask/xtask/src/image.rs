@@ -41,7 +41,7 @@ pub struct Program {
     /// Where its server listens, by the examples of `docs/operations/operating.md`.
     ports: &'static [&'static str],
     /// Programs of others that it starts. They are in its image if they are on this machine.
-    tools: &'static [&'static str],
+    pub tools: &'static [&'static str],
 }
 
 /// ChainFire.
@@ -85,16 +85,20 @@ pub const PLASMAVMC: Program = Program {
     name: "plasmavmc",
     serve: Some(&["serve"]),
     ports: &["7205/tcp", "8773/tcp"],
-    tools: &["/usr/bin/qemu-img"],
+    tools: &["/bin/bzip2", "/bin/gzip", "/usr/bin/qemu-img", "/usr/bin/xz", "/usr/bin/zstd"],
 };
 
 /// The command line, which makes the certificates that the servers need.
 pub const PHOTON: Program = Program { name: "photon", serve: None, ports: &[], tools: &[] };
 
+/// Every program that has an image.
+pub const ALL: [Program; 8] =
+    [CHAINFIRE, FIBERLB, FLAREDB, FLASHDNS, LIGHTNINGSTOR, PHOTON, PLASMAVMC, PRISMNET];
+
 /// An image that was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// What it is called: `photoncloud/flaredb:0.1.0`.
+    /// What it is called: `photoncloud/flaredb:VERSION`.
     pub name: String,
     /// What it is: the hash of its configuration, which holds the hash of its files. Docker's image id.
     pub id: String,
@@ -155,9 +159,11 @@ impl Program {
         format!("/var/lib/{}", self.name)
     }
 
-    fn config(&self, version: &str, layer: &str) -> Value {
+    /// The defaults for containers of the image. Apart from `Env`, `nix/image.nix` must agree.
+    pub fn container_config(&self, version: &str) -> Value {
         let mut config = json!({
             "User": format!("{USER}:{USER}"),
+            "Env": ["PATH=/usr/bin:/bin"],
             "Entrypoint": [format!("/{}", self.name)],
             "Labels": {
                 "org.opencontainers.image.title": self.name,
@@ -167,6 +173,10 @@ impl Program {
         if let Some(serve) = self.serve {
             self.add_server(&mut config, serve);
         }
+        config
+    }
+
+    fn config(&self, version: &str, layer: &str) -> Value {
         let architecture = match ARCH {
             "x86_64" => "amd64",
             "aarch64" => "arm64",
@@ -175,7 +185,7 @@ impl Program {
         json!({
             "architecture": architecture,
             "os": "linux",
-            "config": config,
+            "config": self.container_config(version),
             "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{layer}")] },
         })
     }

@@ -29,6 +29,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("birdc", "bird2"),
     ("bpftool", "bpftool"),
     ("busybox", "busybox-static"),
+    ("bzip2", "bzip2"),
     ("caddy", "caddy"),
     ("certbot", "certbot python3-certbot-dns-rfc2136"),
     ("chromium", "chromium fonts-dejavu-core"),
