@@ -1,6 +1,6 @@
 //! Backup targets. Only operators add them, because nodes connect to them.
 
-use std::{collections::BTreeMap, fs, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use lightningstor_client::{Account, S3, Trusted};
 use metadata_store::{Commit, MetadataStore as _, Write, encode};
@@ -121,13 +121,8 @@ fn connect(record: TargetRecord, secret: &str) -> Result<Repository, Status> {
     let TargetRecord { endpoint, region, bucket, prefix, access_key, ca_pem, .. } = record;
     let account =
         Account { endpoint, region, access_key, secret_key: secret.to_owned(), session_token: None };
-    let s3 = if ca_pem.is_empty() {
-        S3::new(account, &Trusted::System)
-    } else {
-        let ca = tempfile::NamedTempFile::new()?;
-        fs::write(&ca, ca_pem)?;
-        S3::new(account, &Trusted::Ca(ca.path().to_owned()))
-    };
+    let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
+    let s3 = S3::new(account, &trusted);
     let prefix = prefix.split('/').filter(|part| !part.is_empty()).flat_map(|part| [part, "/"]).collect();
     Ok(Repository { s3: s3.map_err(|error| Status::invalid_argument(error.to_string()))?, bucket, prefix })
 }
