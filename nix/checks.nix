@@ -1,4 +1,4 @@
-# What `nix flake check` builds: the program, an image, a machine with every service, and mistakes that must be refused.
+# What `nix flake check` builds: the program, the images, a machine with every service, and mistakes that must be refused.
 {
   images,
   lib,
@@ -9,12 +9,14 @@
   system,
 }:
 let
-  machine =
-    services:
+  machine = machineWith { };
+  machineWith =
+    networking: services:
     (nixosSystem {
       inherit system;
       modules = [
         module
+        { inherit networking; }
         { services.photoncloud = services; }
       ];
     }).config;
@@ -65,7 +67,10 @@ let
       };
     };
     prismnet = client { node.physical.office = "eth1"; };
-    plasmavmc = client { images.access_key = "from-lightningstor"; };
+    plasmavmc = client {
+      images.access_key = "from-lightningstor";
+      node = { };
+    };
   };
 
   starts = services: lib.mapAttrsToList (name: _: (machine services).systemd.services.${name}.serviceConfig.ExecStart) services;
@@ -98,15 +103,42 @@ let
     inherit lib;
     service = "fiberlb";
   };
+
+  units = (machine cloud).systemd.services;
+  hasTools = unit: tools: builtins.all (tool: lib.elem pkgs.${tool} unit.path) tools;
+  exemptsLinks = rules: builtins.replaceStrings [ "pnh" ] [ "" ] rules != rules;
+  firewall = networking: services: (machineWith networking services).networking.firewall;
+  nftablesFirewall = firewall { nftables.enable = true; } cloud;
+  # Prints the configuration that the module gives to PlasmaVMC.
+  printConfig = settings: "${toString (starts { plasmavmc = client settings; })} --print-config";
 in
 assert !isRefused { };
 assert !isRefused { tls = tls // { ca = ./checks.nix; }; };
 assert unit.ExecStart == ''${photoncloud}/bin/photon up "--address=10.0.0.2" "--port=dns=53"'';
 assert unit.EnvironmentFile == "/run/secrets/photon";
 assert described ? "node.workers" && described ? "server.listen" && !(described ? "node.physical");
-{
+assert builtins.all (service: !units.${service}.stopIfChanged) photoncloud.services;
+assert !(machine joining).systemd.services.photon.stopIfChanged;
+assert hasTools units.plasmavmc [ "bzip2" "gzip" "qemu" "swtpm" "xz" "zstd" ];
+assert hasTools units.prismnet [ "iptables" "nftables" ];
+assert lib.elem "pv*" (machine cloud).networking.dhcpcd.denyInterfaces;
+assert exemptsLinks (firewall { } cloud).extraCommands;
+assert exemptsLinks nftablesFirewall.extraReversePathFilterRules;
+# NixOS rejects iptables commands under nftables, and has no chain to extend while the check is off.
+assert !exemptsLinks nftablesFirewall.extraCommands;
+assert !exemptsLinks (firewall { firewall.checkReversePath = false; } cloud).extraCommands;
+assert !exemptsLinks (firewall { } { prismnet = client { }; }).extraCommands;
+images
+// {
   inherit photoncloud;
-  image = images.flashdns;
+  firmware = pkgs.runCommand "firmware" { } ''
+    ${printConfig { node = { }; }} > default
+    grep photoncloud-ovmf default > "$out"
+    ${printConfig { node.ovmf_dir = "/srv/ovmf"; }} > custom
+    grep /srv/ovmf custom
+    ${printConfig { }} > api-only
+    if grep photoncloud-ovmf api-only; then exit 1; fi
+  '';
   machine = pkgs.runCommand "machine" { starts = lib.concatLists (starts cloud); } ''printf '%s\n' $starts > "$out"'';
   mistakes-are-refused =
     if accepted == [ ] then

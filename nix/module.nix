@@ -1,5 +1,5 @@
 # The NixOS module of a service. Its options are the service's own settings, and its unit is the one of all packages.
-service:
+{ packageFor, service }:
 {
   config,
   lib,
@@ -13,6 +13,13 @@ let
     inherit lib;
     descriptions = import ./descriptions.nix { inherit lib service; };
   };
+  host = import ./host.nix { inherit config lib pkgs; };
+
+  configured = settings.written own.settings;
+  isNodeOf = name: service == name && configured ? node;
+  firmware = lib.optionalAttrs (isNodeOf "plasmavmc") {
+    node = { ovmf_dir = "${host.ovmfDir}"; } // configured.node;
+  };
 
   # What a service calls the variable of a setting.
   variable = path: lib.toUpper (lib.concatStringsSep "__" ([ service ] ++ path));
@@ -22,7 +29,7 @@ let
   file =
     pkgs.runCommand "${service}.json"
       {
-        written = builtins.toJSON (settings.written own.settings);
+        written = builtins.toJSON (configured // firmware);
         passAsFile = [ "written" ];
       }
       ''
@@ -30,12 +37,6 @@ let
         env ${toString inEnvironment} ${own.package}/bin/${service} serve --config ${service}.json --print-config > /dev/null
         cp ${service}.json "$out"
       '';
-
-  # Programs of others that a service starts.
-  tools = {
-    plasmavmc = [ pkgs.qemu ];
-    prismnet = [ pkgs.iproute2 pkgs.iptables pkgs.nftables ];
-  };
 in
 {
   options.services.photoncloud.${service} = {
@@ -43,7 +44,7 @@ in
 
     package = lib.mkOption {
       type = lib.types.package;
-      default = pkgs.photoncloud or (pkgs.callPackage ./package.nix { });
+      default = pkgs.photoncloud or (packageFor pkgs);
       defaultText = lib.literalExpression "pkgs.photoncloud";
       description = "The program.";
     };
@@ -64,11 +65,14 @@ in
 
   config = lib.mkIf own.enable {
     environment.systemPackages = [ own.package ];
+    networking = lib.mkIf (isNodeOf "prismnet") host.networking;
 
     systemd.packages = [ own.package ];
     systemd.services.${service} = {
       wantedBy = [ "multi-user.target" ];
-      path = tools.${service} or [ ];
+      path = host.tools.${service} or [ ];
+      # Restart in one step. Stopped for a whole activation, a service would let the leases of instances expire.
+      stopIfChanged = false;
       serviceConfig = {
         # The empty one takes the unit's own away.
         ExecStart = [

@@ -1,4 +1,5 @@
 # The NixOS module of a whole node: `photon up`, which begins a cloud or joins one.
+{ packageFor }:
 {
   config,
   lib,
@@ -8,6 +9,7 @@
 let
   inherit (lib) mkOption types;
   own = config.services.photoncloud.node;
+  host = import ./host.nix { inherit config lib pkgs; };
   photon = "${own.package}/bin/photon";
   optional =
     type: description:
@@ -29,7 +31,7 @@ in
     enable = lib.mkEnableOption "a node of PhotonCloud with all services";
     package = mkOption {
       type = types.package;
-      default = pkgs.photoncloud or (pkgs.callPackage ./package.nix { });
+      default = pkgs.photoncloud or (packageFor pkgs);
       defaultText = lib.literalExpression "pkgs.photoncloud";
       description = "The program.";
     };
@@ -51,16 +53,15 @@ in
 
   config = lib.mkIf own.enable {
     environment.systemPackages = [ own.package ];
+    inherit (host) networking;
     systemd.services.photon = {
       wantedBy = [ "multi-user.target" ];
       wants = [ "network-online.target" ];
       after = [ "network-online.target" ];
-      path = [
-        pkgs.iproute2
-        pkgs.iptables
-        pkgs.nftables
-        pkgs.qemu
-      ];
+      path = host.tools.plasmavmc ++ host.tools.prismnet;
+      environment.PLASMAVMC__NODE__OVMF_DIR = "${host.ovmfDir}";
+      # Restart in one step. Stopped for a whole activation, the node would let the leases of instances expire.
+      stopIfChanged = false;
       # Guests outlive a restart of the unit, and shut down with the host.
       preStop = ''[ "$(systemctl is-system-running)" = stopping ] || ${photon} down --keep-guests'';
       serviceConfig = {

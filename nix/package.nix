@@ -3,14 +3,18 @@
   lib,
   rustPlatform,
   coreutils,
+  # The commit that `--version` and `status` show.
+  revision ? null,
 }:
 let
   manifest = lib.importTOML ../Cargo.toml;
   # Every service has a file of its settings.
   services = map (lib.removeSuffix ".json") (lib.attrNames (builtins.readDir ./settings));
-  # A change of these compiles nothing anew.
+  # The compiler reads none of these.
   unused = map toString [
     ../docs
+    ../flake.lock
+    ../flake.nix
     ./.
   ];
 in
@@ -28,6 +32,7 @@ rustPlatform.buildRustPackage {
     "--package"
     "photon"
   ];
+  env = lib.optionalAttrs (revision != null) { PHOTON_COMMIT = revision; };
   # RocksDB's bindings are made by libclang.
   nativeBuildInputs = [ rustPlatform.bindgenHook ];
   # `cargo xtask test` runs the tests. Many need root, and networks of their own.

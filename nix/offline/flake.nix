@@ -1,6 +1,6 @@
-# A stand-in for nixpkgs, for machines that cannot reach it: just what nix/ uses, and it refuses what the real one refuses.
+# A stand-in for nixpkgs, for machines that cannot reach it: just what nix/ uses, with the same kinds of errors.
 #
-#     nix flake check ./nix --override-input nixpkgs path:./nix/offline
+#     nix flake check --override-input nixpkgs path:./nix/offline
 #
 # It compiles nothing. The file `built` beside this one says where the program `photon` is.
 {

@@ -1,4 +1,4 @@
-# The options of NixOS that our modules define.
+# The options of NixOS that our modules use.
 { lib, ... }:
 let
   inherit (lib) mkOption types;
@@ -14,15 +14,22 @@ in
 {
   options = {
     environment.systemPackages = of (types.listOf types.package) [ ];
+    networking.dhcpcd.denyInterfaces = of (types.listOf types.str) [ ];
     networking.firewall.allowedTCPPorts = of (types.listOf types.port) [ ];
     networking.firewall.allowedUDPPorts = of (types.listOf types.port) [ ];
+    networking.firewall.checkReversePath = of (types.either types.bool (types.enum [ "strict" "loose" ])) true;
+    networking.firewall.extraCommands = of types.lines "";
+    networking.firewall.extraReversePathFilterRules = of types.lines "";
+    networking.nftables.enable = of types.bool false;
     systemd.packages = of (types.listOf types.package) [ ];
     systemd.services = of (set {
       after = of (types.listOf types.str) [ ];
+      environment = of (types.attrsOf types.str) { };
       wants = of (types.listOf types.str) [ ];
       preStop = of types.str "";
       path = of (types.listOf types.package) [ ];
       serviceConfig = of (types.attrsOf (types.either simple (types.listOf simple))) { };
+      stopIfChanged = of types.bool true;
       wantedBy = of (types.listOf types.str) [ ];
     }) { };
     users.groups = of (set { }) { };

@@ -20,27 +20,73 @@ let
       // environment
     );
 
-  # A package of Debian's.
-  installed = name: script name { } ''mkdir "$out"; ln -s /usr/bin "$out/bin"'';
+  # A package exposes only these programs, as links to Debian's. A link dangles if the host lacks the program.
+  programs = {
+    bzip2 = [ "/bin/bzip2" ];
+    clippy = [ ];
+    coreutils = [ "/bin/kill" ];
+    gzip = [ "/bin/gzip" ];
+    iproute2 = [ "/bin/ip" ];
+    iptables = [ "/usr/sbin/iptables" ];
+    nftables = [ "/usr/sbin/nft" ];
+    qemu = [
+      "/usr/bin/qemu-img"
+      "/usr/bin/qemu-nbd"
+      "/usr/bin/qemu-storage-daemon"
+      "/usr/bin/qemu-system-x86_64"
+    ];
+    qemu-utils = [ "/usr/bin/qemu-img" ];
+    rust-analyzer = [ ];
+    rustfmt = [ ];
+    swtpm = [ "/usr/bin/swtpm" ];
+    xz = [ "/usr/bin/xz" ];
+    zstd = [ "/usr/bin/zstd" ];
+  };
+  installed =
+    name: paths:
+    script name { inherit paths; } ''
+      mkdir -p "$out/bin"
+      for path in $paths; do
+        ln -s "$(realpath --canonicalize-missing "$path")" "$out/bin/''${path##*/}"
+      done
+    '';
+
+  # Debian's firmware files under the names that nixpkgs gives them.
+  firmware = files: {
+    fd = script "OVMF-fd" { } ''
+      mkdir -p "$out/FV"
+      ${lib.concatStringsSep "\n" (lib.mapAttrsToList (name: file: "ln -s /usr/share/OVMF/${file} $out/FV/${name}") files)}
+    '';
+  };
 
   packages = {
     callPackage =
       file: given:
       let
         function = import file;
-        wanted = lib.mapAttrs (name: _hasDefault: packages.${name}) (
-          removeAttrs (builtins.functionArgs function) (lib.attrNames given)
-        );
+        available = builtins.intersectAttrs (builtins.functionArgs function) packages;
       in
-      function (wanted // given);
+      function (available // given);
 
     inherit lib;
     runCommand = script;
     cacert = script "cacert" { } ''install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$out/etc/ssl/certs/ca-bundle.crt"'';
 
+    OVMF.override =
+      { fdSize4MB, tpmSupport }:
+      assert fdSize4MB && tpmSupport;
+      firmware {
+        "OVMF_CODE.fd" = "OVMF_CODE_4M.fd";
+        "OVMF_VARS.fd" = "OVMF_VARS_4M.fd";
+      };
+    OVMFFull = firmware {
+      "OVMF_CODE.fd" = "OVMF_CODE_4M.secboot.fd";
+      "OVMF_VARS.ms.fd" = "OVMF_VARS_4M.ms.fd";
+    };
+
     # The program is built already: there is no compiler here, and no registry of crates.
     rustPlatform = {
-      bindgenHook = installed "bindgen-hook";
+      bindgenHook = installed "bindgen-hook" [ ];
       buildRustPackage =
         {
           pname,
@@ -48,6 +94,7 @@ let
           src,
           cargoLock,
           cargoBuildFlags,
+          env,
           nativeBuildInputs,
           doCheck,
           postInstall,
@@ -57,6 +104,7 @@ let
         assert builtins.pathExists cargoLock.lockFile;
         assert lib.elem system meta.platforms;
         passthru
+        // env
         // script "${pname}-${version}" {
           inherit pname src version;
           # Only its path: it is large, and would be hashed and copied by every command.
@@ -67,50 +115,17 @@ let
               throw "the stand-in for nixpkgs compiles nothing: write where `photon` is into ${toString ./built}";
         } ''
           mkdir -p "$out/bin"
-          strip "$program" -o "$out/bin/${meta.mainProgram}"
+          cp "$program" "$out/bin/${meta.mainProgram}"
           ${postInstall}
         '';
     };
 
-    # An archive as `docker save` writes it, in one layer. The libraries of this machine are not in it.
-    dockerTools.buildLayeredImage =
-      {
-        name,
-        tag,
-        contents,
-        fakeRootCommands,
-        config,
-      }:
-      script "${builtins.replaceStrings [ "/" ] [ "-" ] name}.tar" {
-        inherit contents;
-        image = builtins.toJSON {
-          inherit config;
-          architecture = "amd64";
-          os = "linux";
-        };
-        passAsFile = [ "image" ];
-      } ''
-        pack() { tar --create --sort=name --mtime=@1 --numeric-owner "$@"; }
-        mkdir root image
-        packages=()
-        cd root
-        for package in $contents; do
-          cp -rs --no-clobber "$package/." .
-          packages+=("''${package#/}")
-        done
-        ${fakeRootCommands}
-        cd ..
-        pack --directory "$PWD/root" . --directory / "''${packages[@]}" > image/layer.tar
-        layer=$(sha256sum image/layer.tar | cut -d " " -f 1)
-        sed "s/}$/,\"rootfs\":{\"type\":\"layers\",\"diff_ids\":[\"sha256:$layer\"]}}/" "$imagePath" > image/config.json
-        echo '[{"Config":"config.json","RepoTags":["${name}:${tag}"],"Layers":["layer.tar"]}]' > image/manifest.json
-        pack --directory image . > "$out"
-      '';
+    dockerTools = import ./docker-tools.nix { inherit script; };
 
     mkShell =
       { inputsFrom, packages }:
       script "shell" { inputs = packages ++ lib.concatMap (package: [ package.src ]) inputsFrom; } ''echo "$inputs" > "$out"'';
   }
-  // lib.genAttrs [ "clippy" "coreutils" "iproute2" "iptables" "nftables" "qemu" "rust-analyzer" "rustfmt" ] installed;
+  // lib.mapAttrs installed programs;
 in
 packages

@@ -30,6 +30,7 @@ let
     filterAttrs =
       keep: set: removeAttrs set (lib.filter (name: !keep name set.${name}) (lib.attrNames set));
 
+    optionalAttrs = condition: set: if condition then set else { };
     optionalString = condition: text: if condition then text else "";
     toUpper =
       let
@@ -46,6 +47,7 @@ let
       else
         text;
 
+    getBin = package: package.bin or package;
     isDerivation = value: value.type or null == "derivation";
     licenses.asl20.spdxId = "Apache-2.0";
 

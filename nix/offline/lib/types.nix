@@ -20,6 +20,9 @@ let
       value: lib.isInt value || lib.isFloat value
     );
     str = plain "str" "string" lib.isString;
+    lines = types.str // {
+      merge = _place: definitions: lib.concatStringsSep "\n" (map (definition: definition.value) definitions);
+    };
     port = between 0 65535;
     path = plain "path" "path" (value: builtins.isPath value || (lib.isString value && builtins.substring 0 1 value == "/"));
     package = plain "package" "package" lib.isDerivation;
