@@ -8,18 +8,17 @@
 //! `testcontainers` finds its daemon by `DOCKER_HOST` alone, so what uses it runs in a process that begins with that
 //! ([`Docker::run`]).
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
-use testcontainers::bollard;
 
 use crate::{
-    process::Process,
+    process::{Process, output},
     wait::{Timeout, wait_for},
 };
 
 const READY_AT_MOST: Duration = Duration::from_secs(30);
-const PING_TIMEOUT_S: u64 = 10;
+const PING_TIMEOUT: &str = "10s";
 /// What containerd keeps under `/run` would outlive a killed daemon.
 const START: &str =
     "mount -t tmpfs tmpfs /run && exec dockerd --bridge none --iptables=false --ip-forward=false \"$@\"";
@@ -47,7 +46,7 @@ impl Docker {
         let daemon = Process::start("unshare", &words, &folder.join("dockerd.log"))?;
         let mut docker = Self { host, daemon };
         let patience = Timeout::new("the Docker daemon", READY_AT_MOST);
-        while docker.ping().await.is_err() {
+        while docker.ping().is_err() {
             if let Some(status) = docker.daemon.ended()? {
                 bail!("the Docker daemon ended with {status}: {}", docker.daemon.last_words());
             }
@@ -56,10 +55,8 @@ impl Docker {
         Ok(docker)
     }
 
-    async fn ping(&self) -> Result<()> {
-        let client =
-            bollard::Docker::connect_with_unix(&self.host, PING_TIMEOUT_S, bollard::API_DEFAULT_VERSION)?;
-        client.ping().await.map(drop).context("no answer")
+    fn ping(&self) -> Result<String> {
+        output(Command::new("timeout").args([PING_TIMEOUT, "docker", "--host", &self.host, "version"]))
     }
 
     /// Runs this program with these words, beside this process, for at most so long; returns what it printed. Its

@@ -1,15 +1,16 @@
 //! The five services in containers, with their records in FlareDB's.
 
-use std::{os::unix::fs::chown, process::Command};
+use std::{fs, os::unix::fs::chown, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
 use metadata_store::SERVICES;
 use photon_up::layout::{Balancer, Dns, FIRST_USER, Host, Layout, Net, Storage};
-use xtask::image::USER;
+use xtask::image::{Image, USER};
 
-use super::clusters::Clusters;
+use super::{clusters::Clusters, plasmavmc};
 use crate::{cloud::binary, ports, process::output};
 
+const CONTEXTS: &str = "contexts.toml";
 /// A change for each service. Its name is in a key or a value afterwards.
 const CHANGES: [&str; 5] = [
     "lb create of-fiberlb --listen 8080 --no-wait",
@@ -52,27 +53,45 @@ pub(super) fn beside(stores: Layout) -> Result<Layout> {
     })
 }
 
-pub(super) async fn run(clusters: &mut Clusters) -> Result<()> {
-    let (images, layout) = (clusters.load("1").await?, clusters.layout.clone());
-    let run = |program: &str, words: &[&str]| {
-        output(
-            Command::new(binary(program)?)
-                .args(words)
-                .env("PHOTON_CONFIG", layout.folder.join("contexts.toml")),
-        )
-    };
-    run("photon", &layout.context_command("test").iter().map(String::as_str).collect::<Vec<_>>())?;
+/// Runs one of our binaries outside the containers, in the cloud's directory and with its context.
+pub(super) fn on_host<'a>(
+    layout: &Layout,
+    program: &str,
+    arguments: impl IntoIterator<Item = &'a str>,
+) -> Result<String> {
+    let mut command = Command::new(binary(program)?);
+    command.args(arguments).current_dir(&layout.folder);
+    output(command.env("PHOTON_CONFIG", layout.folder.join(CONTEXTS)))
+}
+
+/// Adds a TLS listener to LightningSTOR's configuration, and returns its port.
+fn enable_s3_tls(layout: &Layout) -> Result<u16> {
+    let port = ports::free(1)?[0];
+    let file = layout.config("lightningstor");
+    let config = fs::read_to_string(&file)?;
+    fs::write(file, config.replace("[s3]\n", &format!("[s3]\ntls_listen = \"127.0.0.1:{port}\"\n")))?;
+    Ok(port)
+}
+
+pub(super) async fn run(clusters: &mut Clusters, images: &[Image]) -> Result<()> {
+    let layout = clusters.layout.clone();
+    let s3_tls_port = enable_s3_tls(&layout)?;
+    on_host(&layout, "photon", layout.context_command("test").iter().map(String::as_str))?;
+    let contexts = layout.folder.join(CONTEXTS);
+    chown(&contexts, Some(USER), None)?;
     let (hosts, others) = layout.processes().into_iter().partition(|process| process.binary == "plasmavmc");
-    clusters.start_processes(others, &images).await?;
-    layout.prepare_hosts(|words| run("photon", words))?;
+    clusters.start_processes(others, images).await?;
+    layout.prepare_hosts(|words| on_host(&layout, "photon", words.iter().copied()))?;
     chown(layout.config("plasmavmc"), Some(USER), None)?;
-    clusters.start_processes(hosts, &images).await?;
+    clusters.start_processes(hosts, images).await?;
     clusters.are_healthy().await?;
     for change in CHANGES {
-        run("photon", &change.split(' ').collect::<Vec<_>>())?;
+        clusters.photon(images, &contexts, change).await?;
     }
+    plasmavmc::import_compressed_images(&layout)?;
+    plasmavmc::add_backup_target_with_ca(&layout, s3_tls_port)?;
     for service in SERVICES {
-        let scanned = run("flaredb", &["scan", service.name])?;
+        let scanned = on_host(&layout, "flaredb", ["scan", service.name])?;
         let stray = scanned.lines().skip(1).find(|row| !row.starts_with(service.prefix));
         ensure!(stray.is_none(), "namespace {} has {stray:?}", service.name);
         let owners: Vec<_> = SERVICES

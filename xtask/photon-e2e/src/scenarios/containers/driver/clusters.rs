@@ -16,15 +16,15 @@ use metadata_store::{Backend, Credentials, MetadataConfig, MetadataStore, Namesp
 use photon_runtime::client::{ClientTls, CredentialFiles};
 use photon_up::layout::{Database, Layout, Member, Process};
 use testcontainers::{
-    ContainerAsync, ContainerRequest, GenericImage, Healthcheck, ImageExt as _,
+    ContainerAsync, ContainerRequest, GenericImage, ImageExt as _,
     bollard::{
         Docker, body_full,
         query_parameters::{ImportImageOptions, ListContainersOptions},
     },
-    core::{AccessMode, Mount},
+    core::{AccessMode, Mount, WaitFor, wait::ExitWaitStrategy},
     runners::AsyncRunner as _,
 };
-use xtask::image::{self, Image};
+use xtask::image::{self, Image, Program};
 
 use crate::{
     cloud::{binary, is_ready},
@@ -37,7 +37,6 @@ use crate::{
 pub(super) const MACHINES: [u64; 3] = [1, 2, 3];
 const READY_AT_MOST: Duration = Duration::from_secs(30);
 const HEALTHY_AT_MOST: Duration = Duration::from_secs(30);
-const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// How long a process may take to drain before it is killed.
 const DRAIN_AT_MOST_S: i32 = 20;
 const LAST_WORDS_BYTES: usize = 2_000;
@@ -78,22 +77,11 @@ impl Clusters {
     ///
     /// # Errors
     /// When they cannot be made, or the daemon does not take them.
-    pub(super) async fn load(&self, version: &str) -> Result<Vec<Image>> {
+    pub(super) async fn load(&self, programs: &[Program], version: &str) -> Result<Vec<Image>> {
         let archive = self.layout.folder.join("images.tar");
         let binaries = binary("photon")?;
         let binaries = binaries.parent().context("the binaries are in no folder")?;
-        let mut programs = vec![
-            image::CHAINFIRE,
-            image::FLAREDB,
-            image::FIBERLB,
-            image::FLASHDNS,
-            image::LIGHTNINGSTOR,
-            image::PLASMAVMC,
-            image::PRISMNET,
-        ];
-        programs
-            .retain(|program| self.layout.processes().iter().any(|process| process.binary == program.name));
-        let images = image::write(binaries, &programs, version, &archive)?;
+        let images = image::write(binaries, programs, version, &archive)?;
         let body = body_full(fs::read(&archive)?.into());
         let mut loading = self.docker.import_image(ImportImageOptions::default(), body, None);
         while let Some(step) = loading.next().await {
@@ -129,34 +117,49 @@ impl Clusters {
         Ok(())
     }
 
+    /// Runs a command in a container of the `photon` image, with this context file.
+    pub(super) async fn photon(&self, images: &[Image], contexts: &Path, line: &str) -> Result<()> {
+        let request = self
+            .restricted("photon", images)?
+            .with_mount(read_only(contexts, "/contexts.toml"))
+            .with_env_var("PHOTON_CONFIG", "/contexts.toml")
+            .with_cmd(line.split(' '))
+            .with_ready_conditions(vec![WaitFor::exit(ExitWaitStrategy::new())]);
+        let container = Box::pin(request.start()).await?;
+        let code = container.exit_code().await?;
+        ensure!(code == Some(0), "photon {line} ended with {code:?}: {}", words_of(&container).await);
+        Ok(container.rm().await?)
+    }
+
     /// A container as `docs/operations/containers.md` runs it.
-    fn request(&self, process: &Process, images: &[Image]) -> Result<ContainerRequest<GenericImage>> {
-        let Process { name, binary, .. } = process;
+    fn restricted(&self, program: &str, images: &[Image]) -> Result<ContainerRequest<GenericImage>> {
         let (image, tag) =
-            image_of(process, images)?.name.split_once(':').context("an image without a version")?;
-        let data = format!("/var/lib/{binary}");
-        let file = format!("/etc/photon/{binary}.toml");
-        let pki = self.layout.pki().display().to_string();
-        let read_only =
-            |from: String, to: &str| Mount::bind_mount(from, to).with_access_mode(AccessMode::ReadOnly);
-        let check = ["serve", "--config", &file, "--check-ready"].map(str::to_owned);
-        let check = [format!("/{binary}")].into_iter().chain(check);
-        let section = if matches!(*binary, "flaredb" | "chainfire") { "__NODE" } else { "" };
+            image_of(program, images)?.name.split_once(':').context("an image without a version")?;
+        let pki = self.layout.pki();
         Ok(GenericImage::new(image, tag)
-            .with_container_name(name)
             .with_network("host")
             .with_readonly_rootfs(true)
             .with_cap_drop("ALL")
-            .with_health_check(Healthcheck::cmd(check).with_interval(CHECK_EVERY))
+            .with_mount(read_only(&pki, &pki.to_string_lossy())))
+    }
+
+    /// A server's container. Its user, command and health check are the image's own.
+    fn request(&self, process: &Process, images: &[Image]) -> Result<ContainerRequest<GenericImage>> {
+        let Process { name, binary, .. } = process;
+        let data = format!("/var/lib/{binary}");
+        let file = format!("/etc/photon/{binary}.toml");
+        let section = if matches!(*binary, "flaredb" | "chainfire") { "__NODE" } else { "" };
+        Ok(self
+            .restricted(binary, images)?
+            .with_container_name(name)
             .with_mount(Mount::volume_mount(name, &data))
-            .with_mount(read_only(self.layout.config(name).display().to_string(), &file))
-            .with_mount(read_only(pki.clone(), &pki))
+            .with_mount(read_only(&self.layout.config(name), &file))
             .with_env_var(format!("{}{section}__DATA_DIR", binary.to_ascii_uppercase()), data))
     }
 
     async fn runs_its_image(&self, process: &Process, images: &[Image]) -> Result<()> {
         let runs = self.docker.inspect_container(&process.name, None).await?.image;
-        let image = image_of(process, images)?;
+        let image = image_of(process.binary, images)?;
         ensure!(runs.as_ref() == Some(&image.id), "{} runs {runs:?}, not {image:?}", process.name);
         Ok(())
     }
@@ -246,8 +249,12 @@ impl Clusters {
     }
 }
 
-fn image_of<'a>(process: &Process, images: &'a [Image]) -> Result<&'a Image> {
-    let name = format!("photoncloud/{}:", process.binary);
+fn read_only(source: &Path, target: &str) -> Mount {
+    Mount::bind_mount(source.display().to_string(), target).with_access_mode(AccessMode::ReadOnly)
+}
+
+fn image_of<'a>(program: &str, images: &'a [Image]) -> Result<&'a Image> {
+    let name = format!("photoncloud/{program}:");
     images.iter().find(|image| image.name.starts_with(&name)).context("there is no such image")
 }
 

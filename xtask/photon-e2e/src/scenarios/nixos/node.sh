@@ -1,0 +1,42 @@
+#!/bin/bash
+# Runs the NixOS module's node. The directory `unit` is the output of node.nix.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../scripts/lan.sh"
+
+# As on NixOS, ports are closed unless listed, and the reverse-path check is strict.
+iptables --policy INPUT DROP
+iptables -A INPUT -i lo -j ACCEPT
+iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
+iptables -A INPUT -p tcp -m multiport --dports 443,9000 -j ACCEPT
+iptables -A INPUT -p udp --dport 5300 -j ACCEPT
+iptables -t mangle -N nixos-fw-rpfilter
+iptables -t mangle -A nixos-fw-rpfilter -m rpfilter --validmark --invert -j DROP
+iptables -t mangle -A PREROUTING -j nixos-fw-rpfilter
+. unit/iptables
+
+start n1 bash unit/start --data n1
+type_tutorial
+visit() { at pc bash -ec "$(tutorial bash)"; }
+eventually prints 'The shop is open' visit
+
+# With nftables, the check drops the replies of instances until the module's rule is added.
+nft add table inet firewall
+nft 'add chain inet firewall rpfilter { type filter hook prerouting priority mangle; }'
+nft add rule inet firewall rpfilter fib saddr . mark . iif oif missing drop
+fails timeout 10 "$PHOTON" vm ssh web-1 -- hostname
+nft "insert rule inet firewall rpfilter $(cat unit/nftables)"
+prints web-1 photon vm ssh web-1 -- hostname
+
+qemu-img create -f qcow2 blank.qcow2 16M
+for compressor in bzip2 gzip xz zstd; do
+    "$compressor" < blank.qcow2 > compressed
+    photon image import compressed --name "blank-$compressor"
+done
+
+# The disk is blank, so the firmware's boot manager reports on the console.
+for firmware in uefi secure-boot; do
+    photon vm launch blank-xz "$firmware" --memory 256M --firmware "$firmware" --tpm
+    eventually prints BdsDxe photon vm log "$firmware"
+    photon vm delete "$firmware" --yes
+done
+stop n1 TERM
