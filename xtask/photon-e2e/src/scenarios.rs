@@ -50,6 +50,7 @@ mod systems;
 mod test_vm;
 mod typed;
 mod up;
+mod versions;
 mod writers;
 mod zone_files;
 

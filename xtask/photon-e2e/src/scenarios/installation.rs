@@ -54,6 +54,8 @@ pub(super) fn make_package(wanted: &str) -> Result<PathBuf> {
     output(Command::new(xtask).args(["package", "--debug"]))?;
     let made = fs::read_dir(binary("photon")?.with_file_name("package"))?;
     let files = made.filter_map(|file| Some(file.ok()?.path()));
+    // Packages of earlier versions may remain in the directory.
+    let files = files.filter(|file| file.to_string_lossy().contains(env!("CARGO_PKG_VERSION")));
     let mut packages = files.filter(|file| file.extension().is_some_and(|ending| ending == wanted));
     packages.next().context("there is no such package")
 }

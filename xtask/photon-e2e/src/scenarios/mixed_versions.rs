@@ -1,6 +1,11 @@
 //! A cluster in the middle of an upgrade from the last release that used a prerelease of openraft.
 
-use std::{env, os::unix::fs::symlink, path::Path, process::Command};
+use std::{
+    env,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context as _, Result};
 
@@ -15,9 +20,13 @@ const THIRD_RELEASE: &str = "f51685106a89f3ed66e7b97fc10cbc04c222d14b";
 pub(super) async fn mixed_cluster_elects_transfers_changes_members_and_sends_snapshots(
     run: Run,
 ) -> Result<()> {
-    let release = kept("flaredb-f5168510", install_release)?;
-    symlink(release, run.folder.join("release"))?;
+    symlink(third_release()?, run.folder.join("release"))?;
     script(run, "mixed_versions/flaredb.sh").await
+}
+
+/// Builds the release's FlareDB once, and returns the directory that has `bin/flaredb`.
+pub(super) fn third_release() -> Result<PathBuf> {
+    kept("flaredb-f5168510", install_release)
 }
 
 fn install_release(folder: &Path) -> Result<()> {

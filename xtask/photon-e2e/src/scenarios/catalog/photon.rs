@@ -7,6 +7,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded   36 nixos::nix_files_evaluate_and_refuse_mistakes "nix git",
     Gate Flaredb     3 refusals::wrong_calls_are_refused_with_one_clear_message "",
     Gate Flaredb     3 refusals::processes_that_cannot_start_say_why "",
+    Gate Embedded    1 versions::every_program_prints_version_and_commit "",
+    Full Flaredb   600 versions::status_and_feature_level_detect_the_third_release "root ip git",
     Gate Flaredb     4 released::data_of_the_first_release_opens_whole "dig etcdctl",
     Gate Chainfire   5 released::snapshots_of_the_first_release_are_restored "dig etcdctl",
     Gate Flaredb    12 recovery::cloud_of_the_second_release_opens_whole "root ip curl xz python3 qemu-system-x86_64 qemu-img qemu-io",
