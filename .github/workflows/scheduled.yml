@@ -26,16 +26,19 @@ jobs:
           - --service photon
           - --service plasmavmc
           - --service prismnet
+          - --stage api
           - --stage planted
     steps:
       - uses: actions/checkout@v5
         with:
-          # Upgrade scenarios build earlier releases.
+          # Upgrade scenarios and the API check build earlier releases.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian
         with:
-          run: cargo xtask setup && cargo xtask test --strict --tier full ${{ matrix.part }}
+          run: >-
+            cargo xtask setup ${{ matrix.part == '--stage api' && '--tier full' || '' }} &&
+            cargo xtask test --strict --tier full ${{ matrix.part }}
 
   nix:
     runs-on: ubuntu-24.04
@@ -45,9 +48,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: cachix/install-nix-action@v31
-      - run: nix build --no-write-lock-file --print-build-logs ./nix
+      - run: nix build --no-update-lock-file --print-build-logs
       - run: result/bin/photon --version
-      - run: nix flake check --no-write-lock-file --print-build-logs ./nix
+      - run: nix flake check --no-update-lock-file --print-build-logs
 
   advisories:
     runs-on: ubuntu-24.04
