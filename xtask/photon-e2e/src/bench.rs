@@ -6,7 +6,6 @@
 mod balancing;
 mod chainfire;
 mod dns;
-mod echo;
 mod etcd;
 mod flaredb;
 mod load;
@@ -26,12 +25,8 @@ use clap::{Args, Subcommand, ValueEnum};
 use nix::sched::{CloneFlags, unshare};
 
 use self::results::{Row, Side, Usage, print};
-pub(crate) use self::{
-    balancing::{Speech, envoy, start_proxy},
-    echo::echo,
-    udp::{Blast, blast},
-};
-use crate::process::where_it_is_from;
+pub(crate) use self::udp::{Blast, blast};
+use crate::{process::where_it_is_from, proxies::envoy};
 
 /// What to measure.
 #[derive(Debug, Subcommand)]

@@ -4,11 +4,22 @@
 //! a temporary folder on free loopback ports, and waits on conditions, never on time. The seed is printed, and the
 //! same seed makes the same choices again. Ctrl-C drops whatever is under way, and with it every process.
 
+#![cfg_attr(
+    not(feature = "bench"),
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "some helpers serve only benchmarks; clippy runs with the feature"
+    )
+)]
+
+#[cfg(any(test, feature = "bench"))]
 mod bench;
 mod budget;
 mod bulk_load;
 mod cloud;
 mod dns;
+mod dns_echo;
 mod docker;
 mod etcd;
 mod faults;
@@ -19,6 +30,7 @@ mod namespace;
 mod planted_bugs;
 mod ports;
 mod process;
+mod proxies;
 mod report;
 mod run;
 mod s3;
@@ -50,11 +62,13 @@ enum Verb {
     Scenario(scenarios::Options),
     /// Measure beside a peer.
     #[command(subcommand)]
+    #[cfg(any(test, feature = "bench"))]
     Bench(bench::Bench),
     /// See whether planted bugs are found; `cargo xtask e2e --plant` builds them.
     Planted(planted_bugs::Options),
     /// Load a DNS server from one core; a part of the DNS benchmark.
     #[command(hide = true)]
+    #[cfg(any(test, feature = "bench"))]
     DnsBlast(bench::Blast),
     /// Answer every datagram with one record; a part of the DNS benchmark.
     #[command(hide = true)]
@@ -67,7 +81,8 @@ enum Verb {
     HttpMember(member::Options),
     /// Run clusters in the containers of the daemon that `DOCKER_HOST` names; a part of the scenarios.
     #[command(hide = true)]
-    Containers(scenarios::containers::Options),
+    #[cfg(feature = "containers")]
+    Containers(scenarios::containers::driver::Options),
     /// Move records until a step, and be killed there; a part of the scenarios.
     #[command(hide = true)]
     Migrator(Box<scenarios::migration::crash_point::Options>),
@@ -94,15 +109,18 @@ fn main() -> ExitCode {
 
 fn run(verb: Verb) -> Result<ExitCode> {
     match verb {
+        #[cfg(any(test, feature = "bench"))]
         Verb::DnsBlast(options) => bench::blast(&options).map(|()| ExitCode::SUCCESS),
-        Verb::DnsEcho { port } => bench::echo(port).map(|()| ExitCode::SUCCESS),
+        Verb::DnsEcho { port } => dns_echo::echo(port).map(|()| ExitCode::SUCCESS),
         Verb::HttpMember(options) => {
             until_interrupted(async { member::serve(options).await.map(|()| ExitCode::SUCCESS) })
         }
-        Verb::Containers(options) => {
-            until_interrupted(async { scenarios::containers::run(options).await.map(|()| ExitCode::SUCCESS) })
-        }
+        #[cfg(feature = "containers")]
+        Verb::Containers(options) => until_interrupted(async {
+            scenarios::containers::driver::run(options).await.map(|()| ExitCode::SUCCESS)
+        }),
         Verb::Migrator(options) => until_interrupted(scenarios::migration::crash_point::run(*options)),
+        #[cfg(any(test, feature = "bench"))]
         Verb::Bench(bench) => {
             // Threads inherit the network namespace of the one that starts them, so it comes before the runtime.
             bench::enter_namespace(&bench)?;

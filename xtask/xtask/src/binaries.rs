@@ -28,12 +28,23 @@ const APART: &str = "--no-default-features";
 /// # Errors
 /// When cargo does not end with 0.
 fn build(release: bool) -> Result<PathBuf> {
-    build_with(&[], release)
+    cargo_build(&[], &[&[APART], profile(release)].concat())?;
+    Ok(folder(release))
 }
 
-/// The same with more packages.
-pub(crate) fn build_with(more: &[&str], release: bool) -> Result<PathBuf> {
-    cargo_build(more, &[&[APART], profile(release)].concat())?;
+/// Builds the servers and `photon-e2e` with these features of it, and returns their folder.
+///
+/// The servers are built first and alone, so that they reuse the build of the package or of the tests.
+pub(crate) fn build_harness(features: &[&str], release: bool) -> Result<PathBuf> {
+    let features: Vec<_> = features.iter().map(|feature| format!("photon-e2e/{feature}")).collect();
+    let options = ["--bin=photon-e2e", "--features", &features.join(",")];
+    if release {
+        build(true)?;
+        cargo_build(&["photon-e2e"], &[&["--release"][..], &options].concat())?;
+    } else {
+        build_for_tests()?;
+        workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace"]).args(options))?;
+    }
     Ok(folder(release))
 }
 
@@ -97,17 +108,7 @@ fn cargo_build(more: &[&str], options: &[&str]) -> Result<()> {
 pub(crate) fn images(release: bool) -> Result<()> {
     let folder = build(release)?;
     let archive = output_folder(release)?.join("images.tar");
-    let programs = [
-        image::CHAINFIRE,
-        image::FIBERLB,
-        image::FLAREDB,
-        image::FLASHDNS,
-        image::LIGHTNINGSTOR,
-        image::PHOTON,
-        image::PLASMAVMC,
-        image::PRISMNET,
-    ];
-    for image in image::write(&folder, &programs, env!("CARGO_PKG_VERSION"), &archive)? {
+    for image in image::write(&folder, &image::ALL, env!("CARGO_PKG_VERSION"), &archive)? {
         println!("{:28} {}  {:3} MiB", image.name, image.id, image.size_bytes >> 20);
     }
     println!("\ndocker load --input {}", archive.display());

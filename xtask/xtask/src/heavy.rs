@@ -25,9 +25,26 @@ pub(crate) fn e2e_command(arguments: &[OsString]) -> Result<Command> {
     let is_perf = others.iter().any(|argument| argument == "--tier=perf")
         || others.windows(2).any(|pair| pair == ["--tier", "perf"]);
     let is_list = others.iter().any(|argument| argument == "--list");
-    let mut harness = harness(!is_list && (is_perf || !release.is_empty()))?;
+    let is_release = !is_list && (is_perf || !release.is_empty());
+    // In a release build, share the executable with `cargo xtask bench`.
+    let mut features = if is_release { vec!["bench"] } else { Vec::new() };
+    // Without one of these options the gate runs, whereas `--list` shows all tiers.
+    let selectors = ["--tier", "--filter", "--repro"];
+    let is_selective = others
+        .iter()
+        .any(|argument| selectors.iter().any(|name| argument.to_string_lossy().starts_with(name)));
+    if !is_list && is_selective && needs_docker(harness(&features, is_release)?, &others)? {
+        features.push("containers");
+    }
+    let mut harness = harness(&features, is_release)?;
     harness.arg("run").args(others).current_dir(workspace::root());
     Ok(harness)
+}
+
+/// Whether the arguments select a container scenario. Subcommands and invalid arguments list none.
+fn needs_docker(mut harness: Command, arguments: &[OsString]) -> Result<bool> {
+    let listing = harness.args(["run", "--list"]).args(arguments).output()?;
+    Ok(String::from_utf8_lossy(&listing.stdout).contains("dockerd"))
 }
 
 /// Builds servers with bugs in them, and sees whether the scenarios find each.
@@ -53,7 +70,7 @@ fn plant(arguments: &[OsString]) -> Result<()> {
 /// # Errors
 /// When a server did not start or an operation failed.
 pub(crate) fn bench(arguments: &[OsString]) -> Result<()> {
-    workspace::run(harness(true)?.arg("bench").args(arguments).current_dir(workspace::checkout()))
+    workspace::run(harness(&["bench"], true)?.arg("bench").args(arguments).current_dir(workspace::checkout()))
 }
 
 /// Plays FlareDB's replicas under faults from seeds.
@@ -81,13 +98,8 @@ pub(crate) fn sim_command(arguments: &[OsString]) -> Result<Command> {
 }
 
 /// Builds the servers and `photon-e2e`, and returns the command that starts it.
-fn harness(release: bool) -> Result<Command> {
-    let folder =
-        if release { binaries::build_with(&["photon-e2e"], true)? } else { binaries::build_for_tests()? };
-    if !release {
-        // The scenario of `cargo xtask up` must not spend its start-up deadline compiling.
-        binaries::build_photon(false)?;
-    }
+fn harness(features: &[&str], release: bool) -> Result<Command> {
+    let folder = binaries::build_harness(features, release)?;
     let mut command = Command::new(folder.join("photon-e2e"));
     // Scenarios call this program again. It must use the same build, and not wait for the lock that this process holds.
     command.env("XTASK", env::current_exe()?).env("CARGO_TARGET_DIR", workspace::target());

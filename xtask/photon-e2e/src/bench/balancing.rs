@@ -5,7 +5,6 @@
 //! and the rate does.
 
 mod downloads;
-pub(crate) mod envoy;
 mod packets;
 mod peers;
 mod requests;
@@ -16,19 +15,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-pub(crate) use self::peers::start_proxy;
 use self::{peers::Server, secured::Connections};
 use super::{Options, Row, Side};
-
-/// What clients speak to a balancer. The server behind it has HTTP in the clear.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Speech<'a> {
-    Http,
-    /// The file has the certificate and its key.
-    Https(&'a Path),
-    /// Whatever it is, it passes as it is.
-    Tcp,
-}
+use crate::proxies::{Speech, envoy};
 
 /// What clients do.
 #[derive(Clone, Copy, Debug)]

@@ -19,15 +19,11 @@ use nix::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Datagrams of one system call.
-pub(super) const BATCH: usize = 64;
-/// Room for one datagram.
-pub(super) const DATAGRAM_BYTES: usize = 4096;
+use crate::dns_echo::{BATCH, DATAGRAM_BYTES, RECEIVE_BUFFER_BYTES};
+
 const SOCKETS: usize = 8;
 /// Queries in flight on each socket.
 const WINDOW: usize = 64;
-/// The kernel's room for datagrams that wait.
-pub(super) const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// After so long without any answer, what is in flight counts as lost.
 const LOST_AFTER: Duration = Duration::from_millis(200);
 /// One query in so many has its latency recorded, so that the clock does not slow the generator.

@@ -12,6 +12,9 @@ use crate::{relay, workspace};
 /// The arguments of [`clippy`] behind `--`, as `cargo clippy` hands them over.
 const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
+/// The parts of `photon-e2e` that the gate checks but does not build.
+const OPTIONAL_PARTS: &str = "--features=photon-e2e/bench,photon-e2e/containers";
+
 pub(super) fn format() -> Result<()> {
     cargo(&["fmt", "--all", "--check"])
 }
@@ -26,7 +29,17 @@ fn cargo(arguments: &[&str]) -> Result<()> {
 }
 
 pub(super) fn clippy() -> Result<()> {
-    cargo(&["clippy", "--locked", "--workspace", "--all-targets", "--keep-going", "--", "-D", "warnings"])
+    cargo(&[
+        "clippy",
+        "--locked",
+        "--workspace",
+        "--all-targets",
+        OPTIONAL_PARTS,
+        "--keep-going",
+        "--",
+        "-D",
+        "warnings",
+    ])
 }
 
 /// What `cargo clippy` starts in place of rustc, if it is installed.
@@ -44,7 +57,7 @@ pub(super) fn docs() -> Result<()> {
     if let Some(driver) = clippy_driver() {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
     }
-    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items"]);
+    cargo.args(["doc", "--locked", "--workspace", "--no-deps", OPTIONAL_PARTS, "--document-private-items"]);
     workspace::run(
         cargo.arg("--keep-going").env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"),
     )

@@ -17,6 +17,7 @@ use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
     process::{self, Process, output},
+    proxies::start_proxy,
     wait::wait_for,
 };
 
@@ -134,26 +135,6 @@ async fn ours(folder: &Path, speech: Speech<'_>, has_log: bool, behind_port: u16
     words.extend(has_log.then_some("--access-log"));
     cloud.photon(&words)?;
     Ok(Server { name: "fiberlb", port, kind: Kind::Ours(Box::new(cloud)) })
-}
-
-/// Starts nginx, HAProxy or Envoy with these settings, in the foreground; `wrapper` is a command that does so, or empty.
-///
-/// # Errors
-/// When it cannot be started, or the folder is there already.
-pub(crate) fn start_proxy(program: &str, wrapper: &[&str], folder: &Path, settings: &str) -> Result<Process> {
-    fs::create_dir(folder)?;
-    // Envoy goes by the name's end.
-    let file = folder.join("settings.json");
-    fs::write(&file, settings)?;
-    let (home, file) = (folder.display().to_string(), file.display().to_string());
-    let arguments = match program {
-        "nginx" => vec!["-p", &home, "-c", &file],
-        "haproxy" => vec!["-db", "-f", &file],
-        _ => vec!["--disable-hot-restart", "--concurrency", "1", "--log-level", "error", "-c", &file],
-    };
-    let words = [wrapper, &[program], &arguments[..]].concat();
-    let (first, others) = words.split_first().context("there is no program")?;
-    Process::start(first, others, &folder.join("log"))
 }
 
 fn last_words(process: &Process) -> String {

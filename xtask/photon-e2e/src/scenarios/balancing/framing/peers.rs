@@ -7,9 +7,9 @@ use tokio::net::TcpStream;
 
 use super::{ask, recorder::Recorder};
 use crate::{
-    bench::{Speech, envoy, start_proxy},
     ports,
     process::Process,
+    proxies::{Speech, envoy, start_proxy},
     wait::wait_for,
 };
 

@@ -14,7 +14,12 @@ use nix::{
     },
 };
 
-use super::udp::{BATCH, DATAGRAM_BYTES, RECEIVE_BUFFER_BYTES};
+/// Datagrams of one system call.
+pub(crate) const BATCH: usize = 64;
+/// Room for one datagram.
+pub(crate) const DATAGRAM_BYTES: usize = 4096;
+/// The kernel's room for datagrams that wait.
+pub(crate) const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// Answers every datagram with one fixed A record, until the process is ended.
 ///
