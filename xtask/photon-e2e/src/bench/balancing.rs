@@ -11,8 +11,6 @@ mod requests;
 mod secured;
 mod settings;
 
-use std::path::Path;
-
 use anyhow::{Context as _, Result};
 
 use self::{peers::Server, secured::Connections};
