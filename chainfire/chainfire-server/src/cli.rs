@@ -12,7 +12,8 @@ use crate::{Agent, ChainFire, operator};
 
 /// ChainFire: a replicated configuration and coordination store compatible with the etcd v3 API.
 #[derive(Debug, Parser)]
-#[command(name = "chainfire", version, propagate_version = true, after_help = EXAMPLES)]
+#[command(name = "chainfire", propagate_version = true, after_help = EXAMPLES)]
+#[command(version = photon_runtime::version::description())]
 struct Cli {
     #[command(flatten)]
     options: operator::Options,

@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<fiberlb_server::FiberLb>()
+    photon_runtime::record_commit!();
+    fiberlb_server::main()
 }

@@ -24,7 +24,8 @@ use crate::FlareDb;
 
 /// FlareDB: the replicated database that holds the records of every PhotonCloud service.
 #[derive(Debug, Parser)]
-#[command(name = "flaredb", version, propagate_version = true, after_help = EXAMPLES)]
+#[command(name = "flaredb", propagate_version = true, after_help = EXAMPLES)]
+#[command(version = photon_runtime::version::description())]
 struct Cli {
     #[command(flatten)]
     options: Options,

@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<flashdns_server::FlashDns>()
+    photon_runtime::record_commit!();
+    flashdns_server::main()
 }

@@ -61,3 +61,10 @@ mod usage;
 pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::LightningStor;
+
+/// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
+#[must_use]
+#[inline(never)]
+pub fn main() -> std::process::ExitCode {
+    photon_runtime::run::<LightningStor>()
+}

@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<lightningstor_server::LightningStor>()
+    photon_runtime::record_commit!();
+    lightningstor_server::main()
 }

@@ -5,5 +5,6 @@ use std::process::ExitCode;
 use photon_cli::Servers;
 
 fn main() -> ExitCode {
+    photon_runtime::record_commit!();
     photon_cli::main(Servers::Beside)
 }

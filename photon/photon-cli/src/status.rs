@@ -44,6 +44,8 @@ pub(crate) struct ProcessRow {
     role: String,
     health: Health,
     version: String,
+    commit: Option<String>,
+    feature_level: Option<u32>,
     /// FlareDB and ChainFire: log entries applied.
     applied: Option<u64>,
     /// FlareDB and ChainFire: committed log entries, by the furthest node, that are not applied here.
@@ -90,7 +92,7 @@ impl ProcessRow {
 
 impl Row for ProcessRow {
     const COLUMNS: &'static [&'static str] =
-        &["PROCESS", "ENDPOINT", "ROLE", "HEALTH", "VERSION", "APPLIED", "LAG", "WHY"];
+        &["PROCESS", "ENDPOINT", "ROLE", "HEALTH", "VERSION", "COMMIT", "LEVEL", "APPLIED", "LAG", "WHY"];
 
     fn cells(&self) -> Vec<String> {
         let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
@@ -100,6 +102,8 @@ impl Row for ProcessRow {
             self.role.clone(),
             self.health.words().to_owned(),
             self.version.clone(),
+            self.commit.as_deref().unwrap_or("-").to_owned(),
+            number(self.feature_level.map(u64::from)),
             number(self.applied),
             number(self.lag),
             self.why.clone(),
@@ -282,6 +286,15 @@ mod tests {
     }
 
     #[test]
+    fn row_shows_commit_and_feature_level() {
+        let report = br#"{"service": "flaredb", "node": "1", "version": "0.2.0", "commit": "82387d1d",
+                          "feature_level": 1, "draining": false, "conditions": {}}"#;
+        let answer = Answer { report: report::Report::parse(report), ..node(1, "leader", 40) };
+        let cells = answer.row(Kind::FlareDb, "https://db1:1", None).cells();
+        assert_eq!(cells[4..7], ["0.2.0", "82387d1d", "1"]);
+    }
+
+    #[test]
     fn one_clusters_lag_is_not_measured_by_another() {
         let answers = BTreeMap::from([
             ((Kind::ChainFire, "https://cf1:1".to_owned()), node(1, "leader", 9)),
@@ -314,9 +327,9 @@ mod tests {
         ]);
         let shown = rows(&answers).iter().map(|row| row.cells().join(" | ")).collect::<Vec<_>>().join("\n");
         expect_test::expect![[r#"
-            flaredb/1 | https://db1:1 | leader | ready | 0.1.0 | 40 | 0 | raft: no leader
-            flaredb/2 | https://db2:1 | follower | not ready | 0.1.0 | 37 | 3 | raft: no leader
-            flashdns | https://dns:1 | dns | no answer | - | - | - | connection refused"#]]
+            flaredb/1 | https://db1:1 | leader | ready | 0.1.0 | - | 0 | 40 | 0 | raft: no leader
+            flaredb/2 | https://db2:1 | follower | not ready | 0.1.0 | - | 0 | 37 | 3 | raft: no leader
+            flashdns | https://dns:1 | dns | no answer | - | - | - | - | - | connection refused"#]]
         .assert_eq(&shown);
     }
 }

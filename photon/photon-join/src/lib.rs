@@ -66,3 +66,10 @@ pub const SERVICES: [&str; 7] =
 pub fn reached_at(address: IpAddr) -> SocketAddr {
     SocketAddr::new(address, PORT)
 }
+
+/// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
+#[must_use]
+#[inline(never)]
+pub fn main() -> std::process::ExitCode {
+    photon_runtime::run::<PhotonJoin>()
+}

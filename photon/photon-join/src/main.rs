@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<photon_join::PhotonJoin>()
+    photon_runtime::record_commit!();
+    photon_join::main()
 }

@@ -92,6 +92,9 @@ impl Deployment {
                 anyhow::Error::from(error)
             ));
         }
+        if let Err(error) = self.layout.write_endpoints() {
+            remark(&format!("{error:#}"));
+        }
         self.layout.make_folders().context("a folder of the configuration cannot be made")?;
         private_folder(&self.layout.logs())?;
         for process in self.layout.processes() {

@@ -7,6 +7,7 @@ mod balancers;
 mod configs;
 mod credentials;
 mod dns;
+mod endpoints;
 mod hosts;
 mod join;
 mod listens;

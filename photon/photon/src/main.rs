@@ -11,6 +11,7 @@ use photon_cli::Servers;
 
 #[cfg(feature = "servers")]
 fn main() -> ExitCode {
+    photon_runtime::record_commit!();
     match servers::called() {
         Some(server) => server(),
         None => photon_cli::main(Servers::Within),
@@ -19,5 +20,6 @@ fn main() -> ExitCode {
 
 #[cfg(not(feature = "servers"))]
 fn main() -> ExitCode {
+    photon_runtime::record_commit!();
     photon_cli::main(Servers::Beside)
 }

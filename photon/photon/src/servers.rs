@@ -11,14 +11,14 @@ type Main = fn() -> ExitCode;
 
 const SERVERS: [(&str, Main); 9] = [
     ("chainfire", chainfire_server::cli::main),
-    ("fiberlb", photon_runtime::run::<fiberlb_server::FiberLb>),
+    ("fiberlb", fiberlb_server::main),
     ("flaredb", flaredb_server::cli::main),
-    ("flashdns", photon_runtime::run::<flashdns_server::FlashDns>),
-    ("lightningstor", photon_runtime::run::<lightningstor_server::LightningStor>),
-    ("photon-join", photon_runtime::run::<photon_join::PhotonJoin>),
-    ("plasmavmc", photon_runtime::run::<plasmavmc_server::PlasmaVmc>),
+    ("flashdns", flashdns_server::main),
+    ("lightningstor", lightningstor_server::main),
+    ("photon-join", photon_join::main),
+    ("plasmavmc", plasmavmc_server::main),
     ("plasmavmc-guard", plasmavmc_server::guard),
-    ("prismnet", photon_runtime::run::<prismnet_server::PrismNet>),
+    ("prismnet", prismnet_server::main),
 ];
 
 /// The server by whose name this file was called, if it was.

@@ -44,3 +44,10 @@ pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, No
 pub use hypervisor::guard;
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::PlasmaVmc;
+
+/// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
+#[must_use]
+#[inline(never)]
+pub fn main() -> std::process::ExitCode {
+    photon_runtime::run::<PlasmaVmc>()
+}

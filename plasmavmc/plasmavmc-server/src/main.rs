@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<plasmavmc_server::PlasmaVmc>()
+    photon_runtime::record_commit!();
+    plasmavmc_server::main()
 }

@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    photon_runtime::run::<prismnet_server::PrismNet>()
+    photon_runtime::record_commit!();
+    prismnet_server::main()
 }

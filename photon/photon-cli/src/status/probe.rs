@@ -146,6 +146,8 @@ impl Answer {
             role: seen.map_or_else(|| role(kind).to_owned(), |seen| seen.role.clone()),
             health: self.health(),
             version: self.report.as_ref().map_or_else(|| "-".to_owned(), |report| report.version.clone()),
+            commit: self.report.as_ref().and_then(|report| report.commit.clone()),
+            feature_level: self.report.as_ref().map(|report| report.feature_level),
             applied,
             lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
             why: self.why(),

@@ -10,6 +10,10 @@ pub(super) struct Report {
     pub(super) service: String,
     pub(super) node: String,
     pub(super) version: String,
+    pub(super) commit: Option<String>,
+    /// Version 0.1.0 reports none, which is level 0.
+    #[serde(default)]
+    pub(super) feature_level: u32,
     pub(super) draining: bool,
     conditions: BTreeMap<String, Condition>,
 }

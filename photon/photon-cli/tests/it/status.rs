@@ -38,6 +38,7 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
     "#]]
     .assert_eq(&ended.stderr);
     let shown = ended.stdout.replace(&dns, "https://dns").replace(&gone, "https://gone");
+    let shown = shown.replace(photon_runtime::version::NUMBER, "VERSION");
     expect_test::expect![[r#"
         [
           {
@@ -46,6 +47,8 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
             "role": "database",
             "health": "no_answer",
             "version": "-",
+            "commit": null,
+            "feature_level": null,
             "applied": null,
             "lag": null,
             "why": "nothing is listening there (connection refused); the context names no other node to ask: add them all (photon context update)"
@@ -55,7 +58,9 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
             "endpoint": "https://dns",
             "role": "dns",
             "health": "not_ready",
-            "version": "0.1.0",
+            "version": "VERSION",
+            "commit": null,
+            "feature_level": 1,
             "applied": null,
             "lag": null,
             "why": "metadata: no answer for 31 s"
