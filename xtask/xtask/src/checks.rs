@@ -2,6 +2,7 @@
 //!
 //! A run stops when clippy or the build fails. After any other failure the remaining stages still run.
 
+mod api;
 mod cargo;
 mod crates;
 mod scenarios;
@@ -48,7 +49,7 @@ pub(crate) struct Options {
     #[arg(long, value_enum)]
     service: Option<Service>,
     /// Only this stage, or those whose name contains this: build, tests, doc tests, simulation, e2e;
-    /// planted in the full tier; gossip in the perf tier. The stages of `lint` are accepted too.
+    /// api and planted in the full tier; gossip in the perf tier. The stages of `lint` are accepted too.
     #[arg(long, default_value = "", hide_default_value = true)]
     stage: String,
     /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this.
@@ -121,12 +122,14 @@ fn test_stages(options: &Options) -> Vec<Stage> {
     let simulates = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
     let gossips = is_perf && is_unfiltered && options.covers(Service::Chainfire);
     let plants = is_whole && options.tier != Tier::Gate;
+    let checks_api = is_whole && options.tier == Tier::Full;
     let mut stages = if is_whole && !options.stage.is_empty() { lint_stages() } else { Vec::new() };
     stages.extend([
         stage("build", true, &[], Required(|options| crates::build(options).map(drop))),
         stage("tests", true, &[], Suite("crate tests", crates::run)),
         stage("doc tests", is_whole, &[], Check(|_| cargo::doc_tests())),
         stage("simulation", simulates, &[], Check(simulation)),
+        stage("api", checks_api, &[needs::SEMVER_CHECKS, "git"], Check(|_| api::check())),
         stage("e2e", true, &[], Suite("scenarios", scenarios::run)),
         stage(
             "planted",

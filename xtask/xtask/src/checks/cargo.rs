@@ -52,13 +52,18 @@ fn clippy_driver() -> Option<PathBuf> {
 /// It goes on from what clippy has checked: with another compiler, or other arguments, cargo would check everything again. Each crate gets a
 /// folder of its own: in one that they share, each writes the index of all others anew, which takes ten times as long as the crate itself.
 pub(super) fn docs() -> Result<()> {
-    let mut cargo = workspace::cargo()?;
+    let mut cargo = doc_command()?;
     cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/rustdoc.sh"));
+    cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
+    workspace::run(cargo.arg("--keep-going"))
+}
+
+/// `cargo doc` for the workspace, reusing clippy's artifacts.
+pub(super) fn doc_command() -> Result<Command> {
+    let mut cargo = workspace::cargo()?;
     if let Some(driver) = clippy_driver() {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
     }
     cargo.args(["doc", "--locked", "--workspace", "--no-deps", OPTIONAL_PARTS, "--document-private-items"]);
-    workspace::run(
-        cargo.arg("--keep-going").env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"),
-    )
+    Ok(cargo)
 }

@@ -31,6 +31,12 @@ fn test_still_runs_a_static_check_by_name() {
 }
 
 #[test]
+fn only_the_full_tier_checks_the_api() {
+    assert!(selected("--tier full").unwrap().contains(&"api"));
+    assert!(selected("--stage api").is_err());
+}
+
+#[test]
 fn exact_stage_name_wins_over_a_substring() {
     assert_eq!(selected("--stage tests").unwrap(), ["tests"]);
     assert_eq!(selected("--stage doc").unwrap(), ["docs", "doc tests"]);

@@ -1,0 +1,132 @@
+//! Compares the Rust API of every library with the last release, using `cargo-semver-checks`.
+//!
+//! On its own, the tool builds each crate separately. Here it gets rustdoc JSON from one workspace build per
+//! side, and the release's JSON is cached.
+
+mod findings;
+mod fixture;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use cargo_metadata::MetadataCommand;
+use tempfile::TempDir;
+use xtask::{cache, process::output};
+
+use crate::{progress, workspace};
+
+/// The commit of the last release, and the start of its heading in the changelog.
+const BASELINE_COMMIT: &str = "f51685106a89f3ed66e7b97fc10cbc04c222d14b";
+const BASELINE_HEADING: &str = "## 0.1.0 (f5168510)";
+
+pub(super) fn check() -> Result<()> {
+    fixture::check().context("the API check failed its self-test")?;
+    let changelog = fs::read_to_string(workspace::root().join("CHANGELOG.md"))?;
+    let notes = findings::upgrade_notes(&changelog, BASELINE_HEADING)?;
+    let baseline = baseline()?;
+    let current = document(super::cargo::doc_command()?, workspace::root(), &workspace::target())?;
+    compare(&baseline, current.path(), &notes)
+}
+
+/// Returns the directory with the release's JSON files.
+fn baseline() -> Result<PathBuf> {
+    let rustdoc = output(Command::new("rustdoc").arg("--version"))?;
+    let rustdoc = rustdoc.trim().replace(' ', "-");
+    let cached = cache::folder()?.join(format!("api-{BASELINE_COMMIT}-{rustdoc}"));
+    if cached.exists() {
+        return Ok(cached);
+    }
+    let source = unpack_baseline()?;
+    let mut cargo = workspace::cargo()?;
+    cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items"]);
+    // Cargo keeps separate artifacts per wrapper, so the release's crates never replace the current ones.
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    let files = document(cargo, source.path(), &workspace::target())?;
+    fs::rename(files.path(), &cached)?;
+    Ok(cached)
+}
+
+/// Unpacks the release with the current profiles, so that it reuses the compiled dependencies.
+fn unpack_baseline() -> Result<TempDir> {
+    let source = TempDir::new()?;
+    let archive = source.path().join("source.tar");
+    let mut git = Command::new("git");
+    git.args(["archive", BASELINE_COMMIT, "--output"]).arg(&archive).current_dir(workspace::checkout());
+    output(&mut git)
+        .context("cannot read the last release; in a shallow clone, run `git fetch --unshallow`")?;
+    output(Command::new("tar").args(["--touch", "-xf"]).arg(&archive).current_dir(source.path()))?;
+
+    let file = source.path().join("Cargo.toml");
+    let mut manifest: toml::Table = fs::read_to_string(&file)?.parse()?;
+    let current: toml::Table = fs::read_to_string(workspace::root().join("Cargo.toml"))?.parse()?;
+    manifest.extend(current.into_iter().filter(|(key, _)| key == "profile"));
+    fs::write(file, toml::to_string(&manifest)?)?;
+    Ok(source)
+}
+
+/// Runs a `cargo doc` command in `source`, and returns a directory with one JSON file per library.
+fn document(mut cargo: Command, source: &Path, target: &Path) -> Result<TempDir> {
+    let libraries = libraries(source)?;
+    let doc_dir = target.join("doc");
+    for library in &libraries {
+        // Cargo may skip a crate whose HTML page exists.
+        let page = doc_dir.join(library).join("index.html");
+        if page.exists() {
+            fs::remove_file(page)?;
+        }
+    }
+    cargo.arg("--lib").current_dir(source).env("CARGO_TARGET_DIR", target);
+    cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/checks/api/rustdoc-json.sh"));
+    workspace::run(cargo.env("RUSTDOCFLAGS", "--cap-lints=allow"))?;
+
+    fs::create_dir_all(cache::folder()?)?;
+    let files = TempDir::new_in(cache::folder()?)?;
+    for library in libraries {
+        let name = format!("{library}.json");
+        let file = doc_dir.join(&name);
+        fs::copy(&file, files.path().join(name))
+            .with_context(|| format!("cannot copy {}", file.display()))?;
+        fs::remove_file(file)?;
+    }
+    Ok(files)
+}
+
+/// The library of `xtask` is test tooling, and not part of a release.
+fn libraries(source: &Path) -> Result<Vec<String>> {
+    let metadata = MetadataCommand::new().current_dir(source).no_deps().exec()?;
+    let targets = metadata.packages.into_iter().flat_map(|package| package.targets);
+    Ok(targets.filter(|target| target.is_lib() && target.name != "xtask").map(|target| target.name).collect())
+}
+
+/// Fails with every breaking change that the upgrade notes do not permit.
+fn compare(baseline: &Path, current: &Path, notes: &str) -> Result<()> {
+    let entries = fs::read_dir(baseline)?.collect::<Result<Vec<_>, _>>()?;
+    ensure!(!entries.is_empty(), "{} is empty; delete it", baseline.display());
+    let mut breaks = Vec::new();
+    for (index, entry) in entries.iter().enumerate() {
+        let file = current.join(entry.file_name());
+        let library = file.file_stem().unwrap_or_default().display();
+        progress::set_status(format!("{index}/{}: {library}", entries.len()));
+        if !file.exists() {
+            breaks.push(format!("{library}: the crate was removed"));
+            continue;
+        }
+        for finding in findings::collect(&entry.path(), &file)? {
+            if !finding.is_permitted(notes) {
+                breaks.push(format!("{library}: {}: {}", finding.lint, finding.item));
+            }
+        }
+    }
+    breaks.sort();
+    breaks.dedup();
+    ensure!(
+        breaks.is_empty(),
+        "the Rust API breaks released programs (see docs/development/releasing.md):\n{}",
+        breaks.join("\n")
+    );
+    Ok(())
+}
