@@ -25,6 +25,8 @@ mod node;
 mod outcome;
 mod pki;
 mod project;
+#[cfg(test)]
+mod reference;
 mod restore;
 mod service;
 mod status;
