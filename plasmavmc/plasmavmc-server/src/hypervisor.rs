@@ -42,6 +42,8 @@ mod parts;
 mod peripherals;
 #[path = "guard/protocol.rs"]
 mod protocol;
+mod qga;
+mod qmp;
 mod record;
 mod snapshots;
 #[path = "guard/supervise.rs"]

@@ -6,11 +6,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use qapi_qga::{
-    GuestExecCaptureOutput, GuestExecStatus, guest_exec, guest_exec_status, guest_fsfreeze_freeze,
-    guest_fsfreeze_thaw, guest_ping, guest_set_time, guest_sync,
-};
-use qapi_qmp::query_chardev;
 use qapi_spec::Command;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +16,11 @@ use super::{
     error::HypervisorError,
     folder::{AGENT, FROZEN},
     guest::Guest,
+    qga::{
+        GuestExec, GuestExecStatus, GuestFsfreezeFreeze, GuestFsfreezeThaw, GuestPing, GuestSetTime,
+        GuestSync, ProcessStatus,
+    },
+    qmp::QueryChardev,
     wire::{self, Wire},
 };
 
@@ -59,16 +59,15 @@ impl Guest {
     pub(crate) async fn run(&self, program: &Program) -> Result<Outcome, HypervisorError> {
         let (begin, mut pause) = (Instant::now(), PAUSE.0);
         let (mut words, input) = (program.words.iter().cloned(), &program.input);
-        let started = self.ask_agent(guest_exec {
+        let started = self.ask_agent(GuestExec {
             path: words.next().unwrap_or_default(),
-            arg: Some(words.collect()),
-            env: None,
-            input_data: (!input.is_empty()).then(|| input.clone()),
-            capture_output: Some(GuestExecCaptureOutput::flag(true)),
+            arg: words.collect(),
+            input_data: input.clone(),
+            capture_output: true,
         });
         let pid = started.await?.pid;
         loop {
-            let status = self.ask_agent(guest_exec_status { pid }).await?;
+            let status = self.ask_agent(GuestExecStatus { pid }).await?;
             if status.exited {
                 return Ok(outcome(status));
             }
@@ -82,9 +81,9 @@ impl Guest {
 
     /// Has the guest flush its file systems and hold writes back, if it has an agent.
     pub(crate) async fn freeze(&self) -> Result<(), HypervisorError> {
-        if self.activity().await? == Activity::Running && self.ask_agent(guest_ping {}).await.is_ok() {
+        if self.activity().await? == Activity::Running && self.ask_agent(GuestPing {}).await.is_ok() {
             self.folder().set_mark(FROZEN, true)?;
-            if let Err(error) = self.ask_agent(guest_fsfreeze_freeze {}).await {
+            if let Err(error) = self.ask_agent(GuestFsfreezeFreeze {}).await {
                 warn!(guest = ?self.folder(), %error, "cannot freeze file systems; the copy is crash-consistent");
             }
         }
@@ -94,10 +93,7 @@ impl Guest {
     /// Ends that, also if an earlier process has begun it. If the agent is silent, the next call tries again.
     pub(crate) async fn thaw(&self) {
         if self.folder().has_mark(FROZEN).unwrap_or(true)
-            && matches!(
-                self.ask_agent(guest_fsfreeze_thaw {}).await,
-                Ok(_) | Err(HypervisorError::Unable(..))
-            )
+            && matches!(self.ask_agent(GuestFsfreezeThaw {}).await, Ok(_) | Err(HypervisorError::Unable(..)))
         {
             drop(self.folder().set_mark(FROZEN, false));
         }
@@ -106,7 +102,7 @@ impl Guest {
     /// Corrects the guest's clock after a pause, if it has an agent.
     pub(crate) async fn set_clock(&self) {
         let time = i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).ok();
-        match timeout(CLOCK_TIMEOUT, self.ask_agent(guest_set_time { time })).await {
+        match timeout(CLOCK_TIMEOUT, self.ask_agent(GuestSetTime { time })).await {
             Ok(Ok(_) | Err(HypervisorError::NoAgent)) => {}
             Ok(Err(error)) => warn!(guest = ?self.folder(), %error, "cannot set the guest's clock"),
             Err(_elapsed) => warn!(guest = ?self.folder(), "the guest agent did not confirm the new time"),
@@ -116,7 +112,7 @@ impl Guest {
     async fn ask_agent<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
         let _turn = self.turn().await;
         // QEMU knows whether somebody in the guest has opened the other end.
-        let ends = self.monitor().ask(query_chardev {}).await?;
+        let ends = self.monitor().ask(QueryChardev {}).await?;
         if !ends.iter().any(|end| end.label == AGENT && end.frontend_open) {
             return Err(HypervisorError::NoAgent);
         }
@@ -130,20 +126,20 @@ impl Guest {
 
 /// Asks the agent, once it has repeated a number.
 async fn exchange<C: Command>(wire: &mut Wire, command: C, number: i64) -> Result<C::Ok, HypervisorError> {
-    wire.send(&wire::line(guest_sync { id: number })?, None).await?;
+    wire.send(&wire::line(GuestSync { id: number })?, None).await?;
     // Before that come answers to others, and complaints about what they have said by half.
-    while !matches!(wire::answer::<guest_sync>(&wire.next().await?), Ok(Ok(said)) if said == number) {}
+    while !matches!(wire::answer::<GuestSync>(&wire.next().await?), Ok(Ok(said)) if said == number) {}
     wire.send(&wire::line(command)?, None).await?;
     wire::answer::<C>(&wire.next().await?)?.map_err(|error| HypervisorError::Unable(C::NAME, error))
 }
 
-fn outcome(status: GuestExecStatus) -> Outcome {
+fn outcome(status: ProcessStatus) -> Outcome {
     let code = status.exitcode.or_else(|| Some(BY_SIGNAL + status.signal?)).unwrap_or_default();
     let is_cut = [status.out_truncated, status.err_truncated].contains(&Some(true));
     Outcome {
         exit_code: i32::try_from(code).unwrap_or(i32::MAX),
-        output: status.out_data.unwrap_or_default().into(),
-        error_output: status.err_data.unwrap_or_default().into(),
+        output: status.out_data.into(),
+        error_output: status.err_data.into(),
         is_cut,
     }
 }
@@ -160,12 +156,11 @@ mod tests {
         let said =
             b"{\"return\": {\"pid\": 1}}\n{\"return\": 77}\n{\"return\": 78}\n{\"return\": {\"pid\": 9}}\n";
         agent.write_all(said).await.unwrap();
-        let run = guest_exec {
+        let run = GuestExec {
             path: "true".to_owned(),
-            arg: None,
-            env: None,
-            input_data: None,
-            capture_output: None,
+            arg: Vec::new(),
+            input_data: Vec::new(),
+            capture_output: false,
         };
         let mut wire = Wire::new(near, LINE_BYTES_MAX);
         assert_eq!(exchange(&mut wire, run, 78).await.unwrap().pid, 9);

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use qapi_qmp::{blockdev_del, remove_fd};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -11,6 +10,7 @@ use super::{
     commands::{AddNode, Nodes},
     files,
     peripherals::{CDROM, read_only_node},
+    qmp::{BlockdevDel, RemoveFd},
 };
 
 impl Guest {
@@ -20,12 +20,12 @@ impl Guest {
         let monitor = self.monitor();
         monitor.call("eject", json!({ "id": CDROM, "force": true })).await?;
         if monitor.ask(Nodes::all()).await?.iter().any(|node| node.name == CDROM) {
-            monitor.ask(blockdev_del { node_name: CDROM.to_owned() }).await?;
+            monitor.ask(BlockdevDel { node_name: CDROM.to_owned() }).await?;
         }
         if let Some((_, path)) = &medium {
             let set = monitor.lend(files::disk(path, true)?).await?;
             let added = monitor.ask(AddNode(read_only_node(CDROM, &format!("/dev/fdset/{set}")))).await;
-            monitor.ask(remove_fd { fdset_id: set, fd: None }).await?;
+            monitor.ask(RemoveFd { fdset_id: set }).await?;
             added?;
             monitor.call("blockdev-insert-medium", json!({ "id": CDROM, "node-name": CDROM })).await?;
         }

@@ -1,9 +1,20 @@
-//! Commands of QEMU's protocol (QMP) that its types leave too open, or make too long: what is added to a guest is said as on the command line, and
-//! of all that QEMU knows of disks, little is needed.
+//! QMP commands that add devices, with the same JSON as on the command line, and queries of disks and migrations.
 
-use qapi_spec::{Command, Empty};
+use qapi_spec::Empty;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use super::wire::commands;
+
+commands! {
+    AddNode: "blockdev-add" => Empty,
+    AddLink: "netdev_add" => Empty,
+    AddDevice: "device_add" => Empty,
+    AddObject: "object-add" => Empty,
+    Reopen: "blockdev-reopen" => Empty,
+    Nodes: "query-named-block-nodes" => Vec<Node>,
+    Migration: "query-migrate" => Progress,
+}
 
 /// Adds the data of a disk.
 #[derive(Debug, Serialize)]
@@ -72,52 +83,10 @@ struct Snapshot {
     name: String,
 }
 
-impl Command for AddNode {
-    type Ok = Empty;
-    const NAME: &'static str = "blockdev-add";
-    const ALLOW_OOB: bool = false;
-}
-
-impl Command for AddLink {
-    type Ok = Empty;
-    const NAME: &'static str = "netdev_add";
-    const ALLOW_OOB: bool = false;
-}
-
-impl Command for AddDevice {
-    type Ok = Empty;
-    const NAME: &'static str = "device_add";
-    const ALLOW_OOB: bool = false;
-}
-
-impl Command for AddObject {
-    type Ok = Empty;
-    const NAME: &'static str = "object-add";
-    const ALLOW_OOB: bool = false;
-}
-
-impl Command for Reopen {
-    type Ok = Empty;
-    const NAME: &'static str = "blockdev-reopen";
-    const ALLOW_OOB: bool = false;
-}
-
 impl Reopen {
     pub(super) fn as_said(node: Value) -> Self {
         Self { options: [node] }
     }
-}
-
-impl Command for Nodes {
-    type Ok = Vec<Node>;
-    const NAME: &'static str = "query-named-block-nodes";
-    const ALLOW_OOB: bool = false;
-}
-
-impl Command for Migration {
-    type Ok = Progress;
-    const NAME: &'static str = "query-migrate";
-    const ALLOW_OOB: bool = false;
 }
 
 impl Migration {

@@ -5,7 +5,6 @@
 
 use std::{collections::BTreeSet, os::fd::OwnedFd, time::Duration};
 
-use qapi_qmp::{add_fd, block_resize, blockdev_del, device_del, getfd, netdev_del, qom_list, remove_fd};
 use qapi_spec::ErrorClass;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -19,6 +18,7 @@ use super::{
     guest_spec::{Disk, GuestSpec, Nic},
     monitor::Monitor,
     parts::{self, Part},
+    qmp::{AddFd, BlockResize, BlockdevDel, DeviceDel, Getfd, NetdevDel, QomList, RemoveFd},
     record::Record,
 };
 
@@ -45,7 +45,7 @@ impl Guest {
         let set = monitor.lend(files::seed(self.folder(), data)?.into()).await?;
         let (node, device) = parts::seed_parts(&format!("/dev/fdset/{set}"), seat);
         let added = monitor.ask(AddNode(node)).await;
-        monitor.ask(remove_fd { fdset_id: set, fd: None }).await?;
+        monitor.ask(RemoveFd { fdset_id: set }).await?;
         added?;
         monitor.ask(AddDevice(device)).await.map(drop)
     }
@@ -66,8 +66,8 @@ impl Guest {
     pub(crate) async fn grow_disk(&self, id: Uuid, bytes: u64) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         if self.lacks_room(id, bytes).await? {
-            let (node_name, size) = (Some(parts::node_name(id)), i64::try_from(bytes).unwrap_or(i64::MAX));
-            self.monitor().ask(block_resize { device: None, node_name, size }).await?;
+            let size = i64::try_from(bytes).unwrap_or(i64::MAX);
+            self.monitor().ask(BlockResize { node_name: parts::node_name(id), size }).await?;
         }
         Ok(())
     }
@@ -127,7 +127,7 @@ impl Guest {
 impl Monitor {
     /// Names of all devices that can go.
     pub(super) async fn devices(&self) -> Result<BTreeSet<String>, HypervisorError> {
-        let devices = self.ask(qom_list { path: DEVICES.to_owned() }).await?;
+        let devices = self.ask(QomList { path: DEVICES.to_owned() }).await?;
         Ok(devices.into_iter().map(|device| device.name).collect())
     }
 
@@ -145,7 +145,7 @@ impl Monitor {
         let added = self.add_nodes(nodes).await;
         // By now, QEMU has opened them under other numbers.
         for set in [Some(own), base].into_iter().flatten() {
-            self.ask(remove_fd { fdset_id: set, fd: None }).await?;
+            self.ask(RemoveFd { fdset_id: set }).await?;
         }
         added?;
         for device in parts::disk_devices(disk, seat, None, is_tuned) {
@@ -163,16 +163,16 @@ impl Monitor {
 
     /// Gives QEMU an open file, and returns by which number it opens that.
     pub(super) async fn lend(&self, file: OwnedFd) -> Result<i64, HypervisorError> {
-        Ok(self.hand(add_fd { fdset_id: None, opaque: None }, file).await?.fdset_id)
+        Ok(self.hand(AddFd {}, file).await?.fdset_id)
     }
 
     async fn add_nic(&self, nic: &Nic, seat: u16, has_vhost: bool) -> Result<(), HypervisorError> {
         self.forget_link(nic.port).await?;
         let name = parts::link_name(nic.port);
-        self.hand(getfd { fdname: name.clone() }, files::tap(&nic.device, false)?).await?;
+        self.hand(Getfd { fdname: name.clone() }, files::tap(&nic.device, false)?).await?;
         let vhost = has_vhost.then(|| format!("vhost-{}", nic.port));
         if let Some(fdname) = vhost.clone() {
-            self.hand(getfd { fdname }, files::vhost()?).await?;
+            self.hand(Getfd { fdname }, files::vhost()?).await?;
         }
         self.ask(AddLink(parts::link(nic.port, &name, vhost))).await?;
         self.ask(AddDevice(parts::nic_device(nic, seat))).await?;
@@ -182,7 +182,7 @@ impl Monitor {
     /// Has the guest let go of a device. `id` is what people call it.
     async fn take_back(&self, name: &str, id: Uuid) -> Result<(), HypervisorError> {
         let mut gone = self.gone();
-        match self.ask(device_del { id: name.to_owned() }).await {
+        match self.ask(DeviceDel { id: name.to_owned() }).await {
             Err(problem) if is_missing(&problem) => return Ok(()),
             // The guest is still busy with the last request.
             Ok(_) | Err(HypervisorError::Refused(..)) => {}
@@ -199,7 +199,7 @@ impl Monitor {
         let parts = Part::ALL.map(|part| part.name(disk));
         for node_name in [parts::node_name(disk)].into_iter().chain(parts) {
             if known.iter().any(|node| node.name == node_name) {
-                self.ask(blockdev_del { node_name }).await?;
+                self.ask(BlockdevDel { node_name }).await?;
             }
         }
         self.forget_key(disk).await
@@ -207,7 +207,7 @@ impl Monitor {
 
     /// Closes what is behind a network interface, if that is open.
     async fn forget_link(&self, port: Uuid) -> Result<(), HypervisorError> {
-        match self.ask(netdev_del { id: parts::link_name(port) }).await {
+        match self.ask(NetdevDel { id: parts::link_name(port) }).await {
             Err(problem) if !is_missing(&problem) => Err(problem),
             _ => Ok(()),
         }

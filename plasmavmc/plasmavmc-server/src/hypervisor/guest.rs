@@ -3,9 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use photon_runtime::errors::chain;
-use qapi_qmp::{
-    RunState, cont, query_fdsets, query_status, query_uuid, quit, remove_fd, stop, system_powerdown,
-};
 use serde_json::json;
 use tokio::{
     net::UnixStream,
@@ -25,6 +22,7 @@ use super::{
     parts,
     peripherals::BIOS_LOG,
     protocol::{GuestExit, INCOMING},
+    qmp::{Cont, QueryFdsets, QueryStatus, QueryUuid, Quit, RemoveFd, RunState, Stop, SystemPowerdown},
     record::{History, Record},
     tpm,
 };
@@ -71,14 +69,14 @@ impl Guest {
     ) -> Result<Self, HypervisorError> {
         let mut tasks = JoinSet::new();
         let monitor = Monitor::open(&folder, &mut tasks).await?;
-        let found = monitor.ask(query_uuid {}).await?.UUID;
+        let found = monitor.ask(QueryUuid {}).await?.uuid;
         if found.parse::<Uuid>().ok() != Some(record.order.id) {
             return Err(HypervisorError::Stranger(record.order.id));
         }
         // QEMU has opened these under other numbers. Left open, they would keep locks, and room on the disk that nobody needs.
-        let sets = monitor.ask(query_fdsets {}).await?;
+        let sets = monitor.ask(QueryFdsets {}).await?;
         for set in sets.into_iter().filter(|set| !set.fds.is_empty()) {
-            monitor.ask(remove_fd { fdset_id: set.fdset_id, fd: None }).await?;
+            monitor.ask(RemoveFd { fdset_id: set.fdset_id }).await?;
         }
         // What was about to be added when somebody wrote this down may not be there.
         let devices = monitor.devices().await?;
@@ -142,10 +140,10 @@ impl Guest {
     }
 
     pub(crate) async fn activity(&self) -> Result<Activity, HypervisorError> {
-        let status = self.0.monitor.ask(query_status {}).await?;
+        let status = self.0.monitor.ask(QueryStatus {}).await?;
         Ok(match status.status {
-            RunState::running => Activity::Running,
-            RunState::io_error => Activity::IoError,
+            RunState::Running => Activity::Running,
+            RunState::IoError => Activity::IoError,
             _ => Activity::Paused,
         })
     }
@@ -198,7 +196,7 @@ impl Guest {
 
     /// Stops its processors.
     pub(crate) async fn pause(&self) -> Result<(), HypervisorError> {
-        self.0.monitor.ask(stop {}).await.map(drop)
+        self.0.monitor.ask(Stop {}).await.map(drop)
     }
 
     /// Lets them go on.
@@ -206,19 +204,19 @@ impl Guest {
         if self.is_departing() || self.folder().has_mark(INCOMING)? {
             return Err(HypervisorError::Elsewhere);
         }
-        self.0.monitor.ask(cont {}).await.map(drop)
+        self.0.monitor.ask(Cont {}).await.map(drop)
     }
 
     /// Asks it to switch itself off. If it has not booted yet, it does not hear that.
     pub(crate) async fn press_power_button(&self) -> Result<(), HypervisorError> {
-        self.0.monitor.ask(system_powerdown {}).await.map(drop)
+        self.0.monitor.ask(SystemPowerdown {}).await.map(drop)
     }
 
     /// Switches it off. On return, nothing of it runs.
     pub(crate) async fn switch_off(&self) -> Result<(), HypervisorError> {
         let leave = async {
             // The answer may be lost with the process.
-            drop(self.0.monitor.ask(quit {}).await);
+            drop(self.0.monitor.ask(Quit {}).await);
             self.ended().await
         };
         if timeout(QUIT_WITHIN, leave).await.is_err() {

@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use qapi_qmp::{RunState, query_chardev, query_status};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::{net::UnixStream, time::sleep};
@@ -21,6 +20,7 @@ use super::{
     commands::Nodes,
     folder::{CLONE, DEPARTING, Folder},
     protocol::{INCOMING, LOG},
+    qmp::{QueryChardev, QueryStatus, RunState},
     record::Record,
 };
 use crate::images::files::part;
@@ -107,7 +107,7 @@ impl Guest {
     /// The computer as it is now.
     pub(crate) async fn layout(&self) -> Result<Layout, HypervisorError> {
         let is_migrated_clone =
-            self.monitor().ask(query_chardev {}).await?.iter().any(|end| end.label == CLONE);
+            self.monitor().ask(QueryChardev {}).await?.iter().any(|end| end.label == CLONE);
         let has_seed = self.monitor().ask(Nodes::all()).await?.iter().any(|node| node.name == "seed");
         let mut record = Record { is_migrated_clone, ..self.history().last().clone() };
         record.order.is_leased &= !self.folder().is_released()?;
@@ -141,17 +141,17 @@ impl Guest {
         if matches!(self.migration_progress().await, Ok(Some(_))) {
             self.monitor().call("migrate_cancel", json!({})).await?;
         }
-        let state = async || Ok::<_, HypervisorError>(self.monitor().ask(query_status {}).await?.status);
+        let state = async || Ok::<_, HypervisorError>(self.monitor().ask(QueryStatus {}).await?.status);
         let begun = Instant::now();
         while matches!(self.migration_progress().await, Ok(Some(_)))
-            || state().await? == RunState::finish_migrate
+            || state().await? == RunState::FinishMigrate
         {
             if begun.elapsed() > CANCEL_TIMEOUT {
                 return Err(HypervisorError::Silent(CANCEL_TIMEOUT));
             }
             sleep(POLL_INTERVAL).await;
         }
-        if state().await? == RunState::postmigrate {
+        if state().await? == RunState::Postmigrate {
             // Only this gives QEMU its disks back.
             self.resume().await?;
             self.pause().await?;
@@ -176,8 +176,8 @@ impl Guest {
     /// Waits until an incoming guest has all of its memory.
     pub(crate) async fn until_loaded(&self) -> Result<(), HypervisorError> {
         loop {
-            match self.monitor().ask(query_status {}).await {
-                Ok(status) if status.status == RunState::inmigrate => sleep(POLL_INTERVAL).await,
+            match self.monitor().ask(QueryStatus {}).await {
+                Ok(status) if status.status == RunState::Inmigrate => sleep(POLL_INTERVAL).await,
                 Err(HypervisorError::Ended) => {
                     return Err(match self.ended().await {
                         GuestExit::Failed(why) => HypervisorError::Migration(why),

@@ -6,11 +6,6 @@
 
 use std::{collections::BTreeMap, os::fd::OwnedFd, time::Duration};
 
-use qapi_qmp::{
-    AddfdInfo, BlockdevOnError, JobStatus, MirrorCopyMode, MirrorSyncMode, add_fd, block_job_cancel,
-    blockdev_del, blockdev_mirror, cont, getfd, job_dismiss, object_del, query_jobs, query_status, remove_fd,
-    stop, x_blockdev_change,
-};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -21,6 +16,10 @@ use super::{
     guest::Guest,
     monitor::Monitor,
     parts::{self, Part},
+    qmp::{
+        AddFd, AddfdInfo, BlockJobCancel, BlockdevDel, BlockdevMirror, Cont, Getfd, JobDismiss, JobStatus,
+        ObjectDel, QueryJobs, QueryStatus, RemoveFd, Stop, XBlockdevChange,
+    },
 };
 
 /// How long QEMU may take to write what is left to a copy, and between two looks at that.
@@ -55,15 +54,15 @@ impl Guest {
     /// How the copies of all disks are doing that the guest writes.
     pub(crate) async fn pairs(&self) -> Result<BTreeMap<Uuid, MirrorState>, HypervisorError> {
         let (nodes, jobs) =
-            (self.monitor().ask(Nodes::all()).await?, self.monitor().ask(query_jobs {}).await?);
+            (self.monitor().ask(Nodes::all()).await?, self.monitor().ask(QueryJobs {}).await?);
         let failed = self.monitor().failed().borrow().clone();
         let pair = |disk: Uuid| {
             let has = |part: Part| nodes.iter().any(|node| node.name == part.name(disk));
             let job = jobs.iter().find(|job| job.id == parts::job_name(disk));
             match job.map(|job| (job.status, percent(job.current_progress, job.total_progress))) {
                 _ if has(Part::Wall) || failed.contains(&Part::Far.name(disk)) => MirrorState::Failed,
-                Some((JobStatus::ready | JobStatus::standby, _)) => MirrorState::Filled,
-                Some((JobStatus::created | JobStatus::running | JobStatus::paused, done)) => {
+                Some((JobStatus::Ready | JobStatus::Standby, _)) => MirrorState::Filled,
+                Some((JobStatus::Created | JobStatus::Running | JobStatus::Paused, done)) => {
                     MirrorState::Filling(done)
                 }
                 Some(_ended) => MirrorState::Failed,
@@ -87,21 +86,14 @@ impl Guest {
     pub(crate) async fn fill(&self, disk: Uuid, way: MirrorTarget) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
         self.connect(disk, way).await?;
-        let fill = blockdev_mirror {
-            job_id: Some(parts::job_name(disk)),
+        let fill = BlockdevMirror {
+            job_id: parts::job_name(disk),
             device: parts::node_name(disk),
             target: Part::Far.name(disk),
-            sync: MirrorSyncMode::full,
-            copy_mode: Some(MirrorCopyMode::write_blocking),
-            on_target_error: Some(BlockdevOnError::report),
-            auto_dismiss: Some(false),
-            on_source_error: None,
-            auto_finalize: None,
-            buf_size: None,
-            filter_node_name: None,
-            granularity: None,
-            replaces: None,
-            speed: None,
+            sync: "full",
+            copy_mode: "write-blocking",
+            on_target_error: "report",
+            auto_dismiss: false,
         };
         self.monitor().ask(fill).await?;
         Ok(())
@@ -175,13 +167,13 @@ impl Guest {
         monitor.stop_filling(disk).await?;
         monitor.forget_far(disk).await?;
         let key = key_folder(self.folder().path(), &way.key)?;
-        let AddfdInfo { fd, fdset_id } = monitor.hand(add_fd { fdset_id: None, opaque: None }, key).await?;
+        let AddfdInfo { fd, fdset_id } = monitor.hand(AddFd {}, key).await?;
         let known = monitor.ask(AddObject(parts::key(disk, fd))).await;
         // It has read the key.
-        monitor.ask(remove_fd { fdset_id, fd: None }).await?;
+        monitor.ask(RemoveFd { fdset_id }).await?;
         known?;
         let fdname = Part::Far.name(disk);
-        monitor.hand(getfd { fdname: fdname.clone() }, way.connection).await?;
+        monitor.hand(Getfd { fdname: fdname.clone() }, way.connection).await?;
         monitor.ask(AddNode(parts::far(disk, &fdname))).await?;
         Ok(())
     }
@@ -190,16 +182,16 @@ impl Guest {
 impl Monitor {
     /// Stops the processors; returns whether they ran.
     async fn halt(&self) -> Result<bool, HypervisorError> {
-        let status = self.ask(query_status {}).await?;
+        let status = self.ask(QueryStatus {}).await?;
         if status.running {
-            self.ask(stop {}).await?;
+            self.ask(Stop {}).await?;
         }
         Ok(status.running)
     }
 
     async fn go_on(&self, ran: bool) -> Result<(), HypervisorError> {
         if ran {
-            self.ask(cont {}).await?;
+            self.ask(Cont {}).await?;
         }
         Ok(())
     }
@@ -214,13 +206,13 @@ impl Monitor {
         }
         self.ask(Reopen::as_said(parts::top(disk, Part::Wall))).await?;
         if has(Part::Both) {
-            self.ask(blockdev_del { node_name: Part::Both.name(disk) }).await?;
+            self.ask(BlockdevDel { node_name: Part::Both.name(disk) }).await?;
         }
         if below == Part::Both {
             self.ask(AddNode(parts::both(disk))).await?;
         }
         self.ask(Reopen::as_said(parts::top(disk, below))).await?;
-        self.ask(blockdev_del { node_name: Part::Wall.name(disk) }).await?;
+        self.ask(BlockdevDel { node_name: Part::Wall.name(disk) }).await?;
         Ok(())
     }
 
@@ -228,7 +220,7 @@ impl Monitor {
     async fn void(&self, disk: Uuid) -> Result<(), HypervisorError> {
         let nodes = self.ask(Nodes::all()).await?;
         let Some(both) = nodes.iter().find(|node| node.name == Part::Both.name(disk)) else { return Ok(()) };
-        let change = |node: Option<Part>, child: Option<&str>| x_blockdev_change {
+        let change = |node: Option<Part>, child: Option<&str>| XBlockdevChange {
             parent: Part::Both.name(disk),
             node: node.map(|part| part.name(disk)),
             child: child.map(str::to_owned),
@@ -242,7 +234,7 @@ impl Monitor {
 
     /// Ends the filling of a copy that is filled, while the processors stand. On return, its machine has all of it on its disk.
     async fn end_filling(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        self.ask(block_job_cancel { device: parts::job_name(disk), force: None }).await?;
+        self.ask(BlockJobCancel { device: parts::job_name(disk), force: false }).await?;
         let error = self.dismiss(disk).await?;
         error.map_or(Ok(()), |why| Err(HypervisorError::Copy(why)))
     }
@@ -250,9 +242,9 @@ impl Monitor {
     /// Gives up filling a copy, if it is being filled.
     pub(super) async fn stop_filling(&self, disk: Uuid) -> Result<(), HypervisorError> {
         let device = parts::job_name(disk);
-        if self.ask(query_jobs {}).await?.iter().any(|job| job.id == device) {
+        if self.ask(QueryJobs {}).await?.iter().any(|job| job.id == device) {
             // It may have ended by itself.
-            drop(self.ask(block_job_cancel { device, force: Some(true) }).await);
+            drop(self.ask(BlockJobCancel { device, force: true }).await);
             self.dismiss(disk).await?;
         }
         Ok(())
@@ -262,10 +254,10 @@ impl Monitor {
     async fn dismiss(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
         let (id, begin) = (parts::job_name(disk), Instant::now());
         while begin.elapsed() < FILLED_WITHIN {
-            let jobs = self.ask(query_jobs {}).await?;
+            let jobs = self.ask(QueryJobs {}).await?;
             let Some(job) = jobs.into_iter().find(|job| job.id == id) else { return Ok(None) };
-            if job.status == JobStatus::concluded {
-                self.ask(job_dismiss { id }).await?;
+            if job.status == JobStatus::Concluded {
+                self.ask(JobDismiss { id }).await?;
                 return Ok(job.error);
             }
             sleep(LOOK_EVERY).await;
@@ -278,7 +270,7 @@ impl Monitor {
         let known = self.ask(Nodes::all()).await?;
         for node_name in [Part::Far, Part::Void].map(|part| part.name(disk)) {
             if known.iter().any(|node| node.name == node_name) {
-                self.ask(blockdev_del { node_name }).await?;
+                self.ask(BlockdevDel { node_name }).await?;
             }
         }
         self.forget_key(disk).await
@@ -287,7 +279,7 @@ impl Monitor {
     /// Forgets who writes to a copy, and that it has failed.
     pub(super) async fn forget_key(&self, disk: Uuid) -> Result<(), HypervisorError> {
         self.forget_failure(&Part::Far.name(disk));
-        match self.ask(object_del { id: parts::key_name(disk) }).await {
+        match self.ask(ObjectDel { id: parts::key_name(disk) }).await {
             // There is none.
             Ok(_) | Err(HypervisorError::Refused(..)) => Ok(()),
             Err(problem) => Err(problem),

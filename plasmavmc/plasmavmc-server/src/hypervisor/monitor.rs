@@ -8,8 +8,7 @@ use std::{
     time::Duration,
 };
 
-use qapi_qmp::{DEVICE_DELETED, QUORUM_REPORT_BAD, getfd, qmp_capabilities};
-use qapi_spec::{Command, Event as _};
+use qapi_spec::Command;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
@@ -22,6 +21,7 @@ use tokio::{
 use super::{
     error::HypervisorError,
     folder::{Folder, MONITOR},
+    qmp::{DeviceDeleted, Getfd, QmpCapabilities, QuorumReportBad},
     wire::{self, Wire},
 };
 
@@ -107,7 +107,7 @@ impl Monitor {
     /// Gives QEMU one end of a new connection under a name, and returns the other.
     pub(super) async fn socket(&self, name: &str) -> Result<UnixStream, HypervisorError> {
         let (own, other) = UnixStream::pair()?;
-        self.hand(getfd { fdname: name.to_owned() }, other.into_std()?.into()).await?;
+        self.hand(Getfd { fdname: name.to_owned() }, other.into_std()?.into()).await?;
         Ok(own)
     }
 
@@ -160,15 +160,15 @@ impl Default for Said {
 
 impl Said {
     fn take(&self, event: Event) {
-        if event.event == DEVICE_DELETED::NAME {
-            let deleted = serde_json::from_value::<DEVICE_DELETED>(event.data).ok();
+        if event.event == "DEVICE_DELETED" {
+            let deleted = serde_json::from_value::<DeviceDeleted>(event.data).ok();
             let device = deleted.and_then(|deleted| deleted.device);
             if let Some(device) = device.filter(|name| name.len() <= NAME_BYTES_MAX) {
                 // Mostly, nobody waits for that.
                 drop(self.gone.send(device));
             }
-        } else if event.event == QUORUM_REPORT_BAD::NAME
-            && let Ok(report) = serde_json::from_value::<QUORUM_REPORT_BAD>(event.data)
+        } else if event.event == "QUORUM_REPORT_BAD"
+            && let Ok(report) = serde_json::from_value::<QuorumReportBad>(event.data)
             && report.node_name.len() <= NAME_BYTES_MAX
         {
             self.failed
@@ -185,7 +185,7 @@ async fn meet(folder: &Folder) -> Result<Wire, HypervisorError> {
     let met = async {
         let mut wire = Wire::new(reach(folder).await?, LINE_BYTES_MAX);
         let _greeting = wire.next().await?;
-        wire.send(&wire::line(qmp_capabilities { enable: None })?, None).await?;
+        wire.send(&wire::line(QmpCapabilities {})?, None).await?;
         while hear(&wire.next().await?).is_some() {}
         Ok::<_, io::Error>(wire)
     };

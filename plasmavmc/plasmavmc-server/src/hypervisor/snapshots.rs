@@ -1,24 +1,25 @@
 //! Snapshots: what all disks of a guest were at one moment is kept in their files, while the guest runs on.
 
-use qapi_qmp::{
-    BlockdevSnapshotInternal, BlockdevSnapshotInternalWrapper, TransactionAction,
-    blockdev_snapshot_delete_internal_sync, transaction,
-};
 use uuid::Uuid;
 
-use super::{commands::Nodes, error::HypervisorError, guest::Guest, guest_spec::Disk, parts};
+use super::{
+    commands::Nodes,
+    error::HypervisorError,
+    guest::Guest,
+    guest_spec::Disk,
+    parts,
+    qmp::{BlockdevSnapshotDeleteInternalSync, Transaction, TransactionAction},
+};
 
 impl Guest {
     /// Keeps what all disks are that the guest writes, at one moment, or nothing.
     pub(crate) async fn snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
         let _alone = self.change().await;
-        let keep = |device| {
-            let data = BlockdevSnapshotInternal { device, name: name.to_string() };
-            TransactionAction::blockdev_snapshot_internal_sync(BlockdevSnapshotInternalWrapper { data })
-        };
+        let keep =
+            |device| TransactionAction::BlockdevSnapshotInternalSync { device, name: name.to_string() };
         let actions = self.written().map(keep).collect();
         let split = self.split_pairs().await?;
-        let kept = self.monitor().ask(transaction { actions, properties: None }).await;
+        let kept = self.monitor().ask(Transaction { actions }).await;
         self.mend_pairs(split).await?;
         kept.map(drop)
     }
@@ -36,8 +37,8 @@ impl Guest {
         let nodes = self.monitor().ask(Nodes::all()).await?;
         for device in self.written() {
             if nodes.iter().any(|node| node.name == device && node.has_snapshot(name)) {
-                let (id, name) = (None, Some(name.to_owned()));
-                self.monitor().ask(blockdev_snapshot_delete_internal_sync { device, id, name }).await?;
+                let name = name.to_owned();
+                self.monitor().ask(BlockdevSnapshotDeleteInternalSync { device, name }).await?;
             }
         }
         Ok(())

@@ -14,10 +14,6 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use qapi_qmp::{
-    MigrationCapability, MigrationCapabilityStatus, RunState, getfd, migrate, migrate_incoming,
-    migrate_set_capabilities, query_status,
-};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
@@ -33,6 +29,10 @@ use super::{
     folder::{CLONE, read, write},
     memory::{self, Memory},
     monitor::Monitor,
+    qmp::{
+        Getfd, Migrate, MigrateIncoming, MigrateSetCapabilities, MigrationCapabilityStatus, QueryStatus,
+        RunState,
+    },
     record::{Record, Seats},
 };
 
@@ -171,10 +171,17 @@ impl Hypervisor {
         let files = Files { disks: order.disks.iter().map(|_| (0, None)).collect(), ..Files::default() };
         let mut marks =
             arguments(&Record { order, board, seats, is_migrated_clone: false }, &self.0.accelerator, &files);
-        let program = fs::metadata(find(&self.0.qemu))?;
-        marks.extend([format!("{} {}", program.len(), program.mtime()), WAIT.to_owned()]);
+        marks.extend([fingerprint(&self.0.qemu)?, WAIT.to_owned()]);
         Ok(marks)
     }
+}
+
+/// Changes when a program is upgraded. In the Nix store, only the path may differ: all files have the same
+/// modification time, and wrappers have the same size.
+fn fingerprint(program: &Path) -> io::Result<String> {
+    let path = fs::canonicalize(find(program))?;
+    let metadata = fs::metadata(&path)?;
+    Ok(format!("{} {} {}", path.display(), metadata.len(), metadata.mtime()))
 }
 
 /// Where a program is, as it is found when it is started.
@@ -235,7 +242,7 @@ impl Monitor {
     /// Writes down what the devices of a guest are, which stands. Its memory is elsewhere.
     async fn save(&self, state: File) -> Result<(), HypervisorError> {
         let uri = self.lend_state(state).await?;
-        self.ask(migrate { channels: None, detach: None, resume: None, uri }).await?;
+        self.ask(Migrate { uri }).await?;
         loop {
             match self.ask(Migration::look()).await?.end() {
                 Some(Ok(())) => return Ok(()),
@@ -248,19 +255,44 @@ impl Monitor {
     /// Makes the devices of a guest that has not begun what they were. It stands then.
     pub(super) async fn load(&self, state: File) -> Result<(), HypervisorError> {
         let uri = self.lend_state(state).await?;
-        self.ask(migrate_incoming { channels: None, exit_on_error: None, uri }).await?;
-        while self.ask(query_status {}).await?.status == RunState::inmigrate {
+        self.ask(MigrateIncoming { uri }).await?;
+        while self.ask(QueryStatus {}).await?.status == RunState::Inmigrate {
             sleep(LOOK_EVERY).await;
         }
         Ok(())
     }
 
     /// Gives QEMU a file for what devices are; returns what it calls that.
-    async fn lend_state(&self, state: File) -> Result<Option<String>, HypervisorError> {
-        let capability = MigrationCapability::x_ignore_shared;
-        let capabilities = vec![MigrationCapabilityStatus { capability, state: true }];
-        self.ask(migrate_set_capabilities { capabilities }).await?;
-        self.hand(getfd { fdname: STATE.to_owned() }, state.into()).await?;
-        Ok(Some(format!("fd:{STATE}")))
+    async fn lend_state(&self, state: File) -> Result<String, HypervisorError> {
+        let capabilities = vec![MigrationCapabilityStatus { capability: "x-ignore-shared", state: true }];
+        self.ask(MigrateSetCapabilities { capabilities }).await?;
+        self.hand(Getfd { fdname: STATE.to_owned() }, state.into()).await?;
+        Ok(format!("fd:{STATE}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{os::unix::fs::symlink, time::UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn fingerprint_changes_when_only_the_link_target_does() {
+        let store = tempfile::tempdir().unwrap();
+        let link = store.path().join("qemu");
+        let fingerprint_of = |version: &str| {
+            let target = store.path().join(version);
+            File::create(&target).unwrap().set_modified(UNIX_EPOCH).unwrap();
+            symlink(&target, &link).unwrap();
+            let result = fingerprint(&link).unwrap();
+            fs::remove_file(&link).unwrap();
+            result
+        };
+
+        let original = fingerprint_of("qemu-9.1");
+
+        assert_eq!(fingerprint_of("qemu-9.1"), original);
+        assert_ne!(fingerprint_of("qemu-9.2"), original);
     }
 }

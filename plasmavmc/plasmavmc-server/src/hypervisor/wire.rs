@@ -26,6 +26,18 @@ pub(super) struct Wire {
     line_bytes_max: usize,
 }
 
+/// Implements [`Command`] for each `Arguments: "name" => Response`.
+macro_rules! commands {
+    ($($arguments:ty: $name:literal => $response:ty,)+) => {
+        $(impl qapi_spec::Command for $arguments {
+            type Ok = $response;
+            const NAME: &'static str = $name;
+            const ALLOW_OOB: bool = false;
+        })+
+    };
+}
+pub(super) use commands;
+
 /// A command as it is sent.
 pub(super) fn line<C: Command>(command: C) -> serde_json::Result<Vec<u8>> {
     let mut line = serde_json::to_vec(&Execute::<C, Never>::from(command))?;
@@ -94,6 +106,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::hypervisor::qmp::{DeviceDel, QueryStatus, Stop};
 
     #[tokio::test]
     async fn lines_arrive_one_by_one_and_have_an_end() {
@@ -143,10 +156,10 @@ mod tests {
     #[test]
     fn answers_are_results_or_reasons() {
         let status = br#"{"return": {"status": "running", "singlestep": false, "running": true}}"#;
-        assert!(answer::<qapi_qmp::query_status>(status).unwrap().unwrap().running);
+        assert!(answer::<QueryStatus>(status).unwrap().unwrap().running);
         let refused = br#"{"error": {"class": "DeviceNotFound", "desc": "Device 'a' not found"}}"#;
-        let error = answer::<qapi_qmp::device_del>(refused).unwrap().unwrap_err();
+        let error = answer::<DeviceDel>(refused).unwrap().unwrap_err();
         assert_eq!(error.class, qapi_spec::ErrorClass::DeviceNotFound);
-        assert_eq!(line(qapi_qmp::stop {}).unwrap(), b"{\"execute\":\"stop\",\"arguments\":{}}\n");
+        assert_eq!(line(Stop {}).unwrap(), b"{\"execute\":\"stop\",\"arguments\":{}}\n");
     }
 }

@@ -19,6 +19,8 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 pub(crate) async fn apart<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
+    // Boxed, so that tokio's task code is compiled per result type, not per caller.
+    let work: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(work);
     spawn_blocking(work).await?
 }
 

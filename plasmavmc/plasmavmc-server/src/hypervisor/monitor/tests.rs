@@ -44,7 +44,7 @@ fn process_that_says_more_than_there_can_be_takes_no_memory() {
     let names = (0..1_000).map(|number| format!("f{number}")).chain([long]);
     for name in names {
         let data = json!({ "type": "write", "node-name": name, "sector-num": 0, "sectors-count": 1 });
-        said.take(Event { event: QUORUM_REPORT_BAD::NAME.to_owned(), data });
+        said.take(Event { event: "QUORUM_REPORT_BAD".to_owned(), data });
     }
     assert_eq!(said.failed.borrow().len(), FAILED_MAX);
 }
