@@ -143,7 +143,7 @@ const STORAGE_EXAMPLES: &str = "Examples:
     name = "photon",
     // Whatever its file is called.
     bin_name = "photon",
-    version,
+    version = photon_runtime::version::description(),
     about = "PhotonCloud's command line",
     after_help = EXAMPLES
 )]
@@ -312,6 +312,8 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
 
 /// Runs one verb's calls on a runtime that lives as long as they do.
 fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
+    // Boxed, so that the scheduler is compiled once for all verbs.
+    let work: futures::future::LocalBoxFuture<'_, Result<()>> = Box::pin(work);
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

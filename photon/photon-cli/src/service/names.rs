@@ -11,7 +11,10 @@ pub(crate) struct Names(BTreeMap<String, String>);
 impl FromIterator<(String, String)> for Names {
     /// Of ids with names, which may be empty.
     fn from_iter<I: IntoIterator<Item = (String, String)>>(all: I) -> Self {
-        Self(all.into_iter().filter(|(_, name)| !name.is_empty()).collect())
+        // `collect` would compile a sort for each caller.
+        let mut names = BTreeMap::new();
+        names.extend(all.into_iter().filter(|(_, name)| !name.is_empty()));
+        Self(names)
     }
 }
 
