@@ -41,7 +41,7 @@ impl Site {
         let folder = place.path().join("guests");
         folder::private(&folder).unwrap();
         let this = env::current_exe().unwrap();
-        let test = ["hypervisor::tests::guard", "--exact", "--nocapture"].map(Into::into);
+        let test = ["hypervisor::tests::guard", "--exact", "--ignored", "--nocapture"].map(Into::into);
         let arguments =
             [format!("{IS_GUARD}=1").into(), this.into_os_string()].into_iter().chain(test).collect();
         let hypervisor = Hypervisor(Arc::new(Parts {
