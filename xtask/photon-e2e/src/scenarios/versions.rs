@@ -87,7 +87,7 @@ async fn check_cloud(dir: PathBuf, old_program: PathBuf) -> Result<()> {
 
     // With an address, the roster replaces the list.
     output(Command::new("ip").args(["address", "add", "192.168.1.10/24", "dev", "lo"]))?;
-    let cloud = start_cloud(&dir, &["--address=192.168.1.10", "--name=n1"]).await?;
+    let cloud = start_cloud(&dir, &["--address=192.168.1.10"]).await?;
     let service = service_credentials(&pki)?;
     feature_level::require(CURRENT, &ca, &service).await?;
     shut_down(cloud).await
