@@ -20,7 +20,7 @@ use crate::harness::{Embedded, OURS, TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_backend_keeps_every_promise() {
-    for seed in [1, 2] {
+    for seed in 1..=photon_testkit::cases(1, 2) {
         let report = conformance::run(&Embedded::start().await, seed).await;
         assert!(report.is_clean(), "{report}");
         assert_eq!(report.outcomes.len(), conformance::promises().count());

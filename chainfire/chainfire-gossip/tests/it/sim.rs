@@ -153,8 +153,9 @@ fn all_nodes_join_although_a_fifth_of_the_packets_is_lost() {
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let traces = play(4, |seed| rough(seed / 2));
-    let [first, again, other, _] = [0, 1, 2, 3].map(|at| World::new(at / 2, rough(0)).play().trace);
+    let plan = |seed| Plan { nodes: cases(16, 64), stalling: cases(4, 16), ..rough(seed) };
+    let traces = play(4, plan);
+    let [first, again, other, _] = [0, 1, 2, 3].map(|at| World::new(at / 2, plan(0)).play().trace);
     assert_eq!(first, again);
     assert_ne!(first, other);
     assert_eq!(traces[0].trace, first, "threads make no difference");

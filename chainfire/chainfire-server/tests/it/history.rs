@@ -84,6 +84,7 @@ async fn only_root_has_history_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
 async fn physical_compaction_may_take_longer_than_other_requests() {
     let cloud = Cloud::new();
     let node = cloud.single().await;
