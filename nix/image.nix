@@ -6,8 +6,10 @@
   gzip,
   lib,
   photoncloud,
-  program,
+  program ? service,
   qemu-utils,
+  # The earlier name of `program`.
+  service ? null,
   xz,
   zstd,
 }:

@@ -1,5 +1,5 @@
 # The NixOS module of a service. Its options are the service's own settings, and its unit is the one of all packages.
-{ packageFor, service }:
+service:
 {
   config,
   lib,
@@ -44,7 +44,7 @@ in
 
     package = lib.mkOption {
       type = lib.types.package;
-      default = pkgs.photoncloud or (packageFor pkgs);
+      default = pkgs.photoncloud or (pkgs.callPackage ./package.nix { });
       defaultText = lib.literalExpression "pkgs.photoncloud";
       description = "The program.";
     };

@@ -1,5 +1,4 @@
 # The NixOS module of a whole node: `photon up`, which begins a cloud or joins one.
-{ packageFor }:
 {
   config,
   lib,
@@ -31,7 +30,7 @@ in
     enable = lib.mkEnableOption "a node of PhotonCloud with all services";
     package = mkOption {
       type = types.package;
-      default = pkgs.photoncloud or (packageFor pkgs);
+      default = pkgs.photoncloud or (pkgs.callPackage ./package.nix { });
       defaultText = lib.literalExpression "pkgs.photoncloud";
       description = "The program.";
     };

@@ -10,6 +10,12 @@ let
   photoncloud = packageFor pkgs;
   inherit (photoncloud) services;
 
+  # Makes a module default to the package that knows its revision, unless an overlay provides one.
+  withPackage =
+    module:
+    { config, lib, pkgs, ... }@arguments:
+    module (arguments // { pkgs = { photoncloud = packageFor pkgs; } // pkgs; });
+
   image = program: pkgs.callPackage ./image.nix { inherit photoncloud program; };
   images = lib.listToAttrs (
     map (program: lib.nameValuePair "${program}-image" (image program)) (services ++ [ "photon" ])
@@ -18,11 +24,11 @@ let
   # The keys let the module system recognize two imports of one module.
   serviceModule = service: {
     key = "photoncloud/${service}";
-    imports = [ (import ./module.nix { inherit packageFor service; }) ];
+    imports = [ (withPackage (import ./module.nix service)) ];
   };
   nodeModule = {
     key = "photoncloud/node";
-    imports = [ (import ./node.nix { inherit packageFor; }) ];
+    imports = [ (withPackage (import ./node.nix)) ];
   };
 in
 {
