@@ -24,7 +24,7 @@ pub(super) async fn clusters_in_containers_survive_kills_and_an_upgrade(run: Run
     with_docker(run, &[]).await
 }
 
-/// The images of all five services work on FlareDB, each in the namespace and below the prefix of its row in [`SERVICES`].
+/// The images of all five services work on FlareDB, each in its own namespace and below its own prefix.
 pub(super) async fn five_services_in_containers_keep_to_their_namespaces(run: Run) -> Result<()> {
     with_docker(run, &["--services"]).await
 }
