@@ -1,3 +1,5 @@
+//! Calls from the shared client path to the shared server path, in memory.
+
 use tonic::Code;
 use tower::service_fn;
 
