@@ -8,6 +8,9 @@ use tonic::Status;
 
 use crate::principal::{MemberRole, Principal, Role};
 
+/// The ID of the project that owns the cloud's own buckets and access keys. It has no members.
+pub const SYSTEM_PROJECT: &str = "00000000000000000000000000000001";
+
 /// The namespace with the projects and tokens of the whole cloud. Every service reads it, and only operators write it.
 const CLOUD: &str = "photon";
 
@@ -88,6 +91,18 @@ pub fn authorize(principal: &Principal, action: Action, resource: &Resource<'_>)
     }
 }
 
+/// Like [`authorize`], for a DNS zone of the project `owner`, or with `None` of the operator.
+pub fn authorize_zone(principal: &Principal, action: Action, owner: Option<&str>) -> Result<(), Denied> {
+    match (principal, owner) {
+        (Principal::Member { project, role, .. }, Some(owner))
+            if role_allows(project, *role, action, owner) =>
+        {
+            Ok(())
+        }
+        _ => authorize(principal, action, &Resource::Dns),
+    }
+}
+
 fn service_may(service: &str, action: Action, resource: &Resource<'_>) -> bool {
     match (action, resource) {
         (_, Resource::Namespace(CLOUD)) => action == Action::Read,
@@ -96,6 +111,8 @@ fn service_may(service: &str, action: Action, resource: &Resource<'_>) -> bool {
         (Action::Read, Resource::Cluster) => true,
         // It makes ports for its virtual machines, in their projects, and plugs them in.
         (Action::Read | Action::Write, Resource::Networking(_) | Resource::Plugs) => service == MACHINES,
+        // It keeps images and backups there.
+        (Action::Read | Action::Write, Resource::Storage(SYSTEM_PROJECT)) => service == MACHINES,
         (Action::Read, Resource::Signatures) => service == MACHINES,
         (Action::Read, Resource::Guests) => service == NETWORKS,
         // Its processes ask each other for what somebody may read who has signed a call to one of them.
@@ -125,12 +142,16 @@ fn member_may(own: &str, role: MemberRole, action: Action, resource: &Resource<'
     else {
         return false;
     };
+    role_allows(own, role, action, project)
+}
+
+fn role_allows(own: &str, role: MemberRole, action: Action, project: &str) -> bool {
     let may = match action {
         Action::Read => true,
         Action::Write => role == MemberRole::Editor,
         Action::Admin | Action::Peer => false,
     };
-    may && *project == own
+    may && project == own && project != SYSTEM_PROJECT
 }
 
 impl fmt::Display for Action {
@@ -266,6 +287,30 @@ mod tests {
             for (resource, expected) in resources.into_iter().zip(rows) {
                 assert_eq!(rights(&principal, resource), expected, "{principal} on {resource}");
             }
+        }
+    }
+
+    #[test]
+    fn system_project_is_closed_to_members() {
+        let storage = Resource::Storage(SYSTEM_PROJECT);
+        let project = SYSTEM_PROJECT.to_owned();
+        let insider = Principal::Member { name: "eve".to_owned(), project, role: MemberRole::Editor };
+        assert_eq!(rights(&insider, storage), "");
+        assert_eq!(rights(&service("plasmavmc"), storage), "rw");
+        assert_eq!(rights(&service("fiberlb"), storage), "");
+    }
+
+    #[test]
+    fn members_reach_only_the_zones_of_their_project() {
+        for (principal, owner, expected) in [
+            (member(MemberRole::Editor), Some("shop"), [true, true, false, false]),
+            (member(MemberRole::Viewer), Some("shop"), [true, false, false, false]),
+            (member(MemberRole::Editor), Some("other"), [false; 4]),
+            (member(MemberRole::Editor), None, [false; 4]),
+            (operator(Role::Admin), Some("shop"), [true, true, true, false]),
+        ] {
+            let allowed = ACTIONS.map(|action| authorize_zone(&principal, action, owner).is_ok());
+            assert_eq!(allowed, expected, "{principal} on {owner:?}");
         }
     }
 

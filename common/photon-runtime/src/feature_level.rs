@@ -2,12 +2,15 @@
 //!
 //! Each process reports the level of its build in its health report. [`require`] asks all of them, every time.
 //! No level is stored, so a downgrade or a restore cannot leave a stale one behind. A node that is down blocks
-//! the caller until it returns or is removed.
+//! the caller until it returns or is removed. Servers wait by a [`FeatureGate`].
 //!
 //! | level | meaning |
 //! | --- | --- |
 //! | 0 | version 0.1.0, which reports no level |
 //! | 1 | reports its commit and feature level |
+//! | 2 | [`PROJECT_ISOLATION`] |
+
+mod gate;
 
 use std::{
     net::SocketAddr,
@@ -20,10 +23,14 @@ use serde::Deserialize;
 use tokio::time::timeout;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
+pub use self::gate::FeatureGate;
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = 1;
+pub const CURRENT: u32 = PROJECT_ISOLATION;
+
+/// The system project, owners of names, shared ports, closed nodes, project budgets and tunnel encryption.
+pub const PROJECT_ISOLATION: u32 = 2;
 
 /// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per line.
 pub const ENDPOINTS_FILE: &str = "endpoints.txt";

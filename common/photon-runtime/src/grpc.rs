@@ -11,6 +11,7 @@
 mod api;
 mod body;
 mod call;
+mod concurrency;
 mod deadline;
 mod descriptors;
 mod form;
@@ -22,6 +23,7 @@ mod opening;
 mod oversized;
 mod router;
 mod service;
+mod slots;
 
 use std::{collections::BTreeSet, convert::Infallible, fmt};
 
@@ -35,7 +37,8 @@ pub use self::{
     descriptors::{DescriptorError, RpcPath, rpc_paths},
 };
 pub(crate) use self::{
-    call::{ConcurrencyLimit, Rules},
+    call::Rules,
+    concurrency::ConcurrencyLimit,
     listener::{Gates, Served, serve},
     metrics::GrpcMetrics,
     router::{Router, RouterError},

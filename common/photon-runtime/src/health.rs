@@ -5,14 +5,15 @@
 
 mod grpc;
 mod report;
+mod warning;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub use self::report::PROCESS_METADATA;
 pub(crate) use self::{grpc::Server, report::About};
+pub use self::{report::PROCESS_METADATA, warning::Warning};
 
 /// The readiness of the process. Clones are of the same process.
 #[derive(Debug, Clone)]

@@ -24,6 +24,7 @@
 mod admin;
 pub mod auth;
 mod authorize;
+mod budget;
 mod ca_discovery;
 pub mod client;
 pub mod config;
@@ -62,7 +63,8 @@ pub mod version;
 mod whole_file;
 
 pub use auth::{Authenticator, TokenSource, TokensUnread};
-pub use authorize::{Action, Denied, Resource, authorize};
+pub use authorize::{Action, Denied, Resource, SYSTEM_PROJECT, authorize, authorize_zone};
+pub use budget::{Budget, BudgetPermit};
 pub use ca_discovery::{Introduction, IntroductionError, authority_sha256};
 pub use client::ClientTls;
 pub use config::{

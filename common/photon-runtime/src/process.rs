@@ -222,7 +222,8 @@ impl Prepared {
         let takeover = Takeover::begin(takeover_folder).await;
         let (grpc, grpc_address) = bind("server.listen", server.listen, &takeover).await?;
         let (admin, admin_address) = bind("server.admin_listen", server.admin_listen, &takeover).await?;
-        let context = Context::new(service, tls, grpc_address, authenticator.clone(), takeover);
+        let mut context = Context::new(service, tls, grpc_address, authenticator.clone(), takeover);
+        context.ca_file.clone_from(&common.tls.ca);
         let node = context.tls.as_ref().map_or_else(String::new, |tls| tls.identity().node.clone());
         let about = About { service, node, grpc: grpc_address };
         let answers =
@@ -258,9 +259,10 @@ impl Prepared {
         let ports = if started.open.is_some() { 2 } else { 1 };
         let connections_max = open_files::connections_max(server.connections_max, ports);
         connections.bound(connections_max, ports);
+        let serves_projects = started.tokens.is_some();
         let gates = |grpc: GrpcServer, authenticator: Option<Authenticator>, tls| {
             let names = grpc.names().map(str::to_owned).collect();
-            let answers = health::Server::new(health.clone(), names, about.clone());
+            let answers = health::Server::new(health.clone(), names, about.clone(), serves_projects);
             // A port for a foreign protocol has no control API.
             let api = authenticator.as_ref().map(|_known| server.message_size_max());
             let rules = Rules {
@@ -328,11 +330,12 @@ impl Context {
             grpc,
             authenticator,
             takeover,
+            ca_file: None,
         }
     }
 
     /// Follows a file until the process ends.
-    fn follow(&self, name: &'static str, following: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn follow(&self, name: &'static str, following: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.shutdown.stopping();
         self.tasks.spawn(name, async move {
             stopping.run_until_cancelled(following).await;

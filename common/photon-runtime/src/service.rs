@@ -1,6 +1,12 @@
 //! The interface between a service and the runtime.
 
-use std::{error::Error, fmt, net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    error::Error,
+    fmt,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -92,6 +98,8 @@ pub struct Context {
     pub authenticator: Authenticator,
     /// What passes from one process to the next.
     pub takeover: Takeover,
+    /// `tls.ca`. The list of nodes is beside it.
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
 /// What a service has started.

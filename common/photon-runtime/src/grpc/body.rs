@@ -11,14 +11,14 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, body::Body};
 
-use super::{call::Place, form::Form};
+use super::{concurrency::Permit, form::Form};
 
 /// A response's body.
 pub(super) struct CallBody {
     inner: Body,
     form: Form,
     until: Until,
-    _place: Option<Place>,
+    _place: Option<Permit>,
 }
 
 /// What ends a response before it ends by itself.
@@ -34,7 +34,7 @@ pub(super) enum Until {
 }
 
 impl CallBody {
-    pub(super) fn new(inner: Body, form: Form, until: Until, place: Option<Place>) -> Self {
+    pub(super) fn new(inner: Body, form: Form, until: Until, place: Option<Permit>) -> Self {
         Self { inner, form, until, _place: place }
     }
 }

@@ -1,10 +1,9 @@
 //! One call: who makes it, is there room for it, how long may it take, and then its service.
 
-use std::{future::poll_fn, pin::Pin, time::Duration};
+use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use hyper::body::{Body as _, Incoming};
-use prometheus_client::metrics::gauge::Gauge;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -12,14 +11,16 @@ use tonic::{Status, body::Body};
 
 use super::{
     body::{CallBody, Until},
+    concurrency::ConcurrencyLimit,
     deadline,
-    metrics::GrpcMetrics,
     oversized::told_in_go,
     router::{Router, Rpc},
+    slots::Slot,
 };
 use crate::{
     auth::{Authenticator, Peer},
     open_port::CommonName,
+    principal::Principal,
 };
 
 /// What every call is held against.
@@ -30,41 +31,6 @@ pub(crate) struct Rules {
     pub(crate) timeout: Duration,
     pub(crate) room: ConcurrencyLimit,
     pub(crate) draining: CancellationToken,
-}
-
-/// Counts the calls in flight up to a limit.
-#[derive(Debug)]
-pub(crate) struct ConcurrencyLimit {
-    taken: Gauge,
-    limit: i64,
-}
-
-/// A call's place among those in flight; it is free again when this is dropped.
-#[derive(Debug)]
-pub(super) struct Place(Gauge);
-
-impl ConcurrencyLimit {
-    pub(crate) fn new(limit: u32, metrics: &GrpcMetrics) -> Self {
-        Self { taken: metrics.in_flight.clone(), limit: limit.into() }
-    }
-
-    fn enter(&self) -> Result<Place, Status> {
-        let before = self.taken.inc();
-        let place = Place(self.taken.clone());
-        match before < self.limit {
-            true => Ok(place),
-            false => {
-                let words = format!("the limit of {} calls in flight is reached; try again", self.limit);
-                Err(Status::resource_exhausted(words))
-            }
-        }
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
 }
 
 /// What a call gets whose time is up.
@@ -94,11 +60,16 @@ impl Rules {
     }
 
     /// Answers one call from a connection of `peer`.
-    pub(super) async fn answer(&self, request: Request<Incoming>, peer: &Peer) -> Response<CallBody> {
+    pub(super) async fn answer(
+        &self,
+        request: Request<Incoming>,
+        peer: &Peer,
+        slot: &Slot,
+    ) -> Response<CallBody> {
         let began = Instant::now();
         let rpc = self.router.find(&request);
         let form = rpc.map_or_else(|| self.router.form(&request), |rpc| rpc.form);
-        let response = match self.admitted(request, peer, rpc, began).await {
+        let response = match self.admitted(request, peer, slot, rpc, began).await {
             Ok(response) => response,
             Err(status) => form.refuse(status).map(|body| CallBody::new(body, form, Until::Sent, None)),
         };
@@ -110,6 +81,7 @@ impl Rules {
         &self,
         mut request: Request<Incoming>,
         peer: &Peer,
+        slot: &Slot,
         rpc: Option<&Rpc>,
         began: Instant,
     ) -> Result<Response<CallBody>, Status> {
@@ -117,10 +89,19 @@ impl Rules {
             discard(request.into_body()).await;
             return Err(status);
         }
+        let principal = request.extensions().get::<Arc<Principal>>();
+        let project = principal.and_then(|principal| principal.project());
+        if principal.is_some() {
+            slot.identify(project);
+        }
         let Some(rpc) = rpc else {
             return Err(self.router.form(&request).nothing_at(request.uri().path()));
         };
-        let place = if rpc.lasts || rpc.vital { None } else { Some(self.room.enter()?) };
+        let permit = if rpc.lasts || rpc.vital {
+            self.room.admit_stream(project)?
+        } else {
+            self.room.admit_call(project)?
+        };
         let timeout = self.timeout(rpc, deadline::of_caller(request.headers())?);
         let deadline = timeout.and_then(|timeout| began.checked_add(timeout));
         let answer = rpc.call(request.map(Body::new));
@@ -130,7 +111,7 @@ impl Rules {
         };
         let response = if self.authenticator.is_none() { told_in_go(response) } else { response };
         let until = self.until(rpc, deadline);
-        Ok(response.map(|body| CallBody::new(body, rpc.form, until, place)))
+        Ok(response.map(|body| CallBody::new(body, rpc.form, until, Some(permit))))
     }
 
     /// Says in the request who makes it, as far as this port knows.
@@ -159,23 +140,5 @@ impl Rules {
             Some(deadline) if rpc.server_streaming => Until::Deadline(Box::pin(sleep_until(deadline))),
             _ => Until::Sent,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn room_is_given_up_to_the_limit_and_comes_back() {
-        let room = ConcurrencyLimit::new(
-            2,
-            &GrpcMetrics::new(&crate::Metrics::new("test"), &crate::Connections::default()),
-        );
-        let (first, _second) = (room.enter().unwrap(), room.enter().unwrap());
-        let refused = room.enter().unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
-        drop(first);
-        assert!(room.enter().is_ok());
     }
 }

@@ -25,7 +25,6 @@ use rustls::ProtocolVersion;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -37,6 +36,7 @@ use super::{
     linger::LingeringClose,
     metrics::GrpcMetrics,
     opening::{self, Version},
+    slots::{Slot, Slots},
 };
 use crate::{
     auth::Peer,
@@ -89,7 +89,7 @@ struct Server {
 
 /// One of the connections that may be open.
 struct Place {
-    _permit: OwnedSemaphorePermit,
+    slot: Arc<Slot>,
     open: Gauge,
 }
 
@@ -114,8 +114,8 @@ where
 
 /// Serves until the rules' `draining`, then until the last call has ended or `cut`.
 pub(crate) async fn serve(listener: TcpListener, mut gates: Gates, cut: CancellationToken) -> Served {
-    let room =
-        Arc::new(Semaphore::new(usize::try_from(gates.connections_max).unwrap_or(Semaphore::MAX_PERMITS)));
+    let capacity = usize::try_from(gates.connections_max).unwrap_or(usize::MAX);
+    let slots = Slots::new(capacity, gates.rules.authenticator.is_some());
     let (tls, second) = (gates.tls.take(), gates.second.take());
     let server = Arc::new(Server::new(gates));
     let draining = server.rules.draining.clone();
@@ -129,9 +129,13 @@ pub(crate) async fn serve(listener: TcpListener, mut gates: Gates, cut: Cancella
             Some(_ended) = connections.join_next() => continue,
         };
         match accepted {
-            Ok((stream, address)) => {
-                server.take(stream, tls.clone().map(TlsAcceptor::from), address.ip(), &room, &mut connections)
-            }
+            Ok((stream, address)) => server.take(
+                stream,
+                tls.clone().map(TlsAcceptor::from),
+                address.ip(),
+                &slots,
+                &mut connections,
+            ),
             Err(error) => pause(&error).await,
         }
     }
@@ -174,10 +178,10 @@ impl Server {
         stream: TcpStream,
         tls: Option<TlsAcceptor>,
         address: IpAddr,
-        room: &Arc<Semaphore>,
+        slots: &Slots,
         connections: &mut JoinSet<()>,
     ) {
-        let Ok(permit) = Arc::clone(room).try_acquire_owned() else {
+        let Some(slot) = slots.admit(address.to_canonical()) else {
             self.metrics.refused.inc();
             tracing::debug!("connection closed: as many as server.connections_max are open");
             return;
@@ -185,7 +189,16 @@ impl Server {
         let open = self.metrics.connections.clone();
         open.inc();
         let origin = Origin { address: address.to_canonical(), tls: None };
-        connections.spawn(Arc::clone(self).connection(stream, tls, origin, Place { _permit: permit, open }));
+        let evicted = slot.evicted.clone();
+        let refused = self.metrics.refused.clone();
+        let place = Place { slot: Arc::new(slot), open };
+        let connection = Box::pin(Arc::clone(self).connection(stream, tls, origin, place));
+        connections.spawn(async move {
+            if evicted.run_until_cancelled(connection).await.is_none() {
+                refused.inc();
+                tracing::debug!(%address, "connection evicted: as many as server.connections_max are open");
+            }
+        });
     }
 
     async fn connection(
@@ -193,14 +206,14 @@ impl Server {
         stream: TcpStream,
         tls: Option<TlsAcceptor>,
         origin: Origin,
-        _place: Place,
+        place: Place,
     ) {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "connection ended before it began");
             return;
         }
         let Some(tls) = tls else {
-            return self.calls(stream, origin, Peer::Anonymous).await;
+            return self.calls(stream, origin, Peer::Anonymous, &place.slot).await;
         };
         match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
             Ok(Ok(stream)) => {
@@ -212,7 +225,12 @@ impl Server {
                     session.peer_certificates().and_then(<[_]>::first).filter(|_| self.keys.is_some());
                 // One that cannot be read has a key that nobody names.
                 let key = shown.map(|der| Certified::of_der(der).map(|it| it.key_sha256).unwrap_or_default());
-                self.while_it_counts(key, origin, self.calls(stream, Origin { tls, ..origin }, peer)).await;
+                self.while_it_counts(
+                    key,
+                    origin,
+                    self.calls(stream, Origin { tls, ..origin }, peer, &place.slot),
+                )
+                .await;
             }
             Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
             Err(_elapsed) => tracing::debug!("TLS handshake timed out"),
@@ -228,10 +246,13 @@ impl Server {
         }
     }
 
-    async fn calls<I>(self: &Arc<Self>, stream: I, origin: Origin, peer: Peer)
+    async fn calls<I>(self: &Arc<Self>, stream: I, origin: Origin, peer: Peer, slot: &Arc<Slot>)
     where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
+        if matches!(peer, Peer::Known(_) | Peer::Named(_)) {
+            slot.identify(None);
+        }
         let opening = timeout(HANDSHAKE_TIMEOUT, opening::open(stream));
         let Some(Ok(Ok((version, stream)))) = self.rules.draining.run_until_cancelled(opening).await else {
             return tracing::debug!("connection ended without a request");
@@ -239,8 +260,9 @@ impl Server {
         let peer = Arc::new(peer);
         let answer = service_fn(|mut request: Request<Incoming>| {
             let (server, peer) = (Arc::clone(self), Arc::clone(&peer));
+            let slot = Arc::clone(slot);
             request.extensions_mut().insert(origin);
-            async move { Ok::<_, Infallible>(server.rules.answer(request, &peer).await) }
+            async move { Ok::<_, Infallible>(server.rules.answer(request, &peer, &slot).await) }
         });
         let stream = TokioIo::new(LingeringClose::new(stream));
         let ended = match version {

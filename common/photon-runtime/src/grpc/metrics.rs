@@ -30,7 +30,7 @@ pub(crate) struct GrpcMetrics {
     pub(super) in_flight: Gauge,
     /// Open connections.
     pub(super) connections: Gauge,
-    /// Connections closed on arrival because too many were open.
+    /// Connections refused or evicted because too many were open.
     pub(super) refused: Counter,
     in_go: InGo,
 }
@@ -77,7 +77,7 @@ impl GrpcMetrics {
                 own.in_flight.clone(),
             );
             registry.register("grpc_connections", "Open connections", own.connections.clone());
-            let help = "Connections closed on arrival: server.connections_max were open";
+            let help = "Connections refused or evicted: server.connections_max were open";
             registry.register("grpc_connections_refused", help, own.refused.clone());
         });
         own

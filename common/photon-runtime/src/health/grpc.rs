@@ -13,6 +13,7 @@ use tonic_health::pb::{
 };
 
 use super::{About, Health, Readiness};
+use crate::principal;
 
 /// Answers for the whole process (the empty name) and for each of the gRPC services it knows.
 #[derive(Debug)]
@@ -20,16 +21,24 @@ pub(crate) struct Server {
     health: Health,
     services: Arc<[String]>,
     about: About,
+    /// Whether anonymous callers on an open port may be members of projects.
+    serves_projects: bool,
 }
 
 impl Server {
-    pub(crate) fn new(health: Health, services: Arc<[String]>, about: About) -> Self {
-        Self { health, services, about }
+    pub(crate) fn new(health: Health, services: Arc<[String]>, about: About, serves_projects: bool) -> Self {
+        Self { health, services, about, serves_projects }
     }
 
     /// The answer for the whole process says why, too.
-    fn whole(&self) -> Response<HealthCheckResponse> {
-        let readiness = self.health.readiness();
+    fn whole(&self, is_trusted: bool) -> Response<HealthCheckResponse> {
+        let mut readiness = self.health.readiness();
+        if !is_trusted {
+            // Notes and warnings can name the resources of any project.
+            for state in readiness.conditions.values_mut().filter(|state| state.ok) {
+                state.reason = None;
+            }
+        }
         let mut answer = Response::new(response(serving(&readiness)));
         self.about.describe(&readiness, answer.metadata_mut());
         answer
@@ -59,9 +68,13 @@ impl health_server::Health for Server {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
+        let is_trusted = match principal(&request) {
+            Ok(caller) => caller.project().is_none(),
+            Err(_open_port) => !self.serves_projects,
+        };
         let service = request.into_inner().service;
         match self.knows(&service) {
-            true if service.is_empty() => Ok(self.whole()),
+            true if service.is_empty() => Ok(self.whole(is_trusted)),
             true => Ok(Response::new(response(serving(&self.health.readiness())))),
             false => Err(Status::not_found(format!("no service {service:?} here"))),
         }

@@ -4,7 +4,10 @@ use std::net::TcpListener;
 
 use photon_runtime::feature_level::{self, CURRENT, ENDPOINTS_FILE, FeatureLevelError};
 
-use crate::cloud::{Cloud, leaf};
+use crate::{
+    cloud::{Cloud, leaf, soon},
+    probe,
+};
 
 /// `Send`, because services call it from their tasks.
 fn require(cloud: &Cloud, level: u32) -> impl Future<Output = Result<(), FeatureLevelError>> + Send {
@@ -48,4 +51,33 @@ async fn missing_empty_or_damaged_list_confirms_nothing() {
         cloud.write(name, text);
         assert!(matches!(require(&cloud, CURRENT).await, Err(FeatureLevelError::UnknownNodes { .. })));
     }
+}
+
+#[tokio::test]
+async fn gate_opens_when_every_node_has_the_level() {
+    let cloud = Cloud::new();
+    let process = cloud.start("feature-gate").await;
+    let context = probe::gate("feature-gate").context.get().unwrap().clone();
+    assert!(context.feature_gate(CURRENT).is_open(), "there is no list of nodes");
+
+    // A socket that is bound but does not listen refuses connections.
+    let sockets = ["127.0.0.1:0", "127.0.0.2:0"].map(|address| {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(address.parse().unwrap()).unwrap();
+        socket
+    });
+    let [stopped_process, stopped_node] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
+    let own_node = format!("https://{} https://{stopped_process}", process.grpc_address());
+    cloud.write(ENDPOINTS_FILE, &format!("{own_node} https://{stopped_node}"));
+    let gate = context.feature_gate(CURRENT);
+    let error = gate.require("a zone").await.unwrap_err();
+    assert!(error.message().contains(&stopped_node.to_string()), "{error}");
+
+    cloud.write(ENDPOINTS_FILE, &own_node);
+    gate.require("a zone").await.unwrap();
+    soon("the gate", gate.opened()).await;
+
+    let error = context.feature_gate(CURRENT + 1).require("a zone").await.unwrap_err();
+    assert!(error.message().contains("upgrade its node"), "{error}");
+    process.stop().await.unwrap();
 }

@@ -14,4 +14,5 @@ mod drain;
 mod feature_levels;
 mod http;
 mod probe;
+mod projects;
 mod start;

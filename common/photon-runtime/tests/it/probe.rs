@@ -4,14 +4,15 @@ use std::{
     collections::HashMap,
     convert::Infallible,
     future::ready,
-    sync::{Arc, LazyLock, Mutex},
+    sync::{Arc, LazyLock, Mutex, OnceLock},
     task::{Context as Poller, Poll},
 };
 
 use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream};
 use photon_runtime::{
-    AuthConfig, CommonRef, ConfigError, Context, GrpcServer, HasCommon, LogConfig, Secret, ServerConfig,
-    Service, StartError, Started, TlsConfig, principal,
+    AuthConfig, CommonRef, ConfigError, Context, GrpcServer, HasCommon, LogConfig, MemberRole, Principal,
+    Secret, ServerConfig, Service, StartError, Started, TlsConfig, Token, TokenSource, TokensUnread,
+    principal,
 };
 use prost::Message as _;
 use prost_types::{
@@ -74,14 +75,32 @@ impl HasCommon for Config {
 pub(crate) struct Gate {
     pub(crate) entered: Semaphore,
     pub(crate) open: Semaphore,
+    pub(crate) context: OnceLock<Context>,
 }
 
 static GATES: LazyLock<Mutex<HashMap<String, Arc<Gate>>>> = LazyLock::new(Mutex::default);
 
 /// The gate of that name.
 pub(crate) fn gate(name: &str) -> Arc<Gate> {
-    let new = || Arc::new(Gate { entered: Semaphore::new(0), open: Semaphore::new(0) });
+    let new =
+        || Arc::new(Gate { entered: Semaphore::new(0), open: Semaphore::new(0), context: OnceLock::new() });
     Arc::clone(GATES.lock().unwrap().entry(name.to_owned()).or_insert_with(new))
+}
+
+pub(crate) static MEMBER_TOKEN: LazyLock<Token> = LazyLock::new(Token::generate);
+
+#[derive(Debug)]
+struct Members;
+
+impl TokenSource for Members {
+    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
+        let member = Principal::Member {
+            name: "eve".to_owned(),
+            project: "shop".to_owned(),
+            role: MemberRole::Editor,
+        };
+        Ok((sha256_hex == MEMBER_TOKEN.sha256_hex()).then_some(member))
+    }
 }
 
 #[derive(Debug)]
@@ -103,6 +122,7 @@ impl Service for Probe {
             return Err(StartError::new("the disk is on fire"));
         }
         let gate = gate(&config.probe.gate);
+        gate.context.get_or_init(|| context.clone());
         let ready = context.health.condition("gate");
         let stopping = context.tasks.shutdown();
         let watched = Arc::clone(&gate);
@@ -110,15 +130,15 @@ impl Service for Probe {
             ready.ok_with(format!("{} open", watched.open.available_permits()));
             stopping.cancelled().await;
         });
-        Ok(GrpcServer::new()
+        let server = GrpcServer::new()
             .descriptors(descriptors())
             .streams(&[LAST])
             .finishing(&[FINISH])
             .vital(&[VITAL])
             .service(Calls(gate))
             .json(descriptors(), 1_000, [(WHO_IN_JSON.to_owned(), WHO)])
-            .http(pages(), &[ALIVE])
-            .into())
+            .http(pages(), &[ALIVE]);
+        Ok(Started::new(server).tokens(Arc::new(Members)))
     }
 }
 
