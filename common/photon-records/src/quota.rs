@@ -14,6 +14,8 @@ use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::MetadataKind;
+
 /// A kind of what projects have, counted one by one or in a unit.
 pub trait Countable: Copy + Debug + PartialEq + Send + Sync + 'static {
     /// What it is called in records and in quotas, such as `security_group`. Never changes.
@@ -184,6 +186,15 @@ impl<C: Countable> QuotaUsage<C> {
     /// Changes how much there may be of a kind. If there is more already, that stays.
     pub fn limit(&mut self, kind: C, limit: u64) {
         self.stock(kind).limit = Some(limit);
+    }
+
+    /// Sets a limit of the project's [`MetadataBudget`](crate::MetadataBudget).
+    pub fn limit_metadata(&mut self, kind: MetadataKind, limit: u64) {
+        self.stocks.entry(kind.name().to_owned()).or_default().limit = Some(limit);
+    }
+
+    pub(crate) fn metadata_limit(&self, kind: MetadataKind) -> Option<u64> {
+        self.stocks.get(kind.name())?.limit
     }
 
     /// Closes the project for good, unless it has one of the `hindrances`. It succeeds again for a project that is closed.

@@ -5,21 +5,19 @@
 //! since they would only be in each other's way; the compares, not the queue, are what makes two processes safe.
 
 use std::{
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
-    sync::Arc,
+    collections::HashMap,
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
 use metadata_store::{Commit, LazyStore, MetadataStore as _, StoreError, Version};
 use tokio::{
-    sync::{Mutex, MutexGuard},
+    sync::{Mutex, OwnedMutexGuard},
     time::{sleep, timeout},
 };
 
 use crate::{CommitError, Transaction};
 
-/// Projects whose changes queue up share one of these queues.
-const QUEUES: usize = 64;
 /// How long a change waits for those before it. While the store is away, each of them takes as long as the store may.
 const TURN_WITHIN: Duration = Duration::from_secs(5);
 /// Lost races after which a change is given up; each means that another process made progress.
@@ -47,13 +45,14 @@ pub trait Change: Sync {
 #[derive(Debug, Clone)]
 pub struct TransactionRunner {
     store: LazyStore,
-    queues: Arc<[Mutex<()>; QUEUES]>,
+    /// One for each name in use, so that a busy project delays no other.
+    queues: Arc<std::sync::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
 }
 
 impl TransactionRunner {
     /// Changes the records of this store.
     pub fn new(store: LazyStore) -> Self {
-        Self { store, queues: Arc::new(std::array::from_fn(|_| Mutex::new(()))) }
+        Self { store, queues: Arc::default() }
     }
 
     /// Where the records are.
@@ -93,10 +92,17 @@ impl TransactionRunner {
     }
 
     /// Waits until no other change of this queue is under way in this process.
-    async fn turn(&self, queue: &str) -> Result<MutexGuard<'_, ()>, CommitError> {
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(queue);
-        let queue = usize::try_from(hash % QUEUES as u64).unwrap_or(0);
-        timeout(TURN_WITHIN, self.queues[queue].lock()).await.map_err(|_elapsed| CommitError::Busy)
+    async fn turn(&self, queue: &str) -> Result<OwnedMutexGuard<()>, CommitError> {
+        timeout(TURN_WITHIN, self.queue(queue).lock_owned()).await.map_err(|_elapsed| CommitError::Busy)
+    }
+
+    fn queue(&self, name: &str) -> Arc<Mutex<()>> {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(queue) = queues.get(name) {
+            return Arc::clone(queue);
+        }
+        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        Arc::clone(queues.entry(name.to_owned()).or_default())
     }
 
     /// Commits, and finds out what became of it when that is not told at once. `None`: somebody else was first.

@@ -1,6 +1,9 @@
 //! An optimistic transaction: its writes, and the versions that they depend on.
 
-use std::{collections::BTreeMap, mem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use bytes::Bytes;
 use futures::future::{try_join, try_join_all};
@@ -44,6 +47,13 @@ struct Fetched {
     records: BTreeMap<String, Option<Record>>,
     /// All keys, by the prefixes that they are under.
     keys: BTreeMap<String, Vec<String>>,
+}
+
+/// The size of a record's key and value around a write. `None`: the record does not exist.
+pub(crate) struct WriteSize<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) bytes_before: Option<usize>,
+    pub(crate) bytes_after: Option<usize>,
 }
 
 /// A commit while a change puts it together.
@@ -296,6 +306,24 @@ impl<'a> Transaction<'a> {
         let holders = self.holders(&key(to)).await?;
         holders.push(id);
         Ok(holders.len() > 1)
+    }
+
+    /// The sizes of all writes so far. An existing record that was not read counts as empty.
+    pub(crate) fn write_sizes(&self) -> impl Iterator<Item = WriteSize<'_>> {
+        let compares = self.commit.compares.iter().filter(|compare| compare.version != Version::ABSENT);
+        let existing: BTreeSet<_> = compares.map(|compare| compare.key.as_str()).collect();
+        self.commit.writes.iter().map(move |write| {
+            let key = write.key();
+            let bytes_after = match write {
+                Write::Put { value, .. } => Some(key.len() + value.len()),
+                Write::Delete { .. } => None,
+            };
+            let bytes_before = match self.seen.get(key) {
+                Some(value) => Some(key.len() + value.len()),
+                None => existing.contains(key).then_some(key.len()),
+            };
+            WriteSize { key, bytes_before, bytes_after }
+        })
     }
 
     /// The whole commit.

@@ -135,3 +135,13 @@ async fn change_does_not_wait_for_ever_for_those_before_it() {
     let refused = runner.edit("shop", &AddSize).await.unwrap_err();
     assert!(matches!(refused, CommitError::Busy), "{refused}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_project_delays_no_other() {
+    let runner = TransactionRunner::new(LazyStore::default());
+    let _busy = runner.turn("shop").await.unwrap();
+    for project in 0..1_000 {
+        drop(runner.turn(&project.to_string()).await.unwrap());
+    }
+    assert_eq!(runner.queues.lock().unwrap().len(), 2);
+}
