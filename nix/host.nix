@@ -31,6 +31,7 @@ in
       pkgs.iproute2
       pkgs.iptables
       pkgs.nftables
+      pkgs.wireguard-tools
     ];
   };
 
@@ -50,11 +51,14 @@ in
       "pv*"
     ];
     # Replies from instances arrive on the pnh* links, which have no routes and so fail the reverse-path check.
+    # So does decrypted VXLAN on prismwg*, because the check ignores routing rules that match ports.
     firewall.extraCommands = lib.mkIf (checksReversePathWith "iptables") ''
       iptables -w -t mangle -I nixos-fw-rpfilter -i pnh+ -j RETURN
+      iptables -w -t mangle -I nixos-fw-rpfilter -i prismwg+ -j RETURN
+      ip6tables -w -t mangle -I nixos-fw-rpfilter -i prismwg+ -j RETURN 2> /dev/null || true # IPv6 may be disabled.
     '';
     firewall.extraReversePathFilterRules = lib.mkIf (checksReversePathWith "nftables") ''
-      iifname "pnh*" accept
+      iifname { "pnh*", "prismwg*" } accept
     '';
   };
 }

@@ -39,6 +39,7 @@ let
     rust-analyzer = [ ];
     rustfmt = [ ];
     swtpm = [ "/usr/bin/swtpm" ];
+    wireguard-tools = [ "/usr/bin/wg" ];
     xz = [ "/usr/bin/xz" ];
     zstd = [ "/usr/bin/zstd" ];
   };

@@ -66,7 +66,8 @@ pub(super) fn of(photon: &Path, tree: &Tree, version: &str) -> Result<Control> {
          Maintainer: PhotonCloud <photon@localhost>\n\
          Installed-Size: {}\n\
          Depends: {}, passwd\n\
-         Recommends: bzip2, curl, iproute2, nftables, openssh-client, ovmf, qemu-system-x86, qemu-utils, swtpm\n\
+         Recommends: bzip2, curl, iproute2, nftables, openssh-client, ovmf, qemu-system-x86, qemu-utils, swtpm, \
+         wireguard-go, wireguard-tools\n\
          Section: admin\n\
          Priority: optional\n\
          Description: private cloud in one program\n \
