@@ -17,7 +17,7 @@ impl Connections {
         u32::try_from(self.open.get()).unwrap_or_default()
     }
 
-    /// How many may be; more are closed on arrival. 0: the process does not serve yet.
+    /// How many may be. 0: the process does not serve yet.
     pub fn limit(&self) -> u32 {
         self.limit.get().copied().unwrap_or_default()
     }

@@ -21,6 +21,7 @@ mod listener;
 mod metrics;
 mod opening;
 mod oversized;
+mod request_memory;
 mod router;
 mod service;
 mod slots;

@@ -42,7 +42,7 @@ pub struct ServerConfig {
     pub message_bytes_max: u32,
     /// Calls in flight at once, streams not counted; more are refused with RESOURCE_EXHAUSTED.
     pub requests_max: u32,
-    /// Open connections at once; more are closed on arrival.
+    /// Open connections at once; a further one replaces one of the busiest client, or is closed.
     pub connections_max: u32,
     /// Longest time from the signal to stop until the process ends.
     pub drain_timeout_ms: u64,

@@ -13,7 +13,9 @@ use super::{
     body::{CallBody, Until},
     concurrency::ConcurrencyLimit,
     deadline,
+    form::Form,
     oversized::told_in_go,
+    request_memory::Charge,
     router::{Router, Rpc},
     slots::Slot,
 };
@@ -104,7 +106,11 @@ impl Rules {
         };
         let timeout = self.timeout(rpc, deadline::of_caller(request.headers())?);
         let deadline = timeout.and_then(|timeout| began.checked_add(timeout));
-        let answer = rpc.call(request.map(Body::new));
+        let charge = project.map(|project| Charge::new(&self.room.request_memory, project));
+        let answer = rpc.call(request.map(|body| match &charge {
+            Some(charge) => charge.meter(Body::new(body), rpc.form == Form::Grpc),
+            None => Body::new(body),
+        }));
         let response = match deadline {
             Some(deadline) => timeout_at(deadline, answer).await.map_err(|_elapsed| too_late())?,
             None => answer.await,

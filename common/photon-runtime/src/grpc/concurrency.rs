@@ -16,6 +16,7 @@ pub(crate) struct ConcurrencyLimit {
     process_calls: Gauge,
     project_calls: Budget,
     project_streams: Budget,
+    pub(super) request_memory: Budget,
 }
 
 /// Counts a call or a stream until it is dropped.
@@ -33,6 +34,7 @@ impl ConcurrencyLimit {
             process_calls: metrics.in_flight.clone(),
             project_calls: Budget::default(),
             project_streams: Budget::default(),
+            request_memory: Budget::default(),
         }
     }
 
