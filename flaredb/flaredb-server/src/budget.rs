@@ -22,7 +22,7 @@ const HEADROOM_FACTOR: u64 = 4;
 const HEADROOM_BYTES_MAX: u64 = 512 << 20;
 /// What a commit may add for each record that it deletes, such as a counter or a note for garbage collection.
 const BOOKKEEPING_BYTES: usize = 2 << 10;
-/// How much an update of existing records may add to a namespace that was stopped.
+/// How much the update of an existing record may add to a namespace that was stopped.
 const UPDATE_BYTES: usize = 256;
 
 /// The space that namespaces may take on a node.
@@ -30,7 +30,7 @@ const UPDATE_BYTES: usize = 256;
 pub(crate) struct Budget {
     disk: Arc<Disk>,
     room: Arc<FreeSpace>,
-    namespace_bytes_max: u64,
+    pub(crate) namespace_bytes_max: u64,
     /// Free space of a quorum that does without this node. A leader that runs short hands over to it.
     peers_free_bytes: AtomicU64,
     /// The size at which each namespace was stopped. Deleted records give their space back only when later writes make RocksDB
@@ -80,6 +80,11 @@ impl Budget {
     pub(crate) fn is_tight(&self, namespace: &NamespaceInfo) -> bool {
         self.room.admit(false).is_err()
             || self.spare_bytes() < headroom(namespace.bytes + namespace.history_bytes)
+    }
+
+    /// About the size at which the disk would stop this namespace.
+    pub(crate) fn disk_capacity_bytes(&self, namespace: &NamespaceInfo) -> u64 {
+        namespace.bytes.saturating_add(self.spare_bytes().saturating_sub(headroom(namespace.bytes)))
     }
 
     fn check_growth(&self, namespace: &NamespaceInfo) -> Result<(), Refusal> {
@@ -174,9 +179,9 @@ impl Effect {
         effect
     }
 
-    /// Whether it only changes a setting, such as the quota that ends the growth.
+    /// Whether it only changes a setting, such as the quota that ends the growth, or marks resources for deletion.
     fn is_small_update(&self) -> bool {
-        self.created == 0 && self.added_bytes <= self.removed_bytes + UPDATE_BYTES
+        self.created == 0 && self.added_bytes <= self.removed_bytes + self.changed * UPDATE_BYTES
     }
 
     /// Whether it deletes, or only raises versions, which is how garbage collectors claim their notes.

@@ -16,6 +16,7 @@
 //! folder of another node or cluster, and it does not go on after a failed fsync.
 
 mod budget;
+mod capacity;
 pub mod cli;
 mod clock;
 mod clocks;

@@ -18,7 +18,7 @@ use photon_registry::About;
 use photon_runtime::{ConfigError, Context, GrpcServer, Service, StartError, Started, Tls};
 use tonic::service::interceptor::InterceptedService;
 
-use crate::{clocks, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api};
+use crate::{capacity, clocks, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api};
 
 /// Streams have no deadline of their own: a watch lasts, a snapshot takes as long as it is large.
 /// A new member may take as long as its snapshot, a hash as long as the data is large; those have bounds of their own.
@@ -119,6 +119,8 @@ fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
         let forget = leader::forget(Arc::clone(node), Arc::clone(region), config.storage());
         context.tasks.spawn_critical("history", until(context.tasks.shutdown(), forget));
     }
+    let monitor = capacity::monitor(Arc::clone(node), context.health.notice("capacity"));
+    context.tasks.spawn_critical("capacity", until(context.tasks.shutdown(), monitor));
     let clocks = clocks::keep(Arc::clone(node));
     context.tasks.spawn_critical("clocks", until(context.tasks.shutdown(), clocks));
 }
