@@ -1,5 +1,7 @@
 //! Keeps the DNS records that load balancers and floating IPs own in step with their addresses.
 
+mod hosts;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -7,7 +9,8 @@ use std::{
 };
 
 use flashdns_proto::v1::{
-    CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest, owned_names_client::OwnedNamesClient,
+    CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest, host_names_client::HostNamesClient,
+    owned_names_client::OwnedNamesClient,
 };
 use photon_runtime::{ConfigError, Context};
 use tokio::time::{Instant, sleep};
@@ -20,10 +23,14 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Addresses by their names.
 pub type Names = BTreeMap<String, BTreeSet<IpAddr>>;
 
+/// Host names by project ID.
+pub type Hosts = BTreeMap<String, BTreeSet<String>>;
+
 /// FlashDNS's API for owned names. The default has no FlashDNS to call.
 #[derive(Debug, Clone, Default)]
 pub struct Publisher {
     client: Option<OwnedNamesClient<Channel>>,
+    hosts: Option<HostNamesClient<Channel>>,
     owner: &'static str,
 }
 
@@ -34,7 +41,8 @@ impl Publisher {
     /// When that is no URL.
     pub fn new(owner: &'static str, url: Option<&str>, context: &Context) -> Result<Self, ConfigError> {
         let channel = url.map(|url| crate::channel("dns_api", url, context)).transpose()?;
-        Ok(Self { client: channel.map(OwnedNamesClient::new), owner })
+        let hosts = channel.clone().map(HostNamesClient::new);
+        Ok(Self { client: channel.map(OwnedNamesClient::new), hosts, owner })
     }
 
     /// The canonical form of a name that may be owned. An empty name stands for none.
@@ -47,7 +55,7 @@ impl Publisher {
         }
         if !is_operator {
             return Err(Status::permission_denied(
-                "only operators may give a DNS name, since zones belong to no project",
+                "only operators may give a DNS name; add a record to a zone of your project instead",
             ));
         }
         let mut client = self

@@ -2,7 +2,12 @@
 //!
 //! It follows the records for as long as the process runs. While the database is away, the last copy stays valid.
 
-use std::{sync::Arc, time::Duration};
+mod domains;
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use metadata_store::{
     Backend, Cache, CacheLimits, Credentials, MetadataConfig, MetadataStore, OpenError, StoreError, Version,
@@ -15,7 +20,7 @@ use tokio::{
 };
 
 use crate::{
-    DEFAULT_PROJECT, NAMESPACE, Project, credentials, editor,
+    DEFAULT_PROJECT, DomainGrants, NAMESPACE, Project, SYSTEM_PROJECT, credentials, editor,
     records::{self, ProjectRecord, TokenRecord},
 };
 
@@ -52,6 +57,7 @@ enum Known {
 struct Records {
     store: Arc<dyn MetadataStore>,
     copy: Cache,
+    domains: Mutex<(Version, DomainGrants)>,
 }
 
 impl Projects {
@@ -87,6 +93,9 @@ impl Projects {
     pub fn known(&self, id: &str) -> Option<Project> {
         if id == DEFAULT_PROJECT {
             return Some(Project::default());
+        }
+        if id == SYSTEM_PROJECT {
+            return Some(Project::system());
         }
         let Known::Records(records) = self.0.known.borrow().clone() else { return None };
         let found = records.copy.snapshot().entity::<ProjectRecord>(&records::project(id)).ok().flatten();
@@ -150,7 +159,7 @@ impl Projects {
 impl Records {
     fn new(store: Arc<dyn MetadataStore>) -> Self {
         let copy = Cache::start(Arc::clone(&store), NAMESPACE.prefix, LIMITS);
-        Self { store, copy }
+        Self { store, copy, domains: Mutex::default() }
     }
 
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {

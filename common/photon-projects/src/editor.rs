@@ -5,6 +5,7 @@
 
 mod change;
 mod deletion;
+mod domains;
 mod machines;
 mod tokens;
 

@@ -7,6 +7,11 @@ pub const DEFAULT_PROJECT: &str = "default";
 /// Its number, by which policies name it. It begins with no 0, which spreadsheets and YAML would take away.
 pub const DEFAULT_ACCOUNT: &str = "100000000001";
 
+/// The ID of the project that owns the cloud's own buckets and keys. It is not a UUIDv7, as generated IDs are.
+pub const SYSTEM_PROJECT: &str = photon_runtime::SYSTEM_PROJECT;
+/// The system project's account number.
+pub const SYSTEM_ACCOUNT: &str = "100000000000";
+
 /// The first and the number of those that other projects may have: 12 digits each.
 const ACCOUNTS: (u64, u64) = (100_000_000_002, 899_999_999_998);
 
@@ -33,6 +38,15 @@ impl Default for Project {
 }
 
 impl Project {
+    /// The system project. No other project's name can contain parentheses.
+    pub(crate) fn system() -> Self {
+        Self {
+            id: SYSTEM_PROJECT.to_owned(),
+            name: "(system)".to_owned(),
+            account: SYSTEM_ACCOUNT.to_owned(),
+        }
+    }
+
     pub(crate) fn new(id: &str, record: ProjectRecord) -> Self {
         Self { id: id.to_owned(), name: record.name, account: record.account }
     }

@@ -7,6 +7,7 @@
 //! /photon/tokens/<SHA-256>         what the token of this hash may do
 //! /photon/token-names/<name>       which token has the name
 //! /photon/counts/<kind>            how many there are
+//! /photon/domains                  all domain grants
 //! /photon/join-tokens/<SHA-256>    what the join token with this secret is good for
 //! /photon/machines/<number>        a machine; numbers are never used again
 //! /photon/counts/joined            the number that was given out last
@@ -25,6 +26,7 @@ pub(crate) const PROJECTS: &str = "/photon/projects/";
 pub(crate) const TOKENS: &str = "/photon/tokens/";
 pub(crate) const PROJECT_COUNT: &str = "/photon/counts/projects";
 pub(crate) const TOKEN_COUNT: &str = "/photon/counts/tokens";
+pub(crate) const DOMAINS: &str = "/photon/domains";
 pub(crate) const JOIN_TOKENS: &str = "/photon/join-tokens/";
 pub(crate) const MACHINES: &str = "/photon/machines/";
 /// Every change of the machines changes it too, so each is decided by what all of them are.

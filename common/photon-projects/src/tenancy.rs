@@ -21,7 +21,7 @@ pub trait Domain {
     fn resource(project: &str) -> Resource<'_>;
 }
 
-/// FlashDNS's zones, which belong to no project.
+/// All of FlashDNS's zones, as operators manage them. [`photon_runtime::authorize_zone`] covers a project's zones.
 #[derive(Debug, Clone, Copy)]
 pub struct Dns;
 

@@ -141,6 +141,7 @@ fn reply(
         _ if option.is_some() && checked.is_none() => reply.fail(Rcode::FORMAT_ERROR),
         Some(Rcode::REFUSED) if asked.class == rtype::CLASS_CH => introduce(identity, asked, &mut reply),
         Some(rcode) => reply.fail(rcode),
+        None if is_hidden(catalog, message, asked) => reply.fail(Rcode::REFUSED),
         None => resolve::resolve(catalog, asked, &mut reply),
     }
     let unverified = client.filter(|_| !matches!(checked, Some((_, true))));
@@ -151,6 +152,12 @@ fn reply(
         Some(Verdict::Slip) => Some(Outcome::Limited(reply.slip(asked).finish(header))),
         Some(Verdict::Drop) => Some(Outcome::Limited(None)),
     }
+}
+
+/// Whether the query comes from a guest that must not resolve the name's zone.
+fn is_hidden(catalog: &Catalog, message: &[u8], query: &Query) -> bool {
+    let Some(project) = query.project.clone().and_then(|range| message.get(range)) else { return false };
+    catalog.project_of(&query.name, query.rtype).is_some_and(|owner| owner.as_bytes() != project)
 }
 
 /// Says which server this is, to those who ask as RFC 4892 has it, or as BIND had it before.

@@ -8,6 +8,7 @@ use crate::{
     hash::Seed,
     labels::Labels,
     name::LABELS_MAX,
+    rtype,
     shards::{Entry, Shards},
     zone::bit,
 };
@@ -16,6 +17,8 @@ use crate::{
 struct Listed {
     hash: u32,
     zone: Arc<Zone>,
+    /// The only project whose guests resolve the zone.
+    project: Option<Arc<str>>,
 }
 
 impl Entry for Listed {
@@ -92,15 +95,23 @@ impl Catalog {
     /// This catalog with `zone` in place of the one of its name.
     #[must_use]
     pub fn with_zone(&self, zone: Arc<Zone>) -> Catalog {
+        self.with_project_zone(zone, None)
+    }
+
+    /// Like [`Self::with_zone`]. With a `project`, queries that name another project in EDNS option 65051
+    /// are refused. PrismNET's resolver adds that option for guests. Aliases from other owners' zones are not
+    /// followed into the zone.
+    #[must_use]
+    pub fn with_project_zone(&self, zone: Arc<Zone>, project: Option<&str>) -> Catalog {
         let mut next = self.clone();
-        next.insert(zone);
+        next.insert(zone, project.map(Arc::from));
         next
     }
 
-    fn insert(&mut self, zone: Arc<Zone>) {
+    fn insert(&mut self, zone: Arc<Zone>, project: Option<Arc<str>>) {
         let depth = zone.depth();
         let before = self.zones.len();
-        self.zones.insert(Listed { hash: hash(zone.name()), zone });
+        self.zones.insert(Listed { hash: hash(zone.name()), zone, project });
         if self.zones.len() > before {
             self.by_depth[depth] += 1;
             self.depths |= bit(depth);
@@ -144,11 +155,20 @@ impl Catalog {
 
     /// The deepest zone that the ancestor of `name` at `depth` is in.
     pub(crate) fn find(&self, name: &Labels, depth: usize) -> Option<&Zone> {
+        self.closest(name, depth).map(|listed| &*listed.zone)
+    }
+
+    /// The project to which the zone that answers a question is restricted.
+    pub(crate) fn project_of(&self, name: &Labels, rtype: u16) -> Option<&str> {
+        let depth = name.depth();
+        let parent = if rtype == rtype::DS && depth > 0 { self.closest(name, depth - 1) } else { None };
+        parent.or_else(|| self.closest(name, depth))?.project.as_deref()
+    }
+
+    fn closest(&self, name: &Labels, depth: usize) -> Option<&Listed> {
         (0..=depth).rev().filter(|&depth| self.depths & bit(depth) != 0).find_map(|depth| {
             let lower = name.suffix(depth);
-            let listed =
-                self.zones.find(name.hash_at(depth), |listed| listed.zone.apex().is_called(lower))?;
-            Some(&*listed.zone)
+            self.zones.find(name.hash_at(depth), |listed| listed.zone.apex().is_called(lower))
         })
     }
 }
@@ -161,7 +181,7 @@ impl FromIterator<Arc<Zone>> for Catalog {
     fn from_iter<I: IntoIterator<Item = Arc<Zone>>>(zones: I) -> Catalog {
         let mut catalog = Catalog::default();
         for zone in zones {
-            catalog.insert(zone);
+            catalog.insert(zone, None);
         }
         catalog
     }

@@ -21,7 +21,7 @@ pub use self::{
     data::{DATA_TEXT_BYTES_MAX, DataError, data_text, parse_data, parse_stored, stored_text},
     file::{
         FILE_BYTES_MAX, FILE_RECORDS_MAX, FileError, FileNote, Included, ZoneFile, export, parse_file,
-        parse_files, set_lines,
+        parse_files, parse_files_within, set_lines,
     },
     naming::{typed_mailbox, typed_name, typed_owner},
 };

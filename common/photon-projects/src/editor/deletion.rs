@@ -20,7 +20,7 @@ impl Editor {
         Ok((Project::new(&id, record), tokens))
     }
 
-    /// Deletes a project, which is given by id or name, and all of its tokens. Its name is free afterwards.
+    /// Deletes a project, which is given by id or name, and its tokens and domain grants. Its name is free afterwards.
     ///
     /// Before that, every service that keeps something for projects must have closed this one: no commit here can compare what
     /// they have.
@@ -51,6 +51,7 @@ impl Editor {
         }
         if is_last {
             self.one_less(&PROJECTS, &mut change).await?;
+            self.revoke_domains_of(id, &mut change).await?;
             change.delete(records::project(id), version);
             change.delete_along(records::project_name(&record.name));
         }

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::{
-    DEFAULT_ACCOUNT, Grant, NAMESPACE, Projects,
+    DEFAULT_ACCOUNT, Grant, NAMESPACE, Projects, SYSTEM_ACCOUNT, SYSTEM_PROJECT,
     records::{TokenNameRecord, TokenRecord},
 };
 
@@ -187,4 +187,39 @@ async fn project_is_found_by_name_and_id_as_soon_as_it_is_made() {
     for nobody in ["", "a/b", "store", &"0".repeat(32), &"x".repeat(5_000)] {
         assert_eq!(projects.find(nobody).await.unwrap(), None, "{nobody}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn system_project_is_known_but_unreachable() {
+    let (_dir, editor) = editor().await;
+    let projects = Projects::over(Arc::clone(&editor.0));
+    let system = projects.known(SYSTEM_PROJECT).unwrap();
+    assert_eq!(system.account, SYSTEM_ACCOUNT);
+    for name in [&system.id, &system.name] {
+        assert_eq!(projects.find(name).await.unwrap(), None);
+        assert!(editor.create_project(name).await.is_err());
+    }
+    assert!(editor.create_token("ci", Grant::Editor { project: system.id }).await.is_err());
+    assert_ne!(editor.create_project("system").await.unwrap().id, SYSTEM_PROJECT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grants_reach_services_and_end_with_their_project() {
+    let (_dir, editor) = editor().await;
+    let shop = editor.create_project("shop").await.unwrap();
+    let projects = Projects::over(Arc::clone(&editor.0));
+    let empty = timeout(TIMEOUT, projects.domains_changed(None)).await.unwrap();
+    assert!(editor.grant_domain("shop.example", "missing").await.is_err());
+
+    editor.grant_domain("Shop.Example.", "shop").await.unwrap();
+    let grants = projects.current_domains().await.unwrap();
+    assert_eq!(grants.owner("www.shop.example").unwrap().project, shop.id);
+    assert_eq!(timeout(TIMEOUT, projects.domains_changed(Some(&empty))).await.unwrap(), grants);
+
+    editor.grant_domain("example", DEFAULT_PROJECT).await.unwrap();
+    editor.delete_project("shop").await.unwrap();
+    assert_eq!(editor.domains().await.unwrap().owner("shop.example").unwrap().project, DEFAULT_PROJECT);
+    assert!(editor.revoke_domain("shop.example").await.is_err());
+    editor.revoke_domain("EXAMPLE").await.unwrap();
+    assert_eq!(editor.domains().await.unwrap(), empty);
 }

@@ -1,5 +1,7 @@
 //! Reads a query: header, one question, EDNS. Everything else in it is skipped, but has to be well-formed.
 
+use std::ops::Range;
+
 use super::{PLAIN_UDP_BYTES, Rcode, Transport};
 use crate::{labels::Labels, rtype};
 
@@ -14,6 +16,9 @@ pub(crate) const NSID: [u8; 2] = [0, 3];
 
 /// The cookie option (RFC 7873).
 pub(crate) const COOKIE: [u8; 2] = [0, 10];
+
+/// The option with the ID of the project whose guest asks; from the range for local use (RFC 6891 §9).
+const PROJECT: [u8; 2] = 65_051_u16.to_be_bytes();
 
 /// The first four octets of a query and its counts.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +53,8 @@ pub(crate) struct Query {
     pub(crate) question_end: usize,
     pub(crate) edns: Option<Edns>,
     pub(crate) has_tsig: bool,
+    /// Where the data of the project option is in the message.
+    pub(crate) project: Option<Range<usize>>,
 }
 
 /// Why a message is no query that we answer.
@@ -86,6 +93,7 @@ impl Query {
         // Without a question the records begin right after the header.
         let records = question_end.or_else(|| (header.questions == 0).then_some(HEADER));
         (self.edns, self.has_tsig) = (None, false);
+        self.project = None;
         let read = records.ok_or(Broken).and_then(|at| find_edns(message, at, header, self));
         let fault = |rcode, edns| Err(Fault { rcode, question_end, edns });
         if header.opcode != 0 {
@@ -118,7 +126,7 @@ struct Broken;
 
 /// Walks the records from `at`; finds the OPT record, of which there may be one.
 fn find_edns(message: &[u8], at: usize, header: Header, query: &mut Query) -> Result<(), Broken> {
-    let Query { edns, has_tsig, .. } = query;
+    let Query { edns, has_tsig, project, .. } = query;
     let mut at = at;
     // Every record takes octets of the message, which therefore bounds this, not the counts.
     for _ in 0..header.skipped {
@@ -126,7 +134,7 @@ fn find_edns(message: &[u8], at: usize, header: Header, query: &mut Query) -> Re
     }
     for _ in 0..header.additional {
         let record = Record::read(message, at)?;
-        if record.rtype == rtype::OPT && (edns.is_some() || record.edns(message, edns).is_err()) {
+        if record.rtype == rtype::OPT && (edns.is_some() || record.edns(message, edns, project).is_err()) {
             return Err(Broken);
         }
         *has_tsig |= record.rtype == rtype::TSIG;
@@ -159,7 +167,12 @@ impl Record {
         Ok(Record { rooted: name_end == at + 1, rtype, class, ttl, data, end })
     }
 
-    fn edns(&self, message: &[u8], to: &mut Option<Edns>) -> Result<(), Broken> {
+    fn edns(
+        &self,
+        message: &[u8],
+        to: &mut Option<Edns>,
+        project: &mut Option<Range<usize>>,
+    ) -> Result<(), Broken> {
         let [_, version, flags, _] = self.ttl;
         if !self.rooted {
             return Err(Broken);
@@ -171,6 +184,9 @@ impl Record {
         while let Some((&[c0, c1, l0, l1], rest)) = options.split_first_chunk::<4>() {
             options = rest.get(usize::from(u16::from_be_bytes([l0, l1]))..).ok_or(Broken)?;
             edns.nsid |= [c0, c1] == NSID;
+            if [c0, c1] == PROJECT {
+                *project = Some(self.end - rest.len()..self.end - options.len());
+            }
             if [c0, c1] == COOKIE && edns.cookie.is_none() {
                 edns.cookie = Some((self.end - rest.len(), self.end - options.len()));
             }

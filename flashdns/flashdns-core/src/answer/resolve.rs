@@ -48,6 +48,7 @@ pub(crate) struct Trail {
 /// Answers `query` into `reply`.
 pub(crate) fn resolve(catalog: &Catalog, query: &Query, reply: &mut Reply<'_>) {
     let Some(zone) = zone_of(catalog, &query.name, query.rtype) else { return reply.fail(Rcode::REFUSED) };
+    let first_zone = zone;
     reply.set_authoritative();
     let (rtype, mut trail) = (query.rtype, Trail::default());
     let proofs = &mut Proofs::new(catalog, rtype);
@@ -63,6 +64,9 @@ pub(crate) fn resolve(catalog: &Catalog, query: &Query, reply: &mut Reply<'_>) {
             break;
         }
         let Some(zone) = zone_of(catalog, &name, rtype) else { break };
+        if !std::ptr::eq(zone, first_zone) && is_foreign(catalog, query, &name) {
+            break;
+        }
         next = Step { zone, name: &name, rtype, first: false, reply, trail: &mut trail, proofs }.run();
     }
     if next.is_err() || proofs.put_expansions(reply).is_err() {
@@ -282,4 +286,10 @@ impl<'a> Step<'a, '_, '_> {
         additional::for_referral(self, depth, set, start)?;
         Ok(Next::Done)
     }
+}
+
+/// Whether an alias leads into a zone that is restricted to another project than the question's zone.
+fn is_foreign(catalog: &Catalog, query: &Query, target: &Labels) -> bool {
+    let project = catalog.project_of(target, query.rtype);
+    project.is_some() && project != catalog.project_of(&query.name, query.rtype)
 }

@@ -74,11 +74,25 @@ pub fn parse_file(file: impl AsRef<[u8]>, zone: &Name) -> Result<ZoneFile, FileE
 /// # Errors
 /// As [`parse_file`].
 pub fn parse_files(file: &[u8], included: &Included, zone: &Name) -> Result<ZoneFile, FileError> {
+    parse_files_within(file, included, zone, usize::MAX)
+}
+
+/// As [`parse_files`], with a bound on memory and time. `bytes_max` covers the records in memory, and the text
+/// that each `$INCLUDE` and `$GENERATE` expands to.
+///
+/// # Errors
+/// As [`parse_file`], or for the line that exceeds the bound.
+pub fn parse_files_within(
+    file: &[u8],
+    included: &Included,
+    zone: &Name,
+    bytes_max: usize,
+) -> Result<ZoneFile, FileError> {
     let found = included.values().map(Vec::len).sum::<usize>() + file.len();
     if found > FILE_BYTES_MAX {
         return Err(FileError::TooLarge { found });
     }
-    let mut reader = Reader::new(zone, included);
+    let mut reader = Reader::new(zone, included, bytes_max);
     reader.file(file)?;
     Ok(reader.finish())
 }
@@ -111,11 +125,12 @@ struct Reader<'a> {
     places: HashMap<(Box<[u8]>, u16), usize>,
     records: usize,
     generated: u64,
+    bytes_left: usize,
     notes: Notes,
 }
 
 impl<'a> Reader<'a> {
-    fn new(zone: &'a Name, included: &'a Included) -> Reader<'a> {
+    fn new(zone: &'a Name, included: &'a Included, bytes_left: usize) -> Reader<'a> {
         let doubled = zone.as_wire().split_last().map(|(_, labels)| [labels, zone.as_wire()].concat());
         Reader {
             zone,
@@ -131,8 +146,16 @@ impl<'a> Reader<'a> {
             places: HashMap::new(),
             records: 0,
             generated: 0,
+            bytes_left,
             notes: Notes::default(),
         }
+    }
+
+    fn charge(&mut self, line: usize, bytes: usize) -> Result<(), FileError> {
+        let left = self.bytes_left.checked_sub(bytes);
+        self.bytes_left =
+            left.ok_or_else(|| wrong(line, "the file expands to more bytes than the quota allows"))?;
+        Ok(())
     }
 
     fn file(&mut self, file: &[u8]) -> Result<(), FileError> {
@@ -202,6 +225,7 @@ impl<'a> Reader<'a> {
         if self.depth == DEPTH_MAX {
             return Err(wrong(line, "$INCLUDE is nested more than 8 deep"));
         }
+        self.charge(line, text.len())?;
         let inside = origin.map(|origin| self.origin_of(line, origin)).transpose()?;
         let before = (self.origin.clone(), self.owner.clone());
         self.origin = inside.unwrap_or_else(|| self.origin.clone());
@@ -225,9 +249,14 @@ impl<'a> Reader<'a> {
             ));
         }
         for number in range.numbers() {
-            let filled: Option<Vec<Vec<u8>>> = template.iter().map(|word| fill(word.text, number)).collect();
-            let filled =
-                filled.ok_or_else(|| wrong(line, "$GENERATE supports only $ and ${OFFSET,WIDTH,BASE}"))?;
+            let mut filled = Vec::new();
+            for word in template {
+                let text = fill(word.text, number);
+                let text =
+                    text.ok_or_else(|| wrong(line, "$GENERATE supports only $ and ${OFFSET,WIDTH,BASE}"))?;
+                self.charge(line, text.len().max(word.text.len()) + 1)?;
+                filled.push(text);
+            }
             let words: Vec<Token<'_>> =
                 filled.iter().zip(template).map(|(text, word)| Token { text, quoted: word.quoted }).collect();
             self.record(start, &words)?;
@@ -273,6 +302,7 @@ impl<'a> Reader<'a> {
         })?;
         let ttl = self.ttl(ttl, rtype, &data);
         self.records += 1;
+        self.charge(line, size_of::<PendingSet>() + owner.as_wire().len() + data.len())?;
         if self.records > FILE_RECORDS_MAX {
             return Err(FileError::TooMany { line });
         }
