@@ -5,8 +5,10 @@
 
 mod changes;
 mod dnssec;
+mod host_names;
 mod imports;
 mod owned_names;
+mod projects;
 mod record_sets;
 mod settings;
 mod status;
@@ -18,10 +20,10 @@ use std::{sync::Arc, time::Duration};
 
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
-use photon_projects::tenancy::{Caller, Dns};
-use photon_runtime::Action;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
-use tonic::{Request, Status};
+use photon_projects::Projects;
+use photon_runtime::{Action, Principal, authorize_zone, feature_level::FeatureGate, principal};
+use tokio::sync::{Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tonic::{Request, Response, Status};
 
 pub(crate) use self::{record_sets::RecordSetsApi, zones::ZonesApi};
 use crate::{
@@ -30,6 +32,7 @@ use crate::{
     editor::{Editor, ZoneName},
     plan::Author,
     primary::{Primary, notify::Notifier},
+    project_locks::ProjectLocks,
     responder::Responder,
     secrets::Secrets,
     serving_status::ServingStatus,
@@ -40,10 +43,16 @@ use crate::{
 const SERVED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Zone files that are read and written at a time; each may take ten times its size in memory.
+/// Operators have this many, and all members together as many again.
 const IMPORTS_MAX: usize = 2;
 
 /// Bytes of a comment.
 const COMMENT_BYTES_MAX: usize = 1024;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The permits of a running import.
+type ImportTurn = Arc<(Option<OwnedMutexGuard<()>>, OwnedSemaphorePermit)>;
 
 /// What every RPC works with.
 #[derive(Debug, Clone)]
@@ -57,13 +66,46 @@ pub(crate) struct Api {
     /// Wakes the sweeper after something was left behind.
     pub(crate) sweep: Arc<Notify>,
     imports: Arc<Semaphore>,
+    member_imports: Arc<Semaphore>,
+    import_locks: ProjectLocks,
+    projects: Projects,
+    gate: FeatureGate,
 }
 
 impl Api {
-    pub(crate) fn new(primary: Primary, notifier: Notifier) -> Api {
+    pub(crate) fn new(primary: Primary, notifier: Notifier, projects: Projects, gate: FeatureGate) -> Api {
         let Primary { editor, status: served, responder, directory, secrets, .. } = primary;
         let imports = Arc::new(Semaphore::new(IMPORTS_MAX));
-        Api { editor, served, responder, directory, secrets, notifier, sweep: Arc::default(), imports }
+        Api {
+            editor,
+            served,
+            responder,
+            directory,
+            secrets,
+            notifier,
+            sweep: Arc::default(),
+            imports,
+            member_imports: Arc::new(Semaphore::new(IMPORTS_MAX)),
+            import_locks: ProjectLocks::default(),
+            projects,
+            gate,
+        }
+    }
+
+    /// Authorizes a read. The returned API finds only the zones that the caller may see.
+    fn reader<T>(&self, request: &Request<T>) -> Result<Api, Status> {
+        self.admit(principal(request)?, Action::Read)
+    }
+
+    /// Like [`Self::reader`] for a change, with its author for the log.
+    fn writer<T>(&self, request: &Request<T>, comment: &str) -> Result<(Api, Author), Status> {
+        let caller = principal(request)?;
+        Ok((self.admit(caller, Action::Write)?, author(caller, comment)?))
+    }
+
+    fn admit(&self, caller: &Principal, action: Action) -> Result<Api, Status> {
+        authorize_zone(caller, action, caller.project())?;
+        Ok(Api { editor: self.editor.for_member(caller.project()), ..self.clone() })
     }
 
     /// The zone as the data plane has it, without signatures.
@@ -76,8 +118,13 @@ impl Api {
     }
 
     /// Waits until this import may begin; the call's deadline bounds it.
-    async fn import_turn(&self) -> Result<SemaphorePermit<'_>, Status> {
-        self.imports.acquire().await.map_err(|_closed| Status::unavailable("the server is shutting down"))
+    async fn import_turn(&self) -> Result<ImportTurn, Status> {
+        let project = self.editor.member_project();
+        let project_turn = self.import_locks.lock(project).await;
+        let workers = if project.is_some() { &self.member_imports } else { &self.imports };
+        let permit = Arc::clone(workers).acquire_owned().await;
+        let permit = permit.map_err(|_closed| Status::unavailable("the server is shutting down"))?;
+        Ok(Arc::new((project_turn, permit)))
     }
 
     async fn wait_served(&self, zone: &ZoneName, version: Version) {
@@ -91,23 +138,26 @@ impl Api {
     }
 }
 
-/// Lets the caller read, or tells why not.
-fn reader<T>(request: &Request<T>) -> Result<(), Status> {
-    allow(request, Action::Read).map(|_principal| ())
+/// Authorizes a change that members may not make, even in their own zones.
+fn operator<T>(request: &Request<T>, comment: &str, action: &str) -> Result<Author, Status> {
+    let caller = principal(request)?;
+    authorize_zone(caller, Action::Write, None).map_err(|denied| match caller.project() {
+        Some(_) => Status::permission_denied(format!("only operators may {action}")),
+        None => denied.into(),
+    })?;
+    author(caller, comment)
 }
 
-/// Lets the caller write, and says who it is for the log.
-fn writer<T>(request: &Request<T>, comment: &str) -> Result<Author, Status> {
-    let actor = allow(request, Action::Write)?.author().name;
+fn author(caller: &Principal, comment: &str) -> Result<Author, Status> {
+    let actor = match caller {
+        Principal::Operator { name, .. } | Principal::Member { name, .. } => name.clone(),
+        Principal::Service { .. } => caller.to_string(),
+    };
     if comment.len() > COMMENT_BYTES_MAX {
         let found = comment.len();
         return Err(status::invalid("comment", format!("{found} bytes"), "at most 1,024 bytes"));
     }
     Ok(Author { actor, comment: comment.to_owned(), at_unix_ms: clock::unix_ms() })
-}
-
-fn allow<T>(request: &Request<T>, action: Action) -> Result<Caller<Dns>, Status> {
-    Caller::admit(request, action)
 }
 
 fn zone_name(name: &str) -> Result<ZoneName, Status> {
@@ -122,3 +172,6 @@ fn page_size(asked: u32, default: usize, most: usize) -> usize {
         Err(_) => most,
     }
 }
+
+#[cfg(test)]
+mod tests;

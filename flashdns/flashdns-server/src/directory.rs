@@ -16,6 +16,8 @@ use crate::{
 
 /// Versions that IXFR can start from.
 const HISTORY_MAX: usize = 256;
+/// The same for a project's zone, since its quota does not cover earlier versions.
+const PROJECT_HISTORY_MAX: usize = 8;
 
 /// One version of a zone.
 #[derive(Debug, Clone)]
@@ -46,7 +48,8 @@ impl ServedZone {
         let mut history = Vec::new();
         if let Some(before) = before.filter(|_| current.settings.tsig_keys.iter().any(|key| key.transfer)) {
             let last = (before.current.record.serial, Arc::clone(&before.current.zone));
-            history.extend(std::iter::once(&last).chain(&before.history).take(HISTORY_MAX).cloned());
+            let versions = if current.settings.owner.is_some() { PROJECT_HISTORY_MAX } else { HISTORY_MAX };
+            history.extend(std::iter::once(&last).chain(&before.history).take(versions).cloned());
             history.retain(|(serial, _)| plan::is_newer(current.record.serial, *serial));
             // At most one more full copy of the zone stays in memory.
             let other =
@@ -59,6 +62,10 @@ impl ServedZone {
 
     pub(crate) fn at_serial(&self, serial: u32) -> Option<Arc<Zone>> {
         self.history.iter().find(|(known, _)| *known == serial).map(|(_, zone)| Arc::clone(zone))
+    }
+
+    pub(crate) fn project(&self) -> Option<&str> {
+        self.current.settings.owner.as_ref().map(|owner| owner.project.as_str())
     }
 
     pub(crate) fn name(&self) -> ZoneName {

@@ -6,6 +6,10 @@
 //! the same commit id until it is known: the store applies an id once. Every change answers after its commit;
 //! waiting for the data plane is the caller's.
 
+mod accounts;
+mod assignment;
+mod hosts;
+mod names;
 mod settings;
 
 use std::{
@@ -16,16 +20,19 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use metadata_store::{Commit, IdempotencyId, MetadataStore as _, StoreError, Version, Write};
-use tokio::sync::{Mutex, MutexGuard};
+use metadata_store::{Commit, Entity, IdempotencyId, MetadataStore as _, StoreError, Version, Write};
+use photon_projects::Projects;
+use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 
+pub(crate) use self::{accounts::Effect, hosts::HOST_NAMES_MAX};
 use crate::{
     metadata::{
         ServiceStore, decode, keys,
         records::{ChangeRecord, DoneRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
         unknown_fields::keep_unknown_fields,
     },
-    plan::{self, Author, Basis, Planned, Refused, Request, Row},
+    plan::{self, Author, Basis, Refused, Request, Row},
+    project_locks::ProjectLocks,
 };
 
 /// Zones whose changes queue up share one of these queues.
@@ -48,6 +55,21 @@ const READS_MAX: usize = 16;
 pub struct Editor {
     store: ServiceStore,
     queues: Arc<[Mutex<()>; QUEUES]>,
+    project_locks: ProjectLocks,
+    /// The source of domain grants.
+    projects: Option<Projects>,
+    scope: Scope,
+}
+
+/// The caller that an editor acts for.
+#[derive(Debug, Clone)]
+pub(crate) enum Scope {
+    /// An operator or a service. New zones belong to no project.
+    Operator,
+    /// An operator whose new zones belong to this project.
+    OperatorIn(String),
+    /// A member of this project. Other zones are not found.
+    Member(String),
 }
 
 /// Why a zone was not changed.
@@ -141,7 +163,41 @@ pub struct NewZone {
 impl Editor {
     /// An editor of what is in `store`.
     pub fn new(store: ServiceStore) -> Editor {
-        Editor { store, queues: Arc::new(std::array::from_fn(|_| Mutex::new(()))) }
+        Editor {
+            store,
+            queues: Arc::new(std::array::from_fn(|_| Mutex::new(()))),
+            project_locks: ProjectLocks::default(),
+            projects: None,
+            scope: Scope::Operator,
+        }
+    }
+
+    pub(crate) fn with_projects(self, projects: Projects) -> Editor {
+        Editor { projects: Some(projects), ..self }
+    }
+
+    pub(crate) fn scoped(&self, scope: Scope) -> Editor {
+        Editor { scope, ..self.clone() }
+    }
+
+    /// An editor for a member of `project`, or without one for the operator.
+    pub(crate) fn for_member(&self, project: Option<&str>) -> Editor {
+        self.scoped(project.map_or(Scope::Operator, |project| Scope::Member(project.to_owned())))
+    }
+
+    pub(crate) fn member_project(&self) -> Option<&str> {
+        match &self.scope {
+            Scope::Member(project) => Some(project),
+            Scope::Operator | Scope::OperatorIn(_) => None,
+        }
+    }
+
+    /// A record and its version, or the default if it is absent.
+    pub(crate) async fn read<E: Entity + Default>(&self, key: &str) -> Result<(E, Version), EditError> {
+        match self.store.get(key, Version::ABSENT).await? {
+            Some(record) => Ok((decode(&record)?, record.version)),
+            None => Ok((E::default(), Version::ABSENT)),
+        }
     }
 
     /// The store that it edits.
@@ -150,10 +206,11 @@ impl Editor {
     }
 
     /// Waits until no other change of this zone is under way in this process.
-    pub(crate) async fn queue(&self, name: &ZoneName) -> MutexGuard<'_, ()> {
+    pub(crate) async fn queue(&self, name: &ZoneName) -> (Option<OwnedMutexGuard<()>>, MutexGuard<'_, ()>) {
+        let project_turn = self.project_locks.lock(self.member_project()).await;
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&name.wire);
         let index = usize::try_from(hash % QUEUES as u64).unwrap_or(0);
-        self.queues[index].lock().await
+        (project_turn, self.queues[index].lock().await)
     }
 
     /// The zone as it is now, if it is.
@@ -161,6 +218,13 @@ impl Editor {
     /// # Errors
     /// The store's.
     pub async fn find(&self, name: &ZoneName) -> Result<Option<Stored>, EditError> {
+        let Some(stored) = self.find_any(name).await? else { return Ok(None) };
+        let Some(project) = self.member_project() else { return Ok(Some(stored)) };
+        let owner = self.owner(&stored.zone).await?;
+        Ok(owner.is_some_and(|owner| owner.project == project).then_some(stored))
+    }
+
+    async fn find_any(&self, name: &ZoneName) -> Result<Option<Stored>, EditError> {
         let Some(record) = self.store.get(&name.key(), Version(0)).await? else { return Ok(None) };
         Ok(Some(Stored { zone: decode(&record)?, version: record.version }))
     }
@@ -218,12 +282,18 @@ impl Editor {
             plan::put(rows, &new.name_servers)?,
             plan::log_entry(&zone, &entry)?,
         ];
-        let commit = commit_of(vec![plan::compare(new.name.key(), Version(0))], writes);
-        match self.commit(commit).await {
-            Ok(version) => Ok(Stored { zone, version }),
-            Err(StoreError::Conflict(_)) => Err(EditError::ZoneExists { zone: zone.name }),
-            Err(error) => Err(error.into()),
+        for attempt in 1..=ATTEMPTS_MAX {
+            let commit = commit_of(vec![plan::compare(new.name.key(), Version(0))], writes.clone());
+            match self.commit_zone(&zone, Effect::Created(&[&new.name_servers]), commit).await {
+                Err(EditError::Store(StoreError::Conflict(_))) => {}
+                result => return result.map(|version| Stored { zone, version }),
+            }
+            if self.find_any(&new.name).await?.is_some() {
+                return Err(EditError::ZoneExists { zone: zone.name });
+            }
+            give_way(attempt).await;
         }
+        Err(EditError::Contended { zone: zone.name })
     }
 
     /// Deletes a zone with its rows and its log; answers the revision that did it.
@@ -252,9 +322,10 @@ impl Editor {
                 Write::Delete { key: keys::settings(zone.id) },
                 plan::put(keys::trash(zone.id), &trash)?,
             ];
-            match self.commit(commit_of(vec![plan::compare(name.key(), version)], writes)).await {
-                Err(StoreError::Conflict(_)) => give_way(attempt).await,
-                other => return Ok(other?),
+            let commit = commit_of(vec![plan::compare(name.key(), version)], writes);
+            match self.commit_zone(&zone, Effect::Deleted, commit).await {
+                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+                other => return other,
             }
         }
         Err(EditError::Contended { zone: name.text.clone() })
@@ -277,11 +348,11 @@ impl Editor {
                 .await?;
             let request = &plan::with_kept_ttls(&basis, request);
             let Some(planned) = plan::plan(&basis, request)? else { return Ok(unchanged(&basis, request)) };
-            let Planned { compares, writes, zone, record_sets } = planned;
-            match self.commit(commit_of(compares, writes)).await {
-                Ok(version) => return Ok(Changed { serial: zone.serial, version, record_sets }),
-                Err(StoreError::Conflict(_)) => give_way(attempt).await,
-                Err(error) => return Err(error.into()),
+            let serial = planned.zone.serial;
+            let record_sets = planned.record_sets.clone();
+            match self.commit_plan(&basis, request, planned).await {
+                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+                result => return result.map(|version| Changed { serial, version, record_sets }),
             }
         }
         Err(EditError::Contended { zone: name.text.clone() })

@@ -16,7 +16,7 @@ use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
 
 use crate::{
     clock,
-    editor::{ATTEMPTS_MAX, EditError, Editor, Stored, ZoneName, commit_of, first_serial, give_way},
+    editor::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, commit_of, first_serial, give_way},
     metadata::{
         decode, keys,
         records::{ChangeRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
@@ -73,6 +73,16 @@ struct Before {
     servers: Option<RecordSetRecord>,
 }
 
+impl Before {
+    fn sets_after<'a>(&'a self, file: &'a ZoneFile) -> Vec<&'a RecordSetRecord> {
+        file.sets.iter().map(|(_, set)| set).chain(&self.servers).collect()
+    }
+
+    fn effect<'a>(&self, sets: &'a [&'a RecordSetRecord]) -> Effect<'a> {
+        if self.zone.is_some() { Effect::Replaced(sets) } else { Effect::Created(sets) }
+    }
+}
+
 /// The generation that an import writes.
 struct Generation {
     root: Id,
@@ -92,7 +102,8 @@ pub async fn import(
     progress: &Progress,
 ) -> Result<Stored, EditError> {
     progress.record_sets.store(file.sets.len() as u64, Ordering::Relaxed);
-    let mut generation = announce(editor, author).await?;
+    check_in_advance(editor, name, file, author).await?;
+    let mut generation = announce(editor, name, author).await?;
     write_rows(editor, &mut generation, file, progress).await.map_err(|error| match error {
         // Rows depend on nothing; only what says that they are wanted can be gone.
         EditError::Store(StoreError::Conflict(_)) => EditError::ImportExpired { zone: name.text.clone() },
@@ -102,14 +113,14 @@ pub async fn import(
     let _turn = editor.queue(name).await;
     for attempt in 1..=ATTEMPTS_MAX {
         let before = before(editor, name, file.keeps_apex).await?;
-        let (zone, commit) = flip(editor, name, file, author, &generation, before).await?;
-        match editor.commit(commit).await {
+        let (zone, commit) = flip(editor, name, file, author, &generation, &before).await?;
+        match editor.commit_zone(&zone, before.effect(&before.sets_after(file)), commit).await {
             Ok(version) => return Ok(Stored { zone, version }),
-            Err(StoreError::Conflict(_)) => {
+            Err(EditError::Store(StoreError::Conflict(_))) => {
                 still_ours(editor, name, &generation).await?;
                 give_way(attempt).await;
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
     Err(EditError::Contended { zone: name.text.clone() })
@@ -126,11 +137,25 @@ async fn before(editor: &Editor, name: &ZoneName, keeps_apex: bool) -> Result<Be
     Ok(Before { zone: Some(zone), servers })
 }
 
-async fn announce(editor: &Editor, author: &Author) -> Result<Generation, EditError> {
+/// Checks a project's names and limits before any row is written. The last commit checks them again.
+async fn check_in_advance(
+    editor: &Editor,
+    name: &ZoneName,
+    file: &ZoneFile,
+    author: &Author,
+) -> Result<(), EditError> {
+    let before = before(editor, name, file.keeps_apex).await?;
+    let mut zone =
+        successor(name, file, author, Id::random(), before.zone.as_ref().map(|stored| &stored.zone));
+    zone.record_sets += u64::from(before.servers.is_some());
+    editor.charge(&zone, before.effect(&before.sets_after(file)), &mut Commit::default()).await
+}
+
+async fn announce(editor: &Editor, name: &ZoneName, author: &Author) -> Result<Generation, EditError> {
     let root = Id::random();
     let note = trash(vec![keys::rows(root)], author.at_unix_ms + EXPIRES_MS);
     let write = plan::put(keys::trash(root), &note)?;
-    let trash = editor.commit(commit_of(Vec::new(), vec![write])).await?;
+    let trash = editor.begin_import(&name.text, write).await?;
     Ok(Generation { root, trash })
 }
 
@@ -209,7 +234,7 @@ async fn flip(
     file: &ZoneFile,
     author: &Author,
     generation: &Generation,
-    Before { zone: before, servers }: Before,
+    Before { zone: before, servers }: &Before,
 ) -> Result<(ZoneRecord, Commit), EditError> {
     let mut zone = successor(name, file, author, generation.root, before.as_ref().map(|stored| &stored.zone));
     zone.record_sets += u64::from(servers.is_some());
@@ -222,14 +247,14 @@ async fn flip(
         plan::compare(keys::trash(generation.root), generation.trash),
     ];
     let mut writes = vec![plan::put(name.key(), &zone)?, Write::Delete { key: keys::trash(generation.root) }];
-    if let Some(servers) = &servers {
+    if let Some(servers) = servers {
         writes.push(plan::put(keys::record_set(generation.root, &name.wire, &servers.rtype), servers)?);
     }
     writes.push(match plan::log_entry(&zone, &entry) {
         Err(plan::Refused::TooLarge { .. }) => plan::log_entry(&zone, &unlisted(entry))?,
         other => other?,
     });
-    if let Some(Stored { zone: old, .. }) = &before {
+    if let Some(Stored { zone: old, .. }) = before {
         let note = trash(vec![keys::rows(old.root)], author.at_unix_ms);
         writes.push(plan::put(keys::trash(old.root), &note)?);
     }

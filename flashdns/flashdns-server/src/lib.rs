@@ -9,6 +9,7 @@
 //! # Invariants
 //! - A change of a zone is one commit: preconditions, record sets or settings, the next serial and the change log entry.
 //!   Two writers never share a serial.
+//! - A member's editor finds only the zones of the member's project. A project's usage changes in the zone's commit.
 //! - A serial has the same records on every node, signatures included. Each node signs in memory; only keys are stored.
 //! - What is too large for one commit (an import, the rows of a deleted zone) is written or collected in bounded
 //!   batches, and becomes visible, or invisible, in one commit.
@@ -25,6 +26,7 @@ mod checkpoint;
 mod client;
 mod clock;
 mod config;
+mod conflicts;
 mod counters;
 mod directory;
 mod dnssec;
@@ -36,6 +38,7 @@ pub mod metadata;
 mod page;
 pub mod plan;
 mod primary;
+mod project_locks;
 mod readiness;
 mod responder;
 mod secrets;

@@ -6,6 +6,7 @@
 
 pub(crate) mod backends;
 pub mod keys;
+pub(crate) mod projects;
 pub mod records;
 pub(crate) mod settings;
 pub(crate) mod unknown_fields;

@@ -10,7 +10,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use metadata_store::{Compare, Version, Write};
+use metadata_store::{Commit, Compare, Version, Write};
 
 use crate::metadata::{
     encode, keys,
@@ -280,6 +280,18 @@ pub fn put<E: metadata_store::Entity>(key: String, record: &E) -> Result<Write, 
     Ok(Write::Put { key, value })
 }
 
+/// Adds the write of a record that was read at `version`.
+pub(crate) fn replace<E: metadata_store::Entity>(
+    commit: &mut Commit,
+    key: String,
+    version: Version,
+    record: &E,
+) -> Result<(), Refused> {
+    commit.compares.push(compare(key.clone(), version));
+    commit.writes.push(put(key, record)?);
+    Ok(())
+}
+
 /// A compare of one key.
 pub fn compare(key: String, version: Version) -> Compare {
     Compare { key, version }
@@ -310,7 +322,7 @@ fn check_precondition(basis: &Basis, change: &SetChange) -> Result<(), Refused> 
     }
 }
 
-fn row_key(basis: &Basis, change: &SetChange) -> String {
+pub(crate) fn row_key(basis: &Basis, change: &SetChange) -> String {
     keys::record_set(basis.zone.root, &change.owner, &change.set.rtype)
 }
 

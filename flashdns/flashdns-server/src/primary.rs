@@ -14,7 +14,7 @@ use flashdns_core::{
     rtype,
     tsig::{self, Session},
 };
-use photon_runtime::errors::chain;
+use photon_runtime::{Budget, BudgetPermit, errors::chain};
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -31,6 +31,9 @@ use crate::{
 const TRANSFERS_MAX: usize = 16;
 /// Updates in progress; more get SERVFAIL, so that a slow store does not block other signed messages.
 const UPDATES_MAX: usize = 128;
+/// One project's part of the transfers and of the updates; more get SERVFAIL.
+const PROJECT_TRANSFERS_MAX: usize = TRANSFERS_MAX / 4;
+const PROJECT_UPDATES_MAX: usize = UPDATES_MAX / 4;
 
 /// The messages of one response, encoded on demand.
 type Responses = Box<dyn Iterator<Item = Vec<u8>> + Send>;
@@ -45,10 +48,23 @@ pub(crate) struct Primary {
     pub(crate) status: ServingStatus,
     transfers: Arc<Semaphore>,
     updates: Arc<Semaphore>,
+    project_transfers: Budget,
+    project_updates: Budget,
 }
 
 fn single(message: &Message) -> Responses {
     Box::new(iter::once(message.encode()))
+}
+
+/// Takes a place in the budget of a zone's project. The operator's zones need none.
+fn project_permit(
+    budget: &Budget,
+    zone: &ServedZone,
+    limit: usize,
+) -> Result<Option<BudgetPermit<String>>, Rcode> {
+    zone.project()
+        .map(|project| budget.try_acquire(project.to_owned(), limit).ok_or(Rcode::ServFail))
+        .transpose()
 }
 
 impl Primary {
@@ -62,6 +78,8 @@ impl Primary {
             status: ServingStatus::new(),
             transfers,
             updates,
+            project_transfers: Budget::default(),
+            project_updates: Budget::default(),
         }
     }
 

@@ -14,7 +14,8 @@ use std::{
 use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        owned_names_server::OwnedNamesServer, record_sets_server::RecordSetsServer,
+        host_names_server::HostNamesServer, owned_names_server::OwnedNamesServer,
+        project_zones_server::ProjectZonesServer, record_sets_server::RecordSetsServer,
         zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
     },
 };
@@ -25,6 +26,7 @@ use photon_runtime::{
     BoxError, ConfigError, Context, GrpcServer, Service, StartError, Started, Tls,
     config::{check_address, check_folder},
     errors::chain,
+    feature_level::PROJECT_ISOLATION,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +34,7 @@ use crate::{
     api::{Api, RecordSetsApi, ZonesApi},
     checkpoint::CheckpointStore,
     config::{Config, DnsConfig},
+    conflicts::ConflictMonitor,
     counters::Scoreboard,
     dnssec::reconciler::KeyReconciler,
     editor::Editor,
@@ -85,7 +88,9 @@ impl Service for FlashDns {
         let store = ServiceStore::default();
         let secrets = Secrets::read(config.sealing_keys_file.as_deref())?;
         let responder = Responder::new(&config.dns, secrets.cookie_secret());
-        let primary = Primary::new(responder.clone(), secrets.clone(), Editor::new(store.clone()));
+        let projects = Projects::follow(&config.metadata, &context);
+        let editor = Editor::new(store.clone()).with_projects(projects.clone());
+        let primary = Primary::new(responder.clone(), secrets.clone(), editor);
         let status = &primary.status;
         let publisher = Publisher::new(responder, primary.directory.clone(), status.clone(), secrets);
         let every = Duration::from_secs(config.dns.checkpoint_interval_s);
@@ -95,9 +100,18 @@ impl Service for FlashDns {
         serve_dns(listeners, &primary, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
         follow(informer, status, &config.dns, &context);
-        let api = Api::new(primary.clone(), Notifier::default());
+        let api = Api::new(
+            primary.clone(),
+            Notifier::default(),
+            projects.clone(),
+            context.feature_gate(PROJECT_ISOLATION),
+        );
         start_reconcilers(&primary, &api, &config.dns, &context);
-        let projects = Projects::follow(&config.metadata, &context);
+        let monitor = ConflictMonitor { primary: primary.clone(), projects: projects.clone() };
+        context.tasks.spawn_critical(
+            "name conflicts",
+            monitor.run(context.health.notice("names"), context.tasks.shutdown()),
+        );
         let has_zones = move || matches!(checkpoints.load(), Ok(Some(saved)) if !saved.zones.is_empty());
         let guard = StoreGuard::new(config.metadata, NAMESPACE, &config.data_dir)
             .with_local_data(has_zones)
@@ -195,6 +209,8 @@ fn start_reconcilers(primary: &Primary, api: &Api, config: &DnsConfig, context: 
 
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let settings = ZoneSettingsServer::new(api.clone());
+    let projects = ProjectZonesServer::new(api.clone());
+    let hosts = HostNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let zones = ZonesServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
     let record_sets = RecordSetsServer::new(RecordSetsApi(api)).max_decoding_message_size(message_bytes_max);
@@ -205,4 +221,6 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(record_sets)
         .service(owned)
         .service(settings)
+        .service(projects)
+        .service(hosts)
 }

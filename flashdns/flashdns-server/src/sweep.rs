@@ -74,7 +74,7 @@ pub async fn pass(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     forget_answers(store, now_ms).await
 }
 
-async fn collect(store: &ServiceStore, note: &Record, now_ms: i64) -> Result<(), StoreError> {
+pub(crate) async fn collect(store: &ServiceStore, note: &Record, now_ms: i64) -> Result<(), StoreError> {
     let trash: TrashRecord = match decode(note) {
         Ok(trash) => trash,
         // The others are collected all the same.

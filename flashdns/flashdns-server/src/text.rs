@@ -184,12 +184,19 @@ pub(crate) struct FileToRead {
     pub(crate) apex: Apex,
     /// What the zone has now, if it is there.
     pub(crate) standing: Option<ApexRecords>,
+    /// The size that the file may expand to.
+    pub(crate) bytes_max: Option<usize>,
 }
 
 /// Reads a zone file, which has to be a whole zone; with what its person has to be told.
 pub(crate) fn zone_file(zone: &ZoneName, wanted: &FileToRead) -> Result<(ZoneFile, Vec<String>), TextError> {
     let apex = apex(zone)?;
-    let file = present::parse_files(&wanted.file, &wanted.included, &apex)?;
+    let file = present::parse_files_within(
+        &wanted.file,
+        &wanted.included,
+        &apex,
+        wanted.bytes_max.unwrap_or(usize::MAX),
+    )?;
     let mut adopted = adopt(&apex, file, wanted.apex, wanted.standing.as_ref())?;
     for set in &mut adopted.sets {
         set.data.sort_unstable();

@@ -15,6 +15,7 @@ mod foreign_files;
 mod forms;
 mod malformed;
 mod packets;
+mod projects;
 mod properties;
 mod rate_limits;
 mod signing;

@@ -35,10 +35,10 @@ pub(super) async fn list(
     let (mut page, mut bytes, mut oldest) = (v1::ListChangesResponse::default(), 0, newest + 1);
     while let Some((sequence, entry)) = entries.try_next().await? {
         oldest = sequence;
-        if let Some((record, size)) = entry {
-            bytes += size;
-            page.changes.push(wire::change(record));
-        }
+        // A project's zone keeps only its latest changes.
+        let Some((record, size)) = entry else { return Ok(page) };
+        bytes += size;
+        page.changes.push(wire::change(record));
         if bytes > PAGE_BYTES_MAX {
             break;
         }

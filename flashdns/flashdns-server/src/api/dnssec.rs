@@ -1,4 +1,4 @@
-//! The operator's DNSSEC actions as changes of a zone's settings, and the resulting status.
+//! DNSSEC actions as changes of a zone's settings, and the resulting status.
 
 use std::ops::RangeInclusive;
 
@@ -20,7 +20,20 @@ use crate::{
     secrets::Secrets,
 };
 
-const WEEK_S: u32 = 7 * 86_400;
+const DAY_S: u32 = 86_400;
+const WEEK_S: u32 = 7 * DAY_S;
+
+/// Each rollover signs the zone again on every node, so members cannot schedule more than one a day.
+pub(super) fn check_member_policy(policy: v1::DnssecPolicy) -> Result<(), Status> {
+    for (field, lifetime_s) in
+        [("zsk_lifetime_s", policy.zsk_lifetime_s), ("ksk_lifetime_s", policy.ksk_lifetime_s)]
+    {
+        if let Some(seconds @ 1..DAY_S) = lifetime_s {
+            return Err(invalid(field, seconds, "0, or at least 86400 seconds"));
+        }
+    }
+    Ok(())
+}
 
 pub(super) fn enable(
     secrets: &Secrets,

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use flashdns_core::{Name, present::Included, tsig};
 use flashdns_proto::v1;
 use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::{Api, settings, status, tsig_keys, zone_name};
+use super::{Api, ImportTurn, settings, status, tsig_keys, zone_name};
 use crate::{
     adopt::{Apex, ApexRecords},
     client, clock,
@@ -26,6 +27,12 @@ const WATCHED_SERVED_WITHIN: Duration = Duration::from_secs(300);
 
 /// How often they are told.
 const TOLD_EVERY: Duration = Duration::from_millis(500);
+
+/// The size of file that a member may always import, since comments use no quota.
+const FILE_BYTES_FREE: u64 = 1 << 20;
+
+/// How much larger than its quota a member's file may become in memory.
+const EXPANSION_FACTOR: u64 = 4;
 
 /// A file that somebody wants to import.
 #[derive(Debug)]
@@ -123,16 +130,35 @@ pub(super) async fn run(
     progress: &Progress,
 ) -> Result<Imported, Status> {
     let Asked { name, source, included, apex, served_within } = asked;
-    let _turn = api.import_turn().await?;
+    api.require_feature_level(api.editor.member_project()).await?;
+    let bytes_max = expansion_limit(api, &source, &included).await?;
+    let turn = api.import_turn().await?;
     let file = source.fetch(&name).await?;
     let standing = standing(api, &name).await?;
-    let (file, notes) = parse(name.clone(), FileToRead { file, included, apex, standing }).await?;
+    let (file, notes) =
+        parse(name.clone(), FileToRead { file, included, apex, standing, bytes_max }, Arc::clone(&turn))
+            .await?;
     // It begins now, after its turn and after the file was read.
     let author = Author { at_unix_ms: clock::unix_ms(), ..author.clone() };
     let stored = import::import(&api.editor, &name, &file, &author, progress).await?;
     api.sweep.notify_one();
     api.wait_served_within(&name, stored.version, served_within).await;
     Ok(Imported { name, stored, records: file.records, notes })
+}
+
+/// Refuses a member's file that is larger than the quota, and returns the size that it may expand to.
+async fn expansion_limit(api: &Api, source: &Source, included: &Included) -> Result<Option<usize>, Status> {
+    let (Some(project), Source::File(file)) = (api.editor.member_project(), source) else { return Ok(None) };
+    let account = api.editor.account(project).await?;
+    let limit = account.limits.bytes.max(account.usage().bytes).max(FILE_BYTES_FREE);
+    let bytes = file.len() + included.values().map(Vec::len).sum::<usize>();
+    if bytes as u64 > limit {
+        return Err(Status::resource_exhausted(format!(
+            "the zone file has {bytes} bytes, and the project's DNS quota is {} bytes",
+            account.limits.bytes
+        )));
+    }
+    Ok(usize::try_from(limit.saturating_mul(EXPANSION_FACTOR)).ok())
 }
 
 /// What the zone has at its own name now, if it is there.
@@ -149,9 +175,17 @@ async fn standing(api: &Api, name: &ZoneName) -> Result<Option<ApexRecords>, Edi
 }
 
 /// Reading a large file takes a while, and would hold up every other RPC on this thread.
-async fn parse(name: ZoneName, wanted: FileToRead) -> Result<(ZoneFile, Vec<String>), Status> {
-    let parsed: Result<Result<_, TextError>, _> =
-        tokio::task::spawn_blocking(move || text::zone_file(&name, &wanted)).await;
+async fn parse(
+    name: ZoneName,
+    wanted: FileToRead,
+    turn: ImportTurn,
+) -> Result<(ZoneFile, Vec<String>), Status> {
+    let parsed: Result<Result<_, TextError>, _> = tokio::task::spawn_blocking(move || {
+        // A cancelled call does not stop the parser.
+        let _turn = turn;
+        text::zone_file(&name, &wanted)
+    })
+    .await;
     let parsed =
         parsed.map_err(|error| Status::internal(format!("the zone file parser crashed: {error}")))?;
     parsed.map_err(|error| status::bad_text("zone_file", &error))
@@ -163,16 +197,22 @@ pub(super) fn told(
     progress: Arc<Progress>,
 ) -> BoxStream<'static, Result<v1::ImportZoneFileResponse, Status>> {
     let every = tokio::time::interval(TOLD_EVERY);
-    futures::stream::unfold(Some((work, every)), move |state| {
+    // In its own task, so that a caller who stops reading cannot stall it while it holds shared locks.
+    let mut task = JoinSet::new();
+    task.spawn(work);
+    futures::stream::unfold(Some((task, every)), move |state| {
         let progress = Arc::clone(&progress);
         async move {
-            let (mut work, mut every) = state?;
+            let (mut task, mut every) = state?;
             tokio::select! {
-                done = &mut work => Some((done, None)),
+                done = task.join_next() => {
+                    let crashed = |error| Err(Status::internal(format!("the import crashed: {error}")));
+                    Some((done?.unwrap_or_else(crashed), None))
+                }
                 _ = every.tick() => {
                     let (stored, record_sets) = progress.now();
                     let message = v1::ImportZoneFileResponse { stored, record_sets, ..Default::default() };
-                    Some((Ok(message), Some((work, every))))
+                    Some((Ok(message), Some((task, every))))
                 }
             }
         }

@@ -141,7 +141,12 @@ impl Api {
 /// Notes a failure that is about one name, so that the others go on.
 fn tolerate<T>(result: Result<T, Status>, problems: &mut Vec<String>) -> Result<Option<T>, Status> {
     result.map(Some).or_else(|status| match status.code() {
-        Code::NotFound | Code::AlreadyExists | Code::InvalidArgument | Code::FailedPrecondition => {
+        Code::NotFound
+        | Code::AlreadyExists
+        | Code::InvalidArgument
+        | Code::FailedPrecondition
+        | Code::ResourceExhausted
+        | Code::Aborted => {
             problems.push(status.message().to_owned());
             Ok(None)
         }

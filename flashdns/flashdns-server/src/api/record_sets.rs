@@ -11,7 +11,7 @@ use metadata_store::{MetadataStore as _, Record, Version};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::{Api, page_size, reader, status, wire, writer, zone_name};
+use super::{Api, page_size, status, wire, zone_name};
 use crate::{
     editor::{Stored, ZoneName},
     metadata::{
@@ -42,11 +42,16 @@ impl RecordSets for RecordSetsApi {
         &self,
         request: Request<v1::ListRecordSetsRequest>,
     ) -> Result<Response<v1::ListRecordSetsResponse>, Status> {
-        reader(&request)?;
+        let api = self.0.reader(&request)?;
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
-        let Stored { zone, version } = self.0.editor.zone(&name).await?;
+        let Stored { zone, version } = api.editor.zone(&name).await?;
         let (from, has_soa) = first_page(&name, &zone, &request)?;
+        if api.editor.member_project().is_some() && !from.prefix.starts_with(&keys::rows(zone.root)) {
+            return Err(Status::invalid_argument(
+                "page_token: invalid for this list; start again without it",
+            ));
+        }
         let size = page_size(request.page_size, 100, PAGE_MAX);
         let mut page = v1::ListRecordSetsResponse::default();
         if from.is_first && has_soa {
@@ -60,17 +65,16 @@ impl RecordSets for RecordSetsApi {
         &self,
         request: Request<v1::GetRecordSetRequest>,
     ) -> Result<Response<v1::RecordSet>, Status> {
-        reader(&request)?;
+        let api = self.0.reader(&request)?;
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
         let target = target(&name, &request.name, &request.r#type)?;
-        let Stored { zone, version } = self.0.editor.zone(&name).await?;
+        let Stored { zone, version } = api.editor.zone(&name).await?;
         if target.set.rtype == "SOA" && target.owner == name.wire {
             return Ok(Response::new(wire::record_set(plan::soa_set(&zone), version)));
         }
         let key = keys::record_set(zone.root, &target.owner, &target.set.rtype);
-        let found =
-            self.0.editor.store().get(&key, Version(0)).await.map_err(|error| status::store(&error))?;
+        let found = api.editor.store().get(&key, Version(0)).await.map_err(|error| status::store(&error))?;
         let RecordSetRecord { name: owner, rtype, .. } = target.set;
         let record = found.ok_or_else(|| Status::not_found(format!("{owner} {rtype}: does not exist")))?;
         let set = decode(&record).map_err(|error| status::store(&error))?;
@@ -81,16 +85,20 @@ impl RecordSets for RecordSetsApi {
         &self,
         request: Request<v1::ChangeRecordSetsRequest>,
     ) -> Result<Response<v1::ChangeRecordSetsResponse>, Status> {
-        let author = writer(&request, &request.get_ref().comment)?;
+        let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
         let repeat = repeat(&request)?;
         let typed: Vec<String> = request.changes.iter().map(|change| change.name.clone()).collect();
         let changes = changes(&name, request.changes)?;
+        if api.editor.member_project().is_some() {
+            // The preview's errors would reveal another project's records.
+            api.editor.zone(&name).await?;
+        }
         let notes = self.preview(&name, &changes, &typed)?;
         let wanted = Wanted { changes, soa: None, expected: Version(0), author, repeat };
-        let changed = self.0.editor.change(&name, &wanted).await?;
-        self.0.wait_served(&name, changed.version).await;
+        let changed = api.editor.change(&name, &wanted).await?;
+        api.wait_served(&name, changed.version).await;
         let set = |set| wire::record_set(set, changed.version);
         Ok(Response::new(v1::ChangeRecordSetsResponse {
             serial: changed.serial,

@@ -6,7 +6,7 @@ use flashdns_proto::v1::{self, zone_settings_server::ZoneSettings};
 use metadata_store::Version;
 use tonic::{Request, Response, Status};
 
-use super::{Api, dnssec, reader, status, tsig_keys, writer, zone_name};
+use super::{Api, Reply, dnssec, operator, status, tsig_keys, zone_name};
 use crate::{
     editor::{Stored, ZoneName},
     metadata::settings::{Secondary, Settings},
@@ -18,8 +18,6 @@ const TSIG_KEYS_MAX: usize = 256;
 const SECONDARIES_MAX: usize = 32;
 /// Bytes of name patterns in all keys of a zone. DNSSEC keys share the record, and must always fit.
 const PATTERN_BYTES_MAX: usize = 128 << 10;
-
-type Reply<T> = Result<Response<T>, Status>;
 
 /// Parses the address of a name server.
 pub(super) fn address(text: &str) -> Result<SocketAddr, Status> {
@@ -83,9 +81,9 @@ impl Api {
 #[tonic::async_trait]
 impl ZoneSettings for Api {
     async fn create_tsig_key(&self, request: Request<v1::CreateTsigKeyRequest>) -> Reply<v1::TsigKey> {
-        let author = writer(&request, "")?;
+        let (api, author) = self.writer(&request, "")?;
         let v1::CreateTsigKeyRequest { zone, key } = request.into_inner();
-        let (key, secret) = tsig_keys::create(&self.secrets, &zone_name(&zone)?, key.unwrap_or_default())?;
+        let (key, secret) = tsig_keys::create(&api.secrets, &zone_name(&zone)?, key.unwrap_or_default())?;
         let add = |settings: &mut Settings| {
             if settings.tsig_key(&key.name).is_some() {
                 return Err(Status::already_exists(format!("TSIG key {} already exists", key.name)));
@@ -100,7 +98,7 @@ impl ZoneSettings for Api {
             }
             Ok(())
         };
-        self.change_settings(
+        api.change_settings(
             &zone,
             Author { comment: format!("TSIG key {} created", key.name), ..author },
             add,
@@ -113,8 +111,8 @@ impl ZoneSettings for Api {
         &self,
         request: Request<v1::ListTsigKeysRequest>,
     ) -> Reply<v1::ListTsigKeysResponse> {
-        reader(&request)?;
-        let (_, settings) = self.read_settings(&request.get_ref().zone).await?;
+        let api = self.reader(&request)?;
+        let (_, settings) = api.read_settings(&request.get_ref().zone).await?;
         Ok(Response::new(v1::ListTsigKeysResponse {
             keys: settings.tsig_keys.into_iter().map(tsig_keys::describe).collect(),
         }))
@@ -124,7 +122,7 @@ impl ZoneSettings for Api {
         &self,
         request: Request<v1::DeleteTsigKeyRequest>,
     ) -> Reply<v1::DeleteTsigKeyResponse> {
-        let author = writer(&request, "")?;
+        let (api, author) = self.writer(&request, "")?;
         let v1::DeleteTsigKeyRequest { zone, name } = request.into_inner();
         let name = tsig_keys::name(&name)?.to_string();
         let delete = |settings: &mut Settings| {
@@ -139,13 +137,13 @@ impl ZoneSettings for Api {
             settings.tsig_keys.retain(|key| key.name != name);
             Ok(())
         };
-        self.change_settings(&zone, Author { comment: format!("TSIG key {name} deleted"), ..author }, delete)
+        api.change_settings(&zone, Author { comment: format!("TSIG key {name} deleted"), ..author }, delete)
             .await?;
         Ok(Response::new(v1::DeleteTsigKeyResponse {}))
     }
 
     async fn add_secondary(&self, request: Request<v1::AddSecondaryRequest>) -> Reply<v1::Secondary> {
-        let author = writer(&request, "")?;
+        let author = operator(&request, "", "add secondaries")?;
         let request = request.into_inner();
         let key = (!request.key.is_empty()).then(|| tsig_keys::name(&request.key)).transpose()?;
         let secondary =
@@ -171,10 +169,10 @@ impl ZoneSettings for Api {
         &self,
         request: Request<v1::ListSecondariesRequest>,
     ) -> Reply<v1::ListSecondariesResponse> {
-        reader(&request)?;
-        let (stored, settings) = self.read_settings(&request.get_ref().zone).await?;
+        let api = self.reader(&request)?;
+        let (stored, settings) = api.read_settings(&request.get_ref().zone).await?;
         let describe = |secondary| {
-            let progress = self.notifier.progress(stored.zone.id, &secondary);
+            let progress = api.notifier.progress(stored.zone.id, &secondary);
             describe_secondary(secondary, progress)
         };
         Ok(Response::new(v1::ListSecondariesResponse {
@@ -186,7 +184,7 @@ impl ZoneSettings for Api {
         &self,
         request: Request<v1::RemoveSecondaryRequest>,
     ) -> Reply<v1::RemoveSecondaryResponse> {
-        let author = writer(&request, "")?;
+        let author = operator(&request, "", "remove secondaries")?;
         let (zone, address) = (&request.get_ref().zone, address(&request.get_ref().address)?);
         let remove = |settings: &mut Settings| {
             let removed =
@@ -207,39 +205,43 @@ impl ZoneSettings for Api {
     }
 
     async fn enable_dnssec(&self, request: Request<v1::EnableDnssecRequest>) -> Reply<v1::Dnssec> {
-        let author = writer(&request, "DNSSEC enabled or reconfigured")?;
+        let (api, author) = self.writer(&request, "DNSSEC enabled or reconfigured")?;
         let v1::EnableDnssecRequest { zone, policy } = request.into_inner();
-        self.change_dnssec(&zone, author, |settings| {
-            dnssec::enable(&self.secrets, settings, policy.unwrap_or_default())
+        if api.editor.member_project().is_some() {
+            dnssec::check_member_policy(policy.unwrap_or_default())?;
+        }
+        api.change_dnssec(&zone, author, |settings| {
+            dnssec::enable(&api.secrets, settings, policy.unwrap_or_default())
         })
         .await
     }
 
     async fn get_dnssec(&self, request: Request<v1::GetDnssecRequest>) -> Reply<v1::Dnssec> {
-        reader(&request)?;
-        let (stored, settings) = self.read_settings(&request.get_ref().zone).await?;
-        Ok(self.dnssec_status(&zone_name(&stored.zone.name)?, &settings, stored.version))
+        let api = self.reader(&request)?;
+        let (stored, settings) = api.read_settings(&request.get_ref().zone).await?;
+        Ok(api.dnssec_status(&zone_name(&stored.zone.name)?, &settings, stored.version))
     }
 
     async fn roll_dnssec_key(&self, request: Request<v1::RollDnssecKeyRequest>) -> Reply<v1::Dnssec> {
-        let author = writer(&request, "key rollover started")?;
+        let (api, author) = self.writer(&request, "key rollover started")?;
         let v1::RollDnssecKeyRequest { zone, role } = request.into_inner();
-        self.change_dnssec(&zone, author, |settings| dnssec::roll(&self.secrets, settings, &role)).await
+        api.change_dnssec(&zone, author, |settings| dnssec::roll(&api.secrets, settings, &role)).await
     }
 
     async fn confirm_ds(&self, request: Request<v1::ConfirmDsRequest>) -> Reply<v1::Dnssec> {
-        let author = writer(&request, "DS change confirmed")?;
-        self.change_dnssec(&request.get_ref().zone, author, dnssec::confirm_ds).await
+        let (api, author) = self.writer(&request, "DS change confirmed")?;
+        api.change_dnssec(&request.get_ref().zone, author, dnssec::confirm_ds).await
     }
 
     async fn disable_dnssec(&self, request: Request<v1::DisableDnssecRequest>) -> Reply<v1::Dnssec> {
         let v1::DisableDnssecRequest { zone, now } = request.get_ref();
-        let author = writer(&request, if *now { "DNSSEC disabled" } else { "DS removal requested" })?;
+        let (api, author) =
+            self.writer(&request, if *now { "DNSSEC disabled" } else { "DS removal requested" })?;
         let disable = |settings: &mut Settings| {
             dnssec::disable(settings, *now);
             Ok(())
         };
-        self.change_dnssec(zone, author, disable).await
+        api.change_dnssec(zone, author, disable).await
     }
 }
 

@@ -28,6 +28,7 @@ impl From<EditError> for Status {
             EditError::Refused(refused) => refused_code(refused),
             EditError::IdReused { .. } => Code::InvalidArgument,
             EditError::Contended { .. } | EditError::ImportExpired { .. } => Code::Aborted,
+            EditError::Store(StoreError::Denied { .. }) => Code::PermissionDenied,
             EditError::Store(error) => code(error),
         };
         Status::new(code, chain(&error).to_string())

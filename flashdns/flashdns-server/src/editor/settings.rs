@@ -1,13 +1,13 @@
 //! Reads and changes a zone's settings. A change increments the serial, because it can change the signed records.
 
-use metadata_store::{MetadataStore as _, StoreError, Version};
+use metadata_store::{Commit, MetadataStore as _, StoreError, Version};
 
-use super::{ATTEMPTS_MAX, EditError, Editor, Stored, ZoneName, commit_of, give_way};
+use super::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, commit_of, give_way};
 use crate::{
     metadata::{
         decode, keys,
         records::{ChangeRecord, ZoneRecord},
-        settings::Settings,
+        settings::{Owner, Settings},
     },
     plan::{self, Author},
 };
@@ -15,10 +15,13 @@ use crate::{
 impl Editor {
     /// A zone's settings and the version of their record.
     pub(crate) async fn settings(&self, zone: &Stored) -> Result<(Settings, Version), EditError> {
-        match self.store.get(&keys::settings(zone.zone.id), Version::ABSENT).await? {
-            Some(record) => Ok((decode(&record)?, record.version)),
-            None => Ok((Settings::default(), Version::ABSENT)),
-        }
+        self.read(&keys::settings(zone.zone.id)).await
+    }
+
+    /// A zone with unreadable settings counts as the operator's, who can then still list and delete it.
+    pub(crate) async fn owner(&self, zone: &ZoneRecord) -> Result<Option<Owner>, EditError> {
+        let record = self.store.get(&keys::settings(zone.id), Version::ABSENT).await?;
+        Ok(record.and_then(|record| decode::<Settings>(&record).ok()?.owner))
     }
 
     /// Applies `change`, again after each conflict. Returns the new settings and the zone's version.
@@ -37,38 +40,39 @@ impl Editor {
             if settings == before {
                 return Ok((settings, stored.version));
             }
-            match self.write_settings(name, stored, (&settings, version), author).await {
+            let (zone, commit) = plan_change(name, stored, &settings, version, author)?;
+            match self.commit_zone(&zone, Effect::Changed { removed: &[], added: &[] }, commit).await {
                 Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
                 written => return Ok((settings, written?)),
             }
         }
         Err(EditError::Contended { zone: name.text.clone() }.into())
     }
+}
 
-    async fn write_settings(
-        &self,
-        name: &ZoneName,
-        stored: Stored,
-        (settings, expected): (&Settings, Version),
-        author: &Author,
-    ) -> Result<Version, EditError> {
-        let Stored { zone, version } = stored;
-        let zone =
-            ZoneRecord { serial: plan::next_serial(zone.serial), change_seq: zone.change_seq + 1, ..zone };
-        let Author { actor, comment, at_unix_ms } = author.clone();
-        let entry = ChangeRecord {
-            serial: zone.serial,
-            at_unix_ms,
-            actor,
-            comment,
-            removed: Vec::new(),
-            added: Vec::new(),
-            unlisted: false,
-        };
-        let key = keys::settings(zone.id);
-        let compares = vec![plan::compare(name.key(), version), plan::compare(key.clone(), expected)];
-        let writes =
-            vec![plan::put(name.key(), &zone)?, plan::put(key, settings)?, plan::log_entry(&zone, &entry)?];
-        Ok(self.commit(commit_of(compares, writes)).await?)
-    }
+/// The zone after a change of its settings, and the commit that makes the change.
+pub(super) fn plan_change(
+    name: &ZoneName,
+    stored: Stored,
+    settings: &Settings,
+    expected: Version,
+    author: &Author,
+) -> Result<(ZoneRecord, Commit), EditError> {
+    let Stored { zone, version } = stored;
+    let zone = ZoneRecord { serial: plan::next_serial(zone.serial), change_seq: zone.change_seq + 1, ..zone };
+    let Author { actor, comment, at_unix_ms } = author.clone();
+    let entry = ChangeRecord {
+        serial: zone.serial,
+        at_unix_ms,
+        actor,
+        comment,
+        removed: Vec::new(),
+        added: Vec::new(),
+        unlisted: false,
+    };
+    let key = keys::settings(zone.id);
+    let compares = vec![plan::compare(name.key(), version), plan::compare(key.clone(), expected)];
+    let writes =
+        vec![plan::put(name.key(), &zone)?, plan::put(key, settings)?, plan::log_entry(&zone, &entry)?];
+    Ok((zone, commit_of(compares, writes)))
 }

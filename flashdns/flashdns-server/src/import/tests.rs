@@ -54,7 +54,7 @@ async fn import_that_died_is_collected_and_the_zone_is_left_alone() {
     let editor = editor(&folder).await;
     import(&editor, &name(), &file(3), &author(NOW_MS), &Progress::default()).await.unwrap();
     let before = count(&editor, PREFIX).await;
-    let mut generation = announce(&editor, &author(NOW_MS)).await.unwrap();
+    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(1200), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS - 1).await.unwrap();
     assert_eq!(count(&editor, PREFIX).await, before + 1202, "it may still be under way");
@@ -67,11 +67,11 @@ async fn import_that_is_too_late_changes_nothing() {
     let folder = TempDir::new().unwrap();
     let editor = editor(&folder).await;
     let before = import(&editor, &name(), &file(3), &author(NOW_MS), &Progress::default()).await.unwrap();
-    let mut generation = announce(&editor, &author(NOW_MS)).await.unwrap();
+    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
     let stored = super::before(&editor, &name(), false).await.unwrap();
-    let (_, late) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, stored).await.unwrap();
+    let (_, late) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
     assert!(matches!(editor.commit(late).await, Err(StoreError::Conflict(_))));
     let told = still_ours(&editor, &name(), &generation).await;
     assert!(matches!(told, Err(EditError::ImportExpired { .. })), "{told:?}");
@@ -82,12 +82,12 @@ async fn import_that_is_too_late_changes_nothing() {
 async fn import_that_takes_long_keeps_its_rows() {
     let folder = TempDir::new().unwrap();
     let editor = editor(&folder).await;
-    let mut generation = announce(&editor, &author(NOW_MS)).await.unwrap();
+    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     renew(&editor, &mut generation).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
     let stored = before(&editor, &name(), false).await.unwrap();
-    let (_, commit) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, stored).await.unwrap();
+    let (_, commit) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
     editor.commit(commit).await.unwrap();
     assert_eq!(count(&editor, &keys::rows(generation.root)).await, 6);
 }

@@ -215,7 +215,9 @@ impl Publisher {
             self.directory.set(name, None);
         }
         for zone in served() {
-            self.catalog = self.catalog.with_zone(Arc::clone(&zone.current.zone));
+            let unapproved = zone.current.settings.owner.as_ref().filter(|owner| !owner.is_approved);
+            let project = unapproved.map(|owner| owner.project.as_str());
+            self.catalog = self.catalog.with_project_zone(Arc::clone(&zone.current.zone), project);
         }
         self.responder.publish(self.catalog.clone());
         for zone in served() {

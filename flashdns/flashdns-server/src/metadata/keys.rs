@@ -3,8 +3,12 @@
 //! ```text
 //! /flashdns/zones/{zone}                       one zone; the commit point of every change of it
 //! /flashdns/rr/{root}/{owner}/{TYPE}           one record set; `root` names one generation of a zone's rows
-//! /flashdns/settings/{zone id}                 a zone's TSIG keys, secondaries and DNSSEC keys
+//! /flashdns/settings/{zone id}                 a zone's owner, TSIG keys, secondaries and DNSSEC keys
 //! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
+//! /flashdns/log/{zone id}/retained             the changes that a project's zone still has in its log
+//! /flashdns/projects/{project id}              a project's usage and limits
+//! /flashdns/hosts/{project id}                 the host names of a project's load balancers
+//! /flashdns/fences/{hash}                      orders the first uses of overlapping names
 //! /flashdns/done/{zone id}/{idempotency id}    the answer to a change that its caller may ask for again
 //! /flashdns/owned/{service}                    the names whose address records another service keeps
 //! /flashdns/trash/{id}                         rows that belong to nothing, or will if nobody claims them
@@ -114,6 +118,27 @@ pub fn parse_row(key: &str) -> Option<RowKey<'_>> {
 /// The key of the names that a service owns.
 pub fn owned(service: &str) -> String {
     format!("/flashdns/owned/{service}")
+}
+
+pub(crate) const ACCOUNTS: &str = "/flashdns/projects/";
+pub(crate) const HOSTS: &str = "/flashdns/hosts/";
+
+pub(crate) fn account(project: &str) -> String {
+    format!("{ACCOUNTS}{project}")
+}
+
+pub(crate) fn hosts(project: &str) -> String {
+    format!("{HOSTS}{project}")
+}
+
+/// Inside the log's prefix, so that it is collected with the log.
+pub(crate) fn history(zone: Id) -> String {
+    format!("{LOG}{zone}/retained")
+}
+
+/// One of 256 keys, which all fit into one commit.
+pub(crate) fn fence(domain: &str) -> String {
+    format!("/flashdns/fences/{:02x}", crc32fast::hash(domain.as_bytes()) % 256)
 }
 
 /// The labels of an uncompressed name in wire form, without the root's.

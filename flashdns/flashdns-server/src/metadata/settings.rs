@@ -1,4 +1,4 @@
-//! The stored settings of a zone: TSIG keys, secondaries and DNSSEC keys. Times are Unix seconds.
+//! The stored settings of a zone: owner, TSIG keys, secondaries and DNSSEC keys. Times are Unix seconds.
 //!
 //! They are not part of the zone's record, because older releases rewrite that and would erase the keys.
 
@@ -14,6 +14,16 @@ pub(crate) struct Settings {
     pub(crate) tsig_keys: Vec<TsigKey>,
     pub(crate) secondaries: Vec<Secondary>,
     pub(crate) dnssec: Option<Dnssec>,
+    /// `None` for a zone of the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Owner>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) project: String,
+    /// An operator has granted the domain or assigned the zone, so all projects' guests resolve it.
+    pub(crate) is_approved: bool,
 }
 
 impl Entity for Settings {

@@ -6,6 +6,7 @@ use futures::future::try_join_all;
 use metadata_store::{Commit, MetadataStore, StoreError, Version, Write, decode, rewrite};
 
 use super::{
+    projects::Account,
     records::{RecordSetRecord, ZoneRecord},
     settings::Settings,
 };
@@ -37,6 +38,8 @@ async fn merge(store: &impl MetadataStore, write: &mut Write) -> Result<(), Stor
         *value = rewrite(key, &set, &before.value)?;
     } else if let Ok(settings) = decode::<Settings>(key, value) {
         *value = rewrite(key, &settings, &before.value)?;
+    } else if let Ok(account) = decode::<Account>(key, value) {
+        *value = rewrite(key, &account, &before.value)?;
     }
     Ok(())
 }

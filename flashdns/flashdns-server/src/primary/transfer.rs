@@ -8,7 +8,7 @@ use flashdns_core::{
     rtype,
 };
 
-use super::{Primary, Responses, single};
+use super::{PROJECT_TRANSFERS_MAX, Primary, Responses, project_permit, single};
 use crate::{directory::ServedZone, plan};
 
 /// The size of a message's records, unless a single record is larger.
@@ -38,13 +38,14 @@ impl Primary {
         if transport != Transport::Tcp {
             return Ok(single(&response.truncated()));
         }
+        let share = project_permit(&self.project_transfers, served, PROJECT_TRANSFERS_MAX)?;
         let permit = Arc::clone(&self.transfers).acquire_owned().await.or(Err(Rcode::ServFail))?;
         let old = since.and_then(|serial| served.at_serial(serial));
         tracing::info!(zone = %zone.name(), %client, serial = zone.serial(), incremental = old.is_some(), "zone transfer started");
         let mut records =
             tokio::task::spawn_blocking(|| records(zone, old)).await.or(Err(Rcode::ServFail))?.peekable();
         Ok(Box::new(iter::from_fn(move || {
-            let _held = &permit;
+            let _held = (&permit, &share);
             let first = records.next()?;
             let mut bytes = first.size();
             response.answers = vec![first];

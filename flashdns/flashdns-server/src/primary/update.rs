@@ -13,13 +13,13 @@ use flashdns_core::{
 use metadata_store::{StoreError, Version};
 use photon_runtime::errors::chain;
 
-use super::Primary;
+use super::{PROJECT_UPDATES_MAX, Primary, project_permit};
 use crate::{
     clock,
     directory::ServedZone,
-    editor::{ATTEMPTS_MAX, EditError, ZoneName, commit_of, give_way},
+    editor::{ATTEMPTS_MAX, EditError, ZoneName, give_way},
     metadata::settings::TsigKey,
-    plan::{self, Author, Basis, Planned, Precondition, SetChange},
+    plan::{self, Author, Basis, Precondition, SetChange},
     text::{self, TextError},
 };
 
@@ -53,6 +53,9 @@ impl UpdateError {
             Self::Forbidden | Self::TooLarge | Self::Invalid(_) | Self::Edit(EditError::Refused(_)) => {
                 Rcode::Refused
             }
+            Self::Edit(EditError::Store(StoreError::NoSpace { .. } | StoreError::Denied { .. })) => {
+                Rcode::Refused
+            }
             Self::Edit(EditError::NoZone { .. }) => Rcode::NotAuth,
             Self::Overloaded | Self::Edit(_) => Rcode::ServFail,
         }
@@ -72,9 +75,8 @@ impl Primary {
             comment: format!("dynamic update from {client}"),
             at_unix_ms: clock::unix_ms(),
         };
-        let (name, served) = (zone.name(), zone.unsigned.as_ref().unwrap_or(&zone.current.zone));
-        let committed =
-            tokio::time::timeout(TIMEOUT, self.commit(&name, served, key, message, &author)).await;
+        let name = zone.name();
+        let committed = tokio::time::timeout(TIMEOUT, self.commit(&name, zone, key, message, &author)).await;
         match committed.unwrap_or(Err(UpdateError::Overloaded)) {
             Ok(version) => {
                 self.status.wait_for(&name, version, SERVED_WITHIN).await;
@@ -90,7 +92,7 @@ impl Primary {
     async fn commit(
         &self,
         name: &ZoneName,
-        served: &Zone,
+        zone: &ServedZone,
         key: &TsigKey,
         message: &Message,
         author: &Author,
@@ -100,26 +102,32 @@ impl Primary {
         if owners.len() > RECORDS_MAX {
             return Err(UpdateError::TooLarge);
         }
+        let served = zone.unsigned.as_ref().unwrap_or(&zone.current.zone);
+        let editor = self.editor.for_member(zone.project());
+        let _share = project_permit(&self.project_updates, zone, PROJECT_UPDATES_MAX)
+            .or(Err(UpdateError::Overloaded))?;
         let _permit = self.updates.try_acquire().or(Err(UpdateError::Overloaded))?;
-        let _lock = self.editor.queue(name).await;
+        let _lock = editor.queue(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
-            let stored = self.editor.zone(name).await?;
-            if !key.update || !self.editor.settings(&stored).await?.0.tsig_keys.contains(key) {
+            let stored = editor.zone(name).await?;
+            if !key.update || !editor.settings(&stored).await?.0.tsig_keys.contains(key) {
                 return Err(UpdateError::Forbidden);
             }
-            let basis = self.editor.basis(name, stored, owners.clone()).await?;
+            let basis = editor.basis(name, stored, owners.clone()).await?;
             let request =
                 evaluate(&basis, served, key, message).and_then(|sets| request(name, served, sets, author));
-            match request.and_then(|request| Ok(plan::plan(&basis, &request).map_err(EditError::from)?)) {
-                Ok(Some(Planned { compares, writes, .. })) => {
-                    match self.editor.commit(commit_of(compares, writes)).await {
-                        Err(StoreError::Conflict(_)) => (),
-                        committed => return Ok(committed.map_err(EditError::from)?),
-                    }
-                }
+            let planned = request.and_then(|request| {
+                let planned = plan::plan(&basis, &request).map_err(EditError::from)?;
+                Ok(planned.map(|planned| (request, planned)))
+            });
+            match planned {
+                Ok(Some((request, planned))) => match editor.commit_plan(&basis, &request, planned).await {
+                    Err(EditError::Store(StoreError::Conflict(_))) => (),
+                    committed => return Ok(committed?),
+                },
                 // Without a commit, only an unchanged zone shows that the reads were consistent.
                 result => {
-                    if self.editor.zone(name).await?.version == basis.version {
+                    if editor.zone(name).await?.version == basis.version {
                         return result.map(|_| basis.version);
                     }
                 }

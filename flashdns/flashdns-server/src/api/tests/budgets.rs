@@ -1,0 +1,93 @@
+//! A project's quota, and the bounds on its history and imports.
+
+use super::*;
+use crate::{
+    metadata::{
+        keys,
+        records::{Id, TrashRecord},
+    },
+    plan,
+};
+
+const ZONE: &str = "a.example";
+
+async fn limit(cloud: &Cloud, zones: u64, record_sets: u64, bytes: u64) {
+    let message = v1::SetQuotaRequest {
+        project: "a".to_owned(),
+        zones_max: Some(zones),
+        record_sets_max: Some(record_sets),
+        bytes_max: Some(bytes),
+    };
+    cloud.api.set_quota(request(&cloud.admin, message)).await.unwrap();
+}
+
+async fn quota(cloud: &Cloud) -> v1::Quota {
+    cloud.api.get_quota(request(&cloud.a, v1::GetQuotaRequest::default())).await.unwrap().into_inner()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_limits_growth_and_matches_a_recount() {
+    let cloud = Cloud::start().await;
+    let a = &cloud.a;
+    limit(&cloud, 1, 4, 2_000).await;
+    assert_eq!(cloud.import(a, ZONE, "$GENERATE 1-3 h$ TXT x").await, Code::ResourceExhausted);
+    assert_eq!(cloud.count(keys::RECORD_SETS).await, 0);
+    assert_eq!(cloud.import(a, ZONE, "$GENERATE 1-2 h$ TXT x").await, Code::Ok);
+    assert_eq!(cloud.create(a, "second.example").await, Code::ResourceExhausted);
+    assert_eq!(cloud.set(a, ZONE, "h3 TXT x").await, Code::ResourceExhausted);
+    assert_eq!(cloud.set(a, ZONE, &format!("h1 TXT {}", "x".repeat(2_000))).await, Code::ResourceExhausted);
+    assert_eq!(cloud.set(a, ZONE, "h1 TXT longer").await, Code::Ok);
+
+    limit(&cloud, 0, 0, 0).await;
+    assert_eq!(cloud.set(a, ZONE, "h2 TXT").await, Code::Ok);
+    let counted = quota(&cloud).await;
+    assert_eq!(cloud.assign(ZONE, "b").await, Code::Ok);
+    assert_eq!(quota(&cloud).await, v1::Quota::default());
+    assert_eq!(cloud.assign(ZONE, "a").await, Code::Ok);
+    let raised = v1::Quota { zones_max: 1, record_sets_max: 3, bytes_max: counted.bytes, ..counted };
+    assert_eq!(quota(&cloud).await, raised);
+    assert_eq!(cloud.delete(a, ZONE).await, Code::Ok);
+    assert_eq!(quota(&cloud).await.bytes, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_is_bounded_by_count_and_bytes() {
+    let cloud = Cloud::start().await;
+    let a = &cloud.a;
+    assert_eq!(cloud.create(a, ZONE).await, Code::Ok);
+    for number in 0..102 {
+        assert_eq!(cloud.set(a, ZONE, &format!("h TXT {number}")).await, Code::Ok);
+    }
+    assert_eq!(cloud.count(keys::DONE).await, 100);
+    for number in 0..9 {
+        assert_eq!(cloud.set(a, ZONE, &format!("h TXT {number:050000}")).await, Code::Ok);
+    }
+    let message = v1::ListChangesRequest { zone: ZONE.to_owned(), ..Default::default() };
+    let page = cloud.zones().list_changes(request(a, message)).await.unwrap().into_inner();
+    assert_eq!(page.changes.len(), 6);
+    assert_eq!(page.next_page_token, "");
+    assert_eq!(cloud.count(keys::LOG).await, 7, "the changes and their index");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_are_bounded_without_the_sweeper() {
+    let cloud = Cloud::start().await;
+    let Cloud { a, b, .. } = &cloud;
+    for _ in 0..6 {
+        assert_eq!(cloud.import(a, ZONE, "").await, Code::Ok);
+    }
+    assert_eq!(cloud.count(keys::RECORD_SETS).await, 2);
+
+    let editor = cloud.api.editor.for_member(a.project());
+    let unfinished = TrashRecord { prefixes: Vec::new(), not_before_unix_ms: i64::MAX, doomed: false };
+    for _ in 0..4 {
+        editor.begin_import(ZONE, plan::put(keys::trash(Id::random()), &unfinished).unwrap()).await.unwrap();
+    }
+    assert_eq!(cloud.import(a, ZONE, "").await, Code::ResourceExhausted);
+
+    let api = cloud.api.admit(a, Action::Write).unwrap();
+    let _running = api.import_turn().await.unwrap();
+    let mut waiting = Box::pin(api.import_turn());
+    assert!(futures::FutureExt::now_or_never(&mut waiting).is_none());
+    assert_eq!(cloud.import(b, "b.example", "").await, Code::Ok);
+}

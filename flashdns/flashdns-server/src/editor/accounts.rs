@@ -1,0 +1,189 @@
+//! Charges each change of a project's zone to the project's account, in the commit that makes the change.
+
+use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
+
+use super::{ATTEMPTS_MAX, EditError, Editor, commit_of, give_way};
+use crate::{
+    clock,
+    metadata::{
+        keys,
+        projects::{Account, History, RetainedChange, ZoneSize, stored_bytes},
+        records::{RecordSetRecord, ZoneRecord},
+        settings::Settings,
+    },
+    plan::{self, Basis, Planned, Request},
+    sweep,
+};
+
+/// Unfinished imports of one project. Their rows are in the store, but in no zone.
+const UNFINISHED_IMPORTS_MAX: usize = 4;
+
+type Sets<'a> = &'a [&'a RecordSetRecord];
+
+/// The effect of a commit on a zone's record sets.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Effect<'a> {
+    Created(Sets<'a>),
+    Replaced(Sets<'a>),
+    Changed { removed: Sets<'a>, added: Sets<'a> },
+    Deleted,
+}
+
+impl Editor {
+    /// Commits a planned change of record sets.
+    pub(crate) async fn commit_plan(
+        &self,
+        basis: &Basis,
+        request: &Request,
+        planned: Planned,
+    ) -> Result<Version, EditError> {
+        let mut removed = Vec::new();
+        for change in &request.changes {
+            removed.extend(basis.rows.get(&plan::row_key(basis, change)).map(|row| &row.set));
+        }
+        let added: Vec<_> = planned.record_sets.iter().collect();
+        let effect = Effect::Changed { removed: &removed, added: &added };
+        self.commit_zone(&planned.zone, effect, commit_of(planned.compares, planned.writes)).await
+    }
+
+    /// Commits a change that compares the zone's record. That compare also covers the zone's owner.
+    pub(crate) async fn commit_zone(
+        &self,
+        zone: &ZoneRecord,
+        effect: Effect<'_>,
+        mut commit: Commit,
+    ) -> Result<Version, EditError> {
+        self.charge(zone, effect, &mut commit).await?;
+        Ok(self.commit(commit).await?)
+    }
+
+    /// Checks a change against the owning project's names and limits, and adds the accounting to its commit.
+    pub(crate) async fn charge(
+        &self,
+        zone: &ZoneRecord,
+        effect: Effect<'_>,
+        commit: &mut Commit,
+    ) -> Result<(), EditError> {
+        let Some(project) = self.charged_project(zone, effect, commit).await? else { return Ok(()) };
+        let key = keys::account(&project);
+        let (before, version) = self.read::<Account>(&key).await?;
+        let mut account = before.clone();
+        let bytes = match effect {
+            Effect::Created(_) if account.is_closed => return Err(closed()),
+            Effect::Created(sets) | Effect::Replaced(sets) => {
+                self.check_records(&zone.name, sets).await?;
+                self.collect_trash(&mut account).await?;
+                Some(stored_bytes(sets)?)
+            }
+            Effect::Changed { removed, added } => {
+                self.check_records(&zone.name, added).await?;
+                let bytes = account.zones.get(&zone.name).map_or(0, |size| size.bytes);
+                Some((bytes + stored_bytes(added)?).saturating_sub(stored_bytes(removed)?))
+            }
+            Effect::Deleted => None,
+        };
+        if let Some(bytes) = bytes {
+            account.zones.insert(zone.name.clone(), ZoneSize { record_sets: zone.record_sets, bytes });
+            account.check_growth(before.usage())?;
+            self.trim_history(zone, commit).await?;
+        } else {
+            account.zones.remove(&zone.name);
+        }
+        if self.member_project().is_some() {
+            account.trash.extend(puts(commit, keys::TRASH).map(|(key, _)| key.to_owned()));
+        }
+        if account != before {
+            plan::replace(commit, key, version, &account)?;
+        }
+        Ok(())
+    }
+
+    /// The project that owns the zone. For a new zone, this also stores the owner.
+    async fn charged_project(
+        &self,
+        zone: &ZoneRecord,
+        effect: Effect<'_>,
+        commit: &mut Commit,
+    ) -> Result<Option<String>, EditError> {
+        if !matches!(effect, Effect::Created(_)) {
+            return Ok(self.owner(zone).await?.map(|owner| owner.project));
+        }
+        let Some(owner) = self.admit_zone(&zone.name, commit).await? else { return Ok(None) };
+        let project = owner.project.clone();
+        let settings = Settings { owner: Some(owner), ..Settings::default() };
+        commit.writes.push(plan::put(keys::settings(zone.id), &settings)?);
+        Ok(Some(project))
+    }
+
+    async fn trim_history(&self, zone: &ZoneRecord, commit: &mut Commit) -> Result<(), EditError> {
+        let key = keys::history(zone.id);
+        let (mut history, _) = self.read::<History>(&key).await?;
+        let answer = puts(commit, keys::DONE).next();
+        let change = RetainedChange {
+            sequence: zone.change_seq,
+            answer: answer.map(|(key, _)| key.to_owned()),
+            bytes: puts(commit, keys::LOG).chain(answer).map(|(_, bytes)| bytes).sum(),
+        };
+        for expired in history.push(change) {
+            commit.writes.push(Write::Delete { key: keys::change(zone.id, expired.sequence) });
+            commit.writes.extend(expired.answer.map(|key| Write::Delete { key }));
+        }
+        commit.writes.push(plan::put(key, &history)?);
+        Ok(())
+    }
+
+    /// Commits the trash record that begins an import, and counts it for a member's project.
+    pub(crate) async fn begin_import(&self, zone: &str, note: Write) -> Result<Version, EditError> {
+        for attempt in 1..=ATTEMPTS_MAX {
+            let mut commit = commit_of(Vec::new(), vec![note.clone()]);
+            if let Some(project) = self.member_project() {
+                let key = keys::account(project);
+                let (mut account, version) = self.read::<Account>(&key).await?;
+                self.collect_trash(&mut account).await?;
+                if account.trash.len() >= UNFINISHED_IMPORTS_MAX {
+                    let what = format!(
+                        "the project has {UNFINISHED_IMPORTS_MAX} running or interrupted imports, which is the \
+                         limit; an interrupted one counts for 15 minutes"
+                    );
+                    return Err(StoreError::NoSpace { what }.into());
+                }
+                account.trash.insert(note.key().to_owned());
+                plan::replace(&mut commit, key, version, &account)?;
+            }
+            match self.commit(commit).await {
+                Err(StoreError::Conflict(_)) => give_way(attempt).await,
+                result => return Ok(result?),
+            }
+        }
+        Err(EditError::Contended { zone: zone.to_owned() })
+    }
+
+    /// Collects a project's due trash before it adds a zone or an import, so that it cannot outrun the sweeper.
+    async fn collect_trash(&self, account: &mut Account) -> Result<(), StoreError> {
+        for key in std::mem::take(&mut account.trash) {
+            let Some(note) = self.store.get(&key, Version::ABSENT).await? else { continue };
+            sweep::collect(&self.store, &note, clock::unix_ms()).await?;
+            if self.store.get(&key, Version::ABSENT).await?.is_some() {
+                account.trash.insert(key);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn account(&self, project: &str) -> Result<Account, EditError> {
+        let (account, _) = self.read(&keys::account(project)).await?;
+        Ok(account)
+    }
+}
+
+pub(super) fn closed() -> EditError {
+    StoreError::Denied { what: "the project is being deleted".to_owned() }.into()
+}
+
+/// The keys and value sizes that a commit writes under a prefix.
+fn puts<'a>(commit: &'a Commit, prefix: &'a str) -> impl Iterator<Item = (&'a str, usize)> {
+    commit.writes.iter().filter_map(move |write| match write {
+        Write::Put { key, value } if key.starts_with(prefix) => Some((key.as_str(), value.len())),
+        _ => None,
+    })
+}
