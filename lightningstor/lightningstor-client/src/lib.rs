@@ -31,7 +31,7 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -89,7 +89,7 @@ impl fmt::Debug for Account {
 /// The client.
 pub struct S3 {
     http: Http,
-    account: Account,
+    account: Mutex<Arc<Account>>,
     home: BucketEndpoint,
     /// Buckets that turned out to be elsewhere; under no name, what was learned of the whole cloud.
     elsewhere: Mutex<HashMap<String, BucketEndpoint>>,
@@ -103,7 +103,7 @@ pub struct S3 {
 
 impl fmt::Debug for S3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("S3").field("account", &self.account).finish_non_exhaustive()
+        f.debug_struct("S3").field("account", &self.account()).finish_non_exhaustive()
     }
 }
 
@@ -123,7 +123,7 @@ impl S3 {
         let home = home.ok_or_else(|| OpenError::Address(account.endpoint.clone()))?;
         Ok(Self {
             http: connection::open(trusted)?,
-            account,
+            account: Mutex::new(Arc::new(account)),
             home,
             elsewhere: Mutex::default(),
             has_answered: AtomicBool::new(false),
@@ -136,6 +136,15 @@ impl S3 {
     #[must_use]
     pub fn advising(self, advice: &'static str) -> Self {
         Self { advice, ..self }
+    }
+
+    /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is unchanged.
+    pub fn set_credentials(&self, account: Account) {
+        *lock(&self.account) = Arc::new(account);
+    }
+
+    fn account(&self) -> Arc<Account> {
+        Arc::clone(&lock(&self.account))
     }
 
     /// Asks for something small, until there is an answer or no hope is left.
@@ -151,7 +160,7 @@ impl S3 {
     async fn once(&self, ask: &Ask<'_>, payload: Payload) -> Result<Response<Incoming>, S3Error> {
         let place = self.place_of(ask.bucket);
         let now = OffsetDateTime::now_utc();
-        let request = request::signed(ask, &place, &self.account, &payload, now)?;
+        let request = request::signed(ask, &place, &self.account(), &payload, now)?;
         let pulse = payload.sent.pulse.clone();
         let answer = tokio::select! {
             answer = self.http.request(request.map(|()| payload.sent)) => answer,

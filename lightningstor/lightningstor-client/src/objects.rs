@@ -224,6 +224,32 @@ impl S3 {
         self.ask(&at.ask(Method::DELETE), "").await.map(drop)
     }
 
+    /// Deletes a version despite a legal hold or a retention in governance mode.
+    ///
+    /// # Errors
+    /// `AccessDenied` for a retention in compliance mode. A legal hold is then kept.
+    pub async fn delete_bypassing_locks(&self, at: At<'_>) -> Result<(), S3Error> {
+        let mut delete = at.ask(Method::DELETE);
+        delete.headers.insert("x-amz-bypass-governance-retention", HeaderValue::from_static("true"));
+        let denied = match self.ask(&delete, "").await {
+            Err(error) if error.code() == "AccessDenied" => error,
+            result => return result.map(drop),
+        };
+        let mut hold = at.ask(Method::GET);
+        hold.query.push(("legal-hold", ""));
+        let status = self.ask(&hold, "").await.and_then(|answer| answer.xml());
+        if !status.is_ok_and(|document| document.text_of("Status") == "ON") {
+            return Err(denied);
+        }
+        hold.method = Method::PUT;
+        self.ask(&hold, "<LegalHold><Status>OFF</Status></LegalHold>").await?;
+        let result = self.ask(&delete, "").await;
+        if result.is_err() {
+            self.ask(&hold, "<LegalHold><Status>ON</Status></LegalHold>").await?;
+        }
+        result.map(drop)
+    }
+
     /// The tags of an object, as the header has them by which they are stored.
     ///
     /// # Errors

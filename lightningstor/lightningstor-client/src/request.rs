@@ -98,7 +98,7 @@ impl S3 {
             query: &ask.query(),
             headers: &[("host", host.as_bytes())],
         };
-        let Account { access_key, secret_key, session_token, .. } = &self.account;
+        let Account { access_key, secret_key, session_token, .. } = &*self.account();
         let signer = Signer {
             access_key,
             secret_key,

@@ -4,12 +4,15 @@
 //! what signatures are checked with ([`signing_keys`]).
 
 mod buckets;
+mod budgets;
 mod disks;
 mod doctor;
 mod owned;
 mod projects;
 mod replication;
+mod sessions;
 mod signing_keys;
+mod system;
 
 use lightningstor_proto::v1::{
     self, AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
@@ -17,14 +20,14 @@ use lightningstor_proto::v1::{
     ListAccessKeysRequest, ListAccessKeysResponse, access_keys_server::AccessKeys,
 };
 use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Version, Write};
-use photon_projects::{Project, Projects};
+use photon_projects::{Project, Projects, SYSTEM_PROJECT};
 use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Response, Status};
 
 use self::owned::Caller;
-pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi};
+pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, system::SystemApi};
 use crate::{
-    access_keys, clock,
+    S3Config, access_keys, clock,
     commits::{Change, Refused},
     metadata::{
         keys,
@@ -48,12 +51,15 @@ pub(crate) struct Api {
     objects: Objects,
     projects: Projects,
     endpoint: String,
+    /// The endpoint is a domain name, which may lead to other nodes.
+    is_endpoint_shared: bool,
     region: String,
 }
 
 impl Api {
-    pub(crate) fn new(objects: Objects, projects: Projects, endpoint: String, region: String) -> Self {
-        Self { objects, projects, endpoint, region }
+    pub(crate) fn new(objects: Objects, projects: Projects, endpoint: String, config: &S3Config) -> Self {
+        let is_endpoint_shared = !config.domains.is_empty();
+        Self { objects, projects, endpoint, is_endpoint_shared, region: config.region.clone() }
     }
 
     /// The project of an id or a name, or the caller's own, if they may know of it.
@@ -78,8 +84,8 @@ impl Api {
             let words = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
             return Err(Status::invalid_argument(words));
         }
-        let id = format!("PK{}", random(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - 2));
-        let secret = random(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS);
+        let id = new_key_id("PK");
+        let secret = new_secret();
         let sealed = self.objects.catalog.seal(&id, scope.is_some(), &secret);
         let kind = match caller.allow(Action::Write, &project.id) {
             Ok(()) => Kind::AccessKey,
@@ -158,6 +164,19 @@ fn key_scope(request: &CreateScopedAccessKeyRequest) -> Result<KeyScope, &'stati
     })
 }
 
+fn new_key_id(prefix: &str) -> String {
+    format!("{prefix}{}", random(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - prefix.len()))
+}
+
+fn new_secret() -> String {
+    random(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS)
+}
+
+/// Whether the caller's lists include a project's resources.
+fn is_listed(caller: &Caller, project: &str) -> bool {
+    project != SYSTEM_PROJECT && caller.sees(project)
+}
+
 /// Random characters of an alphabet of 32, so that no one is likelier than others.
 fn random(alphabet: &[u8; 32], chars: usize) -> String {
     let random = std::iter::repeat_with(rand::random::<u8>);
@@ -188,6 +207,7 @@ fn page_of(page_size: u32, page_token: String) -> Result<(usize, Option<Token>),
 fn refused(refused: &Refused) -> Status {
     match refused {
         Refused::Conflict(_) => Status::aborted("conflict with a concurrent change; try again"),
+        Refused::OverBudget(error) => Status::resource_exhausted(error.to_string()),
         Refused::Full(full) => Status::resource_exhausted(full.to_string()),
         Refused::Withheld(withheld @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. })) => {
             Status::resource_exhausted(withheld.to_string())
@@ -226,7 +246,7 @@ impl AccessKeys for Api {
     ) -> Result<Response<ListAccessKeysResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListAccessKeysRequest { page_size, page_token } = request.into_inner();
-        let is_seen = |found: &Record| Ok(caller.sees(&found.decode::<AccessKeyRecord>()?.project));
+        let is_seen = |found: &Record| Ok(is_listed(&caller, &found.decode::<AccessKeyRecord>()?.project));
         let (store, page) = (&self.objects.store, page_of(page_size, page_token)?);
         let page = owned::page(store, keys::ACCESS_KEYS, page, is_seen).await;
         let (found, next_page_token) = page.map_err(|error| store_failed(&error))?;

@@ -8,18 +8,23 @@
 
 mod access_key;
 mod decode_cache;
+mod session;
 
 use std::{sync::Arc, time::Duration};
 
 use lightningstor_policy::Policy;
 use metadata_store::{Cache, CacheLimits, MetadataStore, Record, StoreError, Version};
 use photon_runtime::{SealingError, SealingKeys};
+use ring::digest::{SHA256, digest};
 
-pub(crate) use self::access_key::AccessKey;
 use self::decode_cache::DecodeCache;
-use crate::metadata::{
-    ServiceStore, keys,
-    records::{AccessKeyRecord, BucketRecord, Owner},
+pub(crate) use self::{access_key::AccessKey, session::SessionClaims};
+use crate::{
+    commits::Change,
+    metadata::{
+        ServiceStore, keys,
+        records::{AccessKeyRecord, BucketRecord, Owner},
+    },
 };
 
 /// Changes come within milliseconds, or the store is away.
@@ -121,6 +126,28 @@ impl Catalog {
     /// Waits a moment until the copy has a change, so that a client that made it through this process finds it here.
     pub(crate) async fn caught_up(&self, version: Version) {
         self.0.buckets.wait_for(version, CAUGHT_UP_AT_MOST).await;
+    }
+
+    /// Like [`Self::caught_up`], for a change of buckets, access keys or both.
+    pub(crate) async fn wait_for_change(&self, change: &Change, version: Version) {
+        for (prefix, cache) in [(keys::BUCKETS, &self.0.buckets), (keys::ACCESS_KEYS, &self.0.access_keys)] {
+            if change.writes.iter().any(|write| write.key().starts_with(prefix)) {
+                cache.wait_for(version, CAUGHT_UP_AT_MOST).await;
+            }
+        }
+    }
+
+    /// Whether a key has this secret. Comparing digests leaks nothing through timing.
+    pub(crate) fn has_secret(
+        &self,
+        id: &str,
+        record: &AccessKeyRecord,
+        secret: &str,
+    ) -> Result<bool, SealingError> {
+        let stored =
+            self.0.sealing.open(&sealing_purpose(id, record.scope.is_some()), &record.sealed_secret)?;
+        let hash = |text: &str| digest(&SHA256, text.as_bytes());
+        Ok(hash(stored.expose()).as_ref() == hash(secret).as_ref())
     }
 
     /// The access key of an id, if there is one.

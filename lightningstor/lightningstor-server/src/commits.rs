@@ -22,11 +22,8 @@ use uuid::Uuid;
 
 use self::{delay::CommitDelay, group::Group};
 use crate::{
-    metadata::{
-        ServiceStore,
-        head::{Head, Listed},
-        keys,
-    },
+    budgets::{BudgetError, Footprint},
+    metadata::{ServiceStore, head::Head, keys},
     metrics::CommitMetrics,
     quota_usage::QuotaError,
     quotas::{self, Full, ProjectQuotas, RecentlyFull, Unsettled},
@@ -47,6 +44,8 @@ pub(crate) struct Change {
     pub(crate) writes: Vec<Write>,
     /// What buckets hold more or less afterwards.
     pub(crate) usage: Vec<(Uuid, Usage)>,
+    /// The change of each bucket's metadata. These buckets are also in `usage`.
+    pub(crate) charges: Vec<(Uuid, Footprint)>,
     /// It gets a commit of its own, because one that it shared was refused.
     pub(crate) is_alone: bool,
 }
@@ -63,6 +62,8 @@ pub(crate) enum Refused {
     /// A project may not have it.
     #[error(transparent)]
     Withheld(#[from] QuotaError),
+    #[error(transparent)]
+    OverBudget(#[from] BudgetError),
     /// The store failed.
     #[error("could not commit to the metadata store")]
     Store(#[source] Arc<StoreError>),
@@ -108,6 +109,12 @@ impl Commits {
             self.lately_full.note(full.bucket);
         }
         outcome
+    }
+
+    /// Queues a change without waiting for it. It is dropped if the queue is full.
+    pub(crate) fn commit_in_background(&self, change: Change) {
+        let (answer, _outcome) = oneshot::channel();
+        drop(self.queue.try_send(Pending { change, answer }));
     }
 
     /// Carries out a change that was decided by what was there. `None`: somebody else was first, so it has to be decided again.
@@ -197,6 +204,9 @@ async fn commit(store: &ServiceStore, change: &Change, rows: &mut Rows) -> Resul
             if changed.is_beyond() {
                 quotas::settle(store, *bucket, &rows.key(*bucket), changed, &mut commit).await?;
             }
+        }
+        for (bucket, footprint) in &change.charges {
+            after.entry(*bucket).and_modify(|changed| changed.row.metadata += *footprint);
         }
         rows.add(&after, &mut commit)?;
         match store.commit(commit).await {
@@ -291,14 +301,31 @@ impl Change {
         all
     }
 
+    /// Counts a change of a bucket's metadata.
+    pub(crate) fn charge(&mut self, bucket: Uuid, footprint: Footprint) {
+        if footprint.is_zero() {
+            return;
+        }
+        if self.usage.last().is_none_or(|(last, _)| *last != bucket) {
+            self.usage.push((bucket, Usage::default()));
+        }
+        self.charges.push((bucket, footprint));
+    }
+
+    pub(crate) fn footprint(&self) -> Footprint {
+        self.charges.iter().fold(Footprint::default(), |sum, (_, footprint)| sum + *footprint)
+    }
+
     /// A bucket has a version more.
-    pub(crate) fn gain(&mut self, bucket: Uuid, listed: &Listed) {
-        self.usage.push((bucket, Usage::of(listed)));
+    pub(crate) fn gain(&mut self, bucket: Uuid, head: &Head) {
+        self.usage.push((bucket, Usage::of(&head.listed)));
+        self.charge(bucket, head.footprint());
     }
 
     /// A bucket has a version less.
-    pub(crate) fn lose(&mut self, bucket: Uuid, listed: &Listed) {
-        self.usage.push((bucket, -Usage::of(listed)));
+    pub(crate) fn lose(&mut self, bucket: Uuid, head: &Head) {
+        self.usage.push((bucket, -Usage::of(&head.listed)));
+        self.charge(bucket, -head.footprint());
     }
 
     /// A part of an upload counts no longer.

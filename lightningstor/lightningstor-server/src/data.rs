@@ -35,6 +35,8 @@ use crate::{
 
 /// Data of so many bytes is a part of the head.
 pub(crate) const INLINE_BYTES_MAX: usize = 8 << 10;
+/// The same for the system project. It has no metadata budget, and tenants decide how small their backup chunks are.
+const SYSTEM_INLINE_BYTES_MAX: usize = 256;
 /// Blocks are read in equal pieces of at most so much. Their data is hashed and encrypted 64 KiB at a time, and no piece ends in the
 /// middle of those.
 const PIECE_BYTES_MAX: u64 = 1 << 20;
@@ -49,6 +51,7 @@ pub(crate) struct Data {
     blocks: Blocks,
     notes: WriteIntents,
     hashing: Hashing,
+    inline_bytes_max: usize,
     /// Memory of uploads, and of downloads.
     arriving: MemoryBudget,
     leaving: MemoryBudget,
@@ -92,9 +95,15 @@ impl Data {
             blocks,
             notes: WriteIntents::new(commits),
             hashing,
+            inline_bytes_max: INLINE_BYTES_MAX,
             arriving: MemoryBudget::default(),
             leaving: MemoryBudget::default(),
         }
+    }
+
+    /// The same storage, for uploads of the system project.
+    pub(crate) fn for_system(&self) -> Self {
+        Self { inline_bytes_max: SYSTEM_INLINE_BYTES_MAX, ..self.clone() }
     }
 
     /// The time of the process whose clock is furthest behind.

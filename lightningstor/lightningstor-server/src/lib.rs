@@ -25,6 +25,7 @@ mod access_keys;
 mod acl;
 mod api;
 mod blocks;
+mod budgets;
 mod catalog;
 mod clock;
 mod cluster;
@@ -52,6 +53,7 @@ mod s3;
 mod server;
 mod shards;
 mod sweep;
+mod system;
 mod tags;
 #[cfg(test)]
 mod test_cluster;

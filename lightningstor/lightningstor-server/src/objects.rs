@@ -16,11 +16,12 @@ mod upload_listing;
 mod uploads;
 mod versions;
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future::Either, stream};
 use metadata_store::{MetadataStore as _, StoreError, Version};
+use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::SealingError;
 
 use self::replace::New;
@@ -29,10 +30,11 @@ pub(crate) use self::{
     listing::{Listing, ListingPage, Start, folded},
     sealing::Encryption,
     upload_listing::PendingUpload,
-    uploads::{PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
+    uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
 };
 use crate::{
     blocks::BlockError,
+    budgets::Budgets,
     catalog::{Bucket, Catalog},
     clock,
     commits::{Change, Commits, Refused},
@@ -58,6 +60,7 @@ pub(crate) struct Objects {
     pub(crate) store: ServiceStore,
     pub(crate) catalog: Catalog,
     pub(crate) quota_usage: QuotaUsage,
+    pub(crate) budgets: Arc<Budgets>,
     pub(crate) commits: Commits,
     pub(crate) data: Data,
 }
@@ -89,6 +92,8 @@ pub(crate) enum ObjectError {
     NoBucket(String),
     #[error("bucket {0} already exists")]
     Taken(String),
+    #[error("this key is reserved: images and backups have moved from this bucket to the system project")]
+    ReservedKey,
     #[error("bucket {0} is not empty")]
     NotEmpty(String),
     #[error("the specified key does not exist")]
@@ -186,6 +191,12 @@ impl Objects {
         }
     }
 
+    /// For a bucket of the system project, the same objects with its lower limit on inline data.
+    pub(crate) fn for_system(&self, bucket: &Bucket) -> Option<Box<Self>> {
+        let is_system = bucket.record.project == SYSTEM_PROJECT;
+        is_system.then(|| Box::new(Self { data: self.data.for_system(), ..self.clone() }))
+    }
+
     /// Receives the data of an object, of which so much is announced. Nobody sees it before [`Objects::put`].
     pub(crate) async fn receive<E>(
         &self,
@@ -206,7 +217,7 @@ impl Objects {
         about: Details,
         condition: &Condition,
     ) -> Result<Listed, ObjectError> {
-        let mut head = Head::of(&arrived, about);
+        let mut head = Head::of(&arrived, about).charged(key);
         loop {
             let mut along = Change::default();
             arrived.stored.iter().for_each(|kept| kept.claim(&mut along));
@@ -226,7 +237,7 @@ impl Objects {
             };
             self.give_up(&arrived).await;
             arrived = again?;
-            head = Head::of(&arrived, head.details);
+            head = Head::of(&arrived, head.details).charged(key);
         }
     }
 
@@ -272,6 +283,13 @@ fn lock_of_new(bucket: &Bucket, given: Option<Lock>) -> Result<Option<Lock>, Obj
 }
 
 impl ObjectError {
+    fn in_bucket(bucket: &Bucket, refused: Refused) -> Self {
+        match refused {
+            Refused::Full(full) => Self::Full(bucket.name.clone(), full),
+            refused => refused.into(),
+        }
+    }
+
     /// Whether nothing is wrong but that there is no such object or version.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self, Self::NoObject | Self::NoVersion | Self::InvalidVersion | Self::Marker)

@@ -179,8 +179,18 @@ impl QuotaUsage {
 
     /// Carries out a change that deletes something of a project.
     pub(crate) async fn lose(&self, project: &str, kind: Kind, change: &Change) -> Result<Version, Refused> {
+        self.release(project, &[kind], change).await
+    }
+
+    /// Commits a change that takes several resources from a project.
+    pub(crate) async fn release(
+        &self,
+        project: &str,
+        kinds: &[Kind],
+        change: &Change,
+    ) -> Result<Version, Refused> {
         let lose = |held: &mut ProjectUsage| {
-            held.lose(kind);
+            kinds.iter().for_each(|kind| held.lose(*kind));
             Ok(())
         };
         self.commit(project, change, lose).await

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use self::shares::{Step, next_step, outgrown};
 pub(crate) use self::{projects::ProjectQuotas, recently_full::RecentlyFull};
 use crate::{
+    budgets::Footprint,
     metadata::{ServiceStore, keys},
     usage::{Changed, Row, Usage},
 };
@@ -142,6 +143,11 @@ impl Books {
         let mut used = Usage::default();
         self.rows.iter().for_each(|counted| used += counted.row.used);
         used
+    }
+
+    /// The bucket's metadata. An older release drops the count from rows that it rewrites, so the sum is clamped.
+    pub(crate) fn footprint(&self) -> Footprint {
+        self.rows.iter().fold(Footprint::default(), |sum, counted| sum + counted.row.metadata).non_negative()
     }
 
     pub(crate) fn quota(&self) -> Option<Quota> {

@@ -259,6 +259,7 @@ impl S3 {
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
+            is_operator: key.is_operator,
             scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: claim.auth_type(),
@@ -289,6 +290,7 @@ impl S3 {
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
+            is_operator: key.is_operator,
             scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: AuthType::Form,
@@ -300,8 +302,12 @@ impl S3 {
 
     /// The access key that a request names.
     async fn key(&self, id: &str, session_token: Option<&str>) -> Result<Arc<AccessKey>, S3Error> {
-        if session_token.is_some() {
-            return Err(S3Error::new(S3ErrorCode::InvalidToken));
+        if let Some(token) = session_token {
+            let key = self.0.catalog.open_session(id, token).ok_or(S3ErrorCode::InvalidToken)?;
+            if key.scope.as_ref().is_none_or(|scope| scope.is_expired(clock::unix_ms())) {
+                return Err(S3Error::new(S3ErrorCode::ExpiredToken));
+            }
+            return Ok(Arc::new(key));
         }
         let known = self.0.catalog.access_key(id).await.map_err(failure::of_key)?;
         let key = known.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))?;

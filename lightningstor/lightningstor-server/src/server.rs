@@ -7,8 +7,10 @@ use lightningstor_extents::{Disk, OpenError as DiskOpenError, Options};
 use lightningstor_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        access_keys_server::AccessKeysServer, buckets_server::BucketsServer, disks_server::DisksServer,
-        doctor_server::DoctorServer, peers_server::PeersServer, projects_server::ProjectsServer,
+        access_keys_server::AccessKeysServer, buckets_server::BucketsServer, budgets_server::BudgetsServer,
+        disks_server::DisksServer, doctor_server::DoctorServer, peers_server::PeersServer,
+        projects_server::ProjectsServer, sessions_server::SessionsServer,
+        system_storage_server::SystemStorageServer,
     },
 };
 use metadata_store::{ConfigIssue, StoreGuard};
@@ -19,6 +21,7 @@ use photon_runtime::{
     TlsVersion,
     config::{check_address, check_folder},
     errors::chain,
+    feature_level::PROJECT_ISOLATION,
 };
 use tokio::{
     sync::{Notify, watch},
@@ -27,8 +30,9 @@ use tokio::{
 
 use crate::{
     access_keys,
-    api::{Api, BucketsApi, DisksApi, DoctorApi},
+    api::{Api, BucketsApi, DisksApi, DoctorApi, SystemApi},
     blocks::Blocks,
+    budgets::{Budgets, Defaults},
     catalog::Catalog,
     cluster::{Cluster, Joining, OwnPlace, PlacementController},
     commits::Commits,
@@ -103,7 +107,9 @@ impl Service for LightningStor {
         let guard = store_guard(&config, &own);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         join_cluster(joining, &context);
+        let gate = context.feature_gate(PROJECT_ISOLATION);
         let objects = Objects {
+            budgets: Arc::new(Budgets::new(store.clone(), Defaults::from(&config), gate)),
             store: store.clone(),
             catalog: Catalog::new(store.clone(), sealing),
             quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
@@ -115,16 +121,17 @@ impl Service for LightningStor {
         context.tasks.spawn_critical("key expiry", expiry);
         start_lifecycle(&config.lifecycle, objects.clone(), is_acting, &context);
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
-        let api = Api::new(objects.clone(), projects.clone(), endpoint, config.s3.region.clone());
+        let api = Api::new(objects.clone(), projects.clone(), endpoint, &config.s3);
         let buckets = BucketsApi {
             objects: objects.clone(),
             projects: projects.clone(),
             disks: blocks.disks().clone(),
         };
+        let system = SystemApi::new(Arc::new(buckets), context.tasks.clone());
         let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()), objects.clone());
         let peers = PeersApi { disks: own, reached };
         let grpc =
-            grpc(Arc::new(api), buckets, DisksApi(blocks), doctor, peers, config.server.message_size_max());
+            grpc(Arc::new(api), system, DisksApi(blocks), doctor, peers, config.server.message_size_max());
         let s3 = s3(objects, &config.s3, &context);
         Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
@@ -285,7 +292,7 @@ fn start_lifecycle(
 /// The control API, and what the processes ask each other.
 fn grpc(
     api: Arc<Api>,
-    buckets: BucketsApi,
+    system: SystemApi,
     disks: DisksApi,
     doctor: DoctorApi,
     peers: PeersApi,
@@ -294,8 +301,13 @@ fn grpc(
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .service(AccessKeysServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(BudgetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(SessionsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
-        .service(BucketsServer::new(buckets).max_decoding_message_size(message_bytes_max))
+        .service(
+            BucketsServer::from_arc(Arc::clone(&system.buckets)).max_decoding_message_size(message_bytes_max),
+        )
+        .service(SystemStorageServer::new(system).max_decoding_message_size(message_bytes_max))
         .service(DisksServer::new(disks).max_decoding_message_size(message_bytes_max))
         .streams(&[
             "/photon.lightningstor.v1.Doctor/Examine",

@@ -106,6 +106,9 @@ impl Sweeper {
     }
 
     pub(crate) async fn sweep_all(&self) {
+        if let Err(error) = self.sweep_uploads().await {
+            tracing::warn!(error = %chain(&error), "could not collect the parts of ended uploads; retrying");
+        }
         loop {
             match self.sweep().await {
                 Ok(true) => {}
@@ -123,7 +126,6 @@ impl Sweeper {
     /// Sweeps one page of the dead; whether there may be more. Nothing is deleted while a disk does not answer: it would keep what
     /// it missed for ever.
     async fn sweep(&self) -> Result<bool, SweepError> {
-        self.sweep_uploads().await?;
         let is_more_released = self.sweep_released().await?;
         let scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::DEAD) };
         let now = self.due_until();

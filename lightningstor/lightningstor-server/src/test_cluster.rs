@@ -6,7 +6,7 @@ use crate::placement::{ErasureCode, next};
 use bytes::Bytes;
 use lightningstor_extents::{DataId, Disk, DiskId, OpenError, Options};
 use metadata_store::EmbeddedStore;
-use photon_runtime::{Health, add_sealing_key};
+use photon_runtime::{Health, add_sealing_key, feature_level::FeatureGate};
 pub(crate) use photon_testkit::wait_until as wait_for;
 use tempfile::TempDir;
 use tokio::{
@@ -18,7 +18,9 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::{
+    Config,
     blocks::{Block, Blocks},
+    budgets::{Budgets, Defaults},
     catalog::Catalog,
     cluster::{Cluster, Joining, OwnPlace, PlacementController, View},
     commits::Commits,
@@ -133,12 +135,17 @@ impl TestCluster {
 
     /// Objects with their data on these disks.
     pub(crate) fn objects(&self) -> Objects {
+        self.objects_with(FeatureGate::open())
+    }
+
+    pub(crate) fn objects_with(&self, gate: FeatureGate) -> Objects {
         let sealing = add_sealing_key("", "tests").unwrap().parse().unwrap();
         let (store, commits) = (self.store.clone(), self.commits.clone());
         let catalog = Catalog::new(store.clone(), sealing);
         let quota_usage = QuotaUsage::new(store.clone(), commits.clone());
         let data = Data::new(self.blocks.clone(), commits.clone(), Hashing::start().unwrap());
-        Objects { store, catalog, quota_usage, commits, data }
+        let budgets = Arc::new(Budgets::new(store.clone(), Defaults::from(&Config::default()), gate));
+        Objects { store, catalog, quota_usage, budgets, commits, data }
     }
 
     pub(crate) fn disks(&self) -> &[LocalDisk] {

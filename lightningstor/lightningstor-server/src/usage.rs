@@ -9,10 +9,13 @@ use metadata_store::{Commit, Compare, Entity, MetadataStore as _, StoreError, Ve
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::metadata::{
-    ServiceStore,
-    head::{Head, Listed},
-    keys,
+use crate::{
+    budgets::Footprint,
+    metadata::{
+        ServiceStore,
+        head::{Head, Listed},
+        keys,
+    },
 };
 
 /// Buckets whose rows are kept in memory.
@@ -33,6 +36,8 @@ pub(crate) struct Row {
     /// How large it may become before it has a look at the bucket's quota; `None`: there was no quota at the last look.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) allowed: Option<Usage>,
+    #[serde(default, skip_serializing_if = "Footprint::is_zero")]
+    pub(crate) metadata: Footprint,
 }
 
 impl Entity for Row {
@@ -42,7 +47,11 @@ impl Entity for Row {
 
 impl Row {
     /// A new row. The process that writes it does not know yet whether the bucket has a quota.
-    pub(crate) const NEW: Self = Self { used: Usage { objects: 0, bytes: 0 }, allowed: Some(Usage::LEAST) };
+    pub(crate) const NEW: Self = Self {
+        used: Usage { objects: 0, bytes: 0 },
+        allowed: Some(Usage::LEAST),
+        metadata: Footprint { records: 0, bytes: 0 },
+    };
 }
 
 impl Usage {

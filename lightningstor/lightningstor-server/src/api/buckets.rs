@@ -12,6 +12,7 @@ use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Response, Status};
 
 use super::{
+    is_listed,
     owned::{self, Caller},
     page_of, store_failed,
 };
@@ -70,16 +71,16 @@ impl TryFrom<v1::Quota> for Quota {
     }
 }
 
-#[tonic::async_trait]
-impl Buckets for BucketsApi {
-    async fn list_buckets(
+impl BucketsApi {
+    /// Lists the buckets of the projects that `is_included` selects.
+    pub(super) async fn list(
         &self,
-        request: Request<ListBucketsRequest>,
+        request: ListBucketsRequest,
+        is_included: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Response<ListBucketsResponse>, Status> {
-        let caller = Caller::admit(&request, Action::Read)?;
-        let ListBucketsRequest { page_size, page_token } = request.into_inner();
+        let ListBucketsRequest { page_size, page_token } = request;
         let (store, page) = (&self.objects.store, page_of(page_size, page_token)?);
-        let is_seen = |found: &Record| Ok(caller.sees(&found.decode::<BucketRecord>()?.project));
+        let is_seen = |found: &Record| Ok(is_included(&found.decode::<BucketRecord>()?.project));
         let page = owned::page(store, keys::BUCKETS, page, is_seen).await;
         let (records, next_page_token) = page.map_err(|error| store_failed(&error))?;
         let mut buckets = Vec::with_capacity(records.len());
@@ -101,6 +102,17 @@ impl Buckets for BucketsApi {
         }
         Ok(Response::new(ListBucketsResponse { buckets, next_page_token }))
     }
+}
+
+#[tonic::async_trait]
+impl Buckets for BucketsApi {
+    async fn list_buckets(
+        &self,
+        request: Request<ListBucketsRequest>,
+    ) -> Result<Response<ListBucketsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Read)?;
+        self.list(request.into_inner(), &|project| is_listed(&caller, project)).await
+    }
 
     async fn set_bucket_acls(
         &self,
@@ -115,7 +127,7 @@ impl Buckets for BucketsApi {
             _ => return Err(Status::invalid_argument("acls: expected off, private or public")),
         };
         let bucket = find(&self.objects, &name).await?;
-        if !caller.sees(&bucket.record.project) {
+        if !is_listed(&caller, &bucket.record.project) {
             return Err(failed(&ObjectError::NoBucket(name)));
         }
         caller.allow(Action::Write, &bucket.record.project)?;

@@ -4,7 +4,7 @@ use lightningstor_proto::v1::{
     self, CloseProjectRequest, CloseProjectResponse, GetProjectRequest, GetProjectResponse,
     LimitProjectRequest, LimitProjectResponse, projects_server::Projects,
 };
-use photon_projects::Project;
+use photon_projects::{Project, SYSTEM_PROJECT};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -68,6 +68,8 @@ impl Projects for Api {
             .set(&project.id, quota)
             .await
             .map_err(|error| store_failed(&error))?;
+        // The default record limit follows the quota.
+        self.objects.budgets.reload(&project.id).await.map_err(|error| store_failed(&error))?;
         Ok(Response::new(LimitProjectResponse { project: Some(self.held(project).await?) }))
     }
 
@@ -78,7 +80,7 @@ impl Projects for Api {
         Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
         // The project is not looked up: whether this process knows it already makes no difference.
-        if !is_id(&id) {
+        if !is_id(&id) || id == SYSTEM_PROJECT {
             let words =
                 format!("id: {id:?} is not accepted; accepted: the id of a project other than default");
             return Err(Status::invalid_argument(words));

@@ -2,6 +2,7 @@
 
 use lightningstor_proto::v1::{GetSigningKeyRequest, GetSigningKeyResponse};
 use lightningstor_sigv4::Scope;
+use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use time::{Duration, OffsetDateTime};
 use tonic::{Request, Response, Status};
@@ -28,9 +29,9 @@ impl Api {
             return Err(refused("date", &date, "a day of this week, such as 20130524"));
         }
         let found = self.objects.catalog.access_key(&id).await.map_err(|error| failed(&error))?;
-        // Scoped keys have no rights in EC2.
+        // Scoped keys and system keys have no rights in EC2.
         let key = found
-            .filter(|key| key.scope.is_none())
+            .filter(|key| key.scope.is_none() && key.owner.project != SYSTEM_PROJECT)
             .ok_or_else(|| Status::not_found(format!("there is no access key {id:?}")))?;
         Ok(Response::new(GetSigningKeyResponse {
             signing_key: key.signing_bytes(&Scope { date, region, service }).to_vec().into(),

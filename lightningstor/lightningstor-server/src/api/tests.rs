@@ -1,5 +1,6 @@
 //! Who gets what answer from a whole process: strangers, operators, and members of projects.
 
+mod sessions;
 mod signing_keys;
 
 use std::{
@@ -154,7 +155,7 @@ fn by<T>(token: &photon_runtime::Token, message: T) -> Request<T> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_three() {
+async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_reads() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
@@ -165,7 +166,7 @@ async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_three() {
         let stranger = photon_runtime::Token::generate();
         assert_eq!(node.code(&path, Some(&stranger)).await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
-            "ListAccessKeys" | "ListBuckets" | "GetProject" => Code::Ok,
+            "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" => Code::Ok,
             // It could be one that they have made to read.
             "DeleteAccessKey" => Code::NotFound,
             _ => Code::PermissionDenied,

@@ -19,6 +19,8 @@ pub(crate) struct AccessKey {
     pub(crate) owner: Arc<Owner>,
     pub(crate) is_read_only: bool,
     pub(crate) scope: Option<Arc<KeyScope>>,
+    /// It belongs to an operator's session.
+    pub(crate) is_operator: bool,
     secret: Secret,
     /// What was derived from the secret, each for one day.
     signing: Mutex<HashMap<Scope, SigningKey>>,
@@ -29,6 +31,7 @@ impl AccessKey {
         Self {
             owner: Arc::new(owner),
             is_read_only,
+            is_operator: false,
             secret,
             scope: scope.map(Arc::new),
             signing: Mutex::default(),

@@ -77,6 +77,7 @@ impl<M> Group<M> {
             group.change.nothing_under.extend(change.nothing_under.iter().cloned());
             group.change.writes.extend(change.writes.iter().cloned());
             group.change.usage.extend(&change.usage);
+            group.change.charges.extend(&change.charges);
             group.change.is_alone = change.is_alone;
             group.members.push(member);
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use lightningstor_extents::{BLOCK_BYTES_MAX, Buffer};
 
-use super::{ArrivalError, Arrived, Data, INLINE_BYTES_MAX, Kept};
+use super::{ArrivalError, Arrived, Data, Kept};
 use crate::{
     blocks::{Block, BlockError},
     digests::Digests,
@@ -70,14 +70,14 @@ impl Data {
         sealer: Option<Sealer>,
     ) -> Result<Arrived, ArrivalError<E>> {
         let mut arriving = Arriving { sent, rest: Bytes::new(), digests };
-        let mut first = Buffer::new(INLINE_BYTES_MAX + 1);
+        let mut first = Buffer::new(self.inline_bytes_max + 1);
         let filled = arriving.fill(first.as_mut()).await?;
-        if filled <= INLINE_BYTES_MAX {
+        if filled <= self.inline_bytes_max {
             first.truncate(filled);
             return inline(&first.freeze(), arriving.digests, sealer);
         }
-        let mut note = self.notes.take().await?;
-        let data = note.data;
+        let mut guard = self.notes.guard(self.notes.take().await?);
+        let data = guard.intent.data;
         let key = sealer.as_ref().map(|sealer| sealer.key.of(&data.0)).transpose();
         let key = key.map_err(BlockError::from)?;
         let room_in = |block: usize| if key.is_some() { encryption::data_bytes(block) } else { block };
@@ -99,7 +99,7 @@ impl Data {
                 break;
             }
             let is_last = sent.len() < block_bytes;
-            self.notes.renew(&mut note).await?;
+            self.notes.renew(&mut guard.intent).await?;
             bytes += sent.len() as u64;
             let (md5, to_hash) = (std::mem::take(&mut arriving.digests.md5), sent.clone());
             let kept = match &key {
@@ -120,7 +120,7 @@ impl Data {
         let block_bytes = u32::try_from(block_bytes).unwrap_or(u32::MAX);
         let data_id = Bytes::copy_from_slice(&data.0);
         let stored = Stored { data_id, bytes, block_bytes, code: KeptAs::from(code).into() };
-        let stored = Some(Kept { stored, note });
+        let stored = Some(Kept { stored, note: guard.finish() });
         let computed = arriving.digests.finish();
         Ok(Arrived { bytes, computed, inline: Bytes::new(), stored, sealer })
     }

@@ -15,7 +15,7 @@ use metadata_store::{Compare, Version, Write};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::put_dead;
+use super::{bury_data, put_dead};
 use crate::{
     clock,
     commits::{Change, Commits, Refused},
@@ -32,7 +32,7 @@ const FRESH: Duration = Duration::from_secs(1);
 const SPARES: usize = 32;
 
 /// The record by which data would be deleted.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct WriteIntent {
     pub(super) data: DataId,
     key: String,
@@ -55,9 +55,38 @@ struct Stock {
     begun: VecDeque<Instant>,
 }
 
+/// Releases the data of an interrupted upload, which would otherwise take space for a day, outside every quota.
+pub(super) struct IntentGuard<'a> {
+    pub(super) intent: WriteIntent,
+    /// `None`: all data has arrived.
+    commits: Option<&'a Commits>,
+}
+
+impl IntentGuard<'_> {
+    pub(super) fn finish(mut self) -> WriteIntent {
+        self.commits = None;
+        self.intent.clone()
+    }
+}
+
+impl Drop for IntentGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(commits) = self.commits {
+            let mut change = Change::default();
+            self.intent.claim(&mut change);
+            bury_data(&DeadRecord::of(&[self.intent.data], 0), &mut change);
+            commits.commit_in_background(change);
+        }
+    }
+}
+
 impl WriteIntents {
     pub(super) fn new(commits: Commits) -> Self {
         Self { commits, stock: Arc::default() }
+    }
+
+    pub(super) fn guard(&self, intent: WriteIntent) -> IntentGuard<'_> {
+        IntentGuard { intent, commits: Some(&self.commits) }
     }
 
     /// The note of new data.
@@ -140,6 +169,19 @@ mod tests {
         let mut change = Change::default();
         note.claim(&mut change);
         notes.commits.try_commit(change).await.unwrap().is_some()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn interrupted_upload_releases_its_data() {
+        let site = TestCluster::new(1, ErasureCode::Copies).await;
+        let intents = WriteIntents::new(site.commits.clone());
+        let intent = intents.take().await.unwrap();
+
+        drop(intents.guard(intent.clone()));
+
+        assert!(!claimed(&intents, &intent).await);
+        let garbage = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
+        assert_eq!(garbage[0].decode::<DeadRecord>().unwrap(), DeadRecord::of(&[intent.data], 0));
     }
 
     #[tokio::test(start_paused = true)]

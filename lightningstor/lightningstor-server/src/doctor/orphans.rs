@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use lightningstor_extents::DataId;
 use lightningstor_proto::v1::{Orphan, OrphanAction, ResolveOrphansRequest};
 use metadata_store::{Compare, MetadataStore as _, StoreError, Version, Write};
+use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::errors::chain;
 use uuid::Uuid;
 
@@ -19,6 +20,7 @@ use crate::{
     data::{Manifest, bury_data},
     metadata::{head::Head, keys, records::DeadRecord},
     objects::{ObjectError, Objects},
+    system,
 };
 
 /// The orphans that a request has yet to go through.
@@ -130,11 +132,18 @@ impl Orphans {
         let name = if is_chosen { &self.request.bucket } else { &manifest.bucket }.clone();
         let bucket = self.objects.catalog.bucket_now(&name).await?;
         let bucket = bucket.filter(|bucket| is_chosen || bucket.record.project == manifest.project);
+        // The object may have been written before the migration, or before it was repeated after a restore.
+        let is_system = manifest.project == SYSTEM_PROJECT || system::is_system_object(&manifest.key);
+        let bucket = match is_system && !is_chosen {
+            true => system::find_bucket(&self.objects.catalog, &name).await?.or(bucket),
+            false => bucket,
+        };
         let bucket = bucket.ok_or_else(|| OrphanError::NoBucket(name.clone()))?;
         head.details.lock = head.details.lock.filter(|_| bucket.record.lock.is_some());
         let mut along = self.objects.take_parts(&manifest, earlier.into_iter().collect()).await?;
         let token = self.add_guard(&mut along)?;
         let suffix = format!(".recovered-{}", orphan.id);
+        let name = bucket.name.clone();
         orphan.key = self.objects.recover(bucket, &manifest.key, &suffix, &head, &along).await?;
         orphan.bucket = name;
         // With somebody else's token there, the guard stays behind, and the next decision fails.

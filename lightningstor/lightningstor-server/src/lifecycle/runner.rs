@@ -1,7 +1,11 @@
 //! Looks at all buckets that have rules, now and then. One process does it.
 
-use std::time::Duration;
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use photon_runtime::errors::chain;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -78,17 +82,45 @@ impl Versions {
 impl Runner {
     pub(crate) async fn run(self, stop: CancellationToken) {
         self.objects.store.opened().await;
-        let work = async {
-            loop {
-                if *self.acting.borrow()
-                    && let Err(error) = self.look().await
-                {
-                    tracing::warn!(error = %chain(&error), "could not apply lifecycle rules; retrying in the next run");
+        stop.run_until_cancelled(self.schedule()).await;
+    }
+
+    /// Runs one worker per project, so that a large project delays only its own rules.
+    async fn schedule(&self) {
+        let mut workers = FuturesUnordered::new();
+        let mut busy = HashSet::new();
+        let mut next_run = Box::pin(self.next_run(Duration::ZERO));
+        loop {
+            tokio::select! {
+                Some(project) = workers.next() => drop(busy.take(&project)),
+                projects = &mut next_run => {
+                    for (project, buckets) in projects {
+                        if busy.insert(project.clone()) {
+                            workers.push(self.apply_rules(buckets).map(|()| project));
+                        }
+                    }
+                    next_run.set(self.next_run(self.every));
                 }
-                sleep(self.every).await;
             }
-        };
-        stop.run_until_cancelled(work).await;
+        }
+    }
+
+    /// Waits, and returns each project's buckets that have enabled rules.
+    async fn next_run(&self, delay: Duration) -> HashMap<String, Vec<Bucket>> {
+        sleep(delay).await;
+        let mut projects: HashMap<_, Vec<_>> = HashMap::new();
+        if !*self.acting.borrow() {
+            return projects;
+        }
+        let buckets = self.objects.all_buckets().await.inspect_err(|error| {
+tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying in the next run");
+});
+        for bucket in buckets.unwrap_or_default() {
+            if bucket.record.lifecycle.iter().any(|rule| rule.is_enabled) {
+                projects.entry(bucket.record.project.clone()).or_default().push(bucket);
+            }
+        }
+        projects
     }
 
     fn now(&self) -> Moment {
@@ -97,11 +129,8 @@ impl Runner {
         Moment { unix_ms: self.objects.data.earliest_unix_ms(), day_ms }
     }
 
-    async fn look(&self) -> Result<(), ObjectError> {
-        for bucket in self.objects.all_buckets().await? {
-            if !bucket.record.lifecycle.iter().any(|rule| rule.is_enabled) {
-                continue;
-            }
+    async fn apply_rules(&self, buckets: Vec<Bucket>) {
+        for bucket in buckets {
             let looked = async {
                 self.look_at(&bucket).await?;
                 self.end_uploads(&bucket).await
@@ -111,7 +140,6 @@ impl Runner {
                 tracing::warn!(bucket = bucket.name, error = %chain(&error), "could not apply a bucket's lifecycle rules; retrying in the next run");
             }
         }
-        Ok(())
     }
 
     /// Whether a bucket still has the rules that it is looked at for. A look can take hours, and who takes a rule back wants nothing
@@ -243,6 +271,7 @@ mod tests {
             lock: None,
             sealed: None,
             acl: None,
+            charged_bytes: 0,
         };
         let id = objects.begin_upload(&looked_at, begun).await.unwrap().to_string();
         let (every, day) = (Duration::ZERO, Duration::from_millis(1));

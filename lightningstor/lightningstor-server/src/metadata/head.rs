@@ -157,6 +157,9 @@ pub(crate) struct Details {
     /// The checksums of all parts, concatenated. Empty for objects of earlier releases.
     #[prost(bytes = "bytes", tag = "9")]
     pub(crate) part_checksums: Bytes,
+    /// Its charge to the project's metadata budget. 0 for objects of earlier releases.
+    #[prost(uint32, tag = "10")]
+    pub(crate) charged_bytes: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -22,6 +22,7 @@
 //! /lightningstor/backups/<name>              a backup's hold on deleted data
 //! /lightningstor/orphans                     written with each orphan that is recovered or discarded
 //! /lightningstor/project-quotas/<id>         how much all buckets of a project may hold
+//! /lightningstor/project-budgets/<id>        a project's limits on metadata, retention and requests
 //! /lightningstor/replications/<id>           the target and progress of a bucket's replication
 //! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
 //! ```
@@ -74,6 +75,10 @@ pub(crate) fn bucket(name: &str) -> String {
 
 pub(crate) fn project(id: &str) -> String {
     format!("{PREFIX}projects/{id}")
+}
+
+pub(crate) fn project_budget(id: &str) -> String {
+    format!("{PREFIX}project-budgets/{id}")
 }
 
 pub(crate) fn project_quota(id: &str) -> String {

@@ -142,6 +142,15 @@ pub(crate) struct BucketRecord {
     /// The replication whose queue gets every change of an object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication: Option<Uuid>,
+    /// Object Lock was enabled by a release that limits retention by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_retention_limit: bool,
+    /// Images and backups have moved from here to the system project. A late upload of one would be lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) rejects_system_objects: bool,
+    /// This system bucket is incomplete until images and backups have moved here from that bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) moving_from: Option<Uuid>,
 }
 
 /// Which public access is blocked, whatever a policy allows. `None`: it was never set, and nothing is blocked.
@@ -278,6 +287,9 @@ pub(crate) struct UploadRecord {
     pub(crate) sealed: Option<Sealed>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) acl: Option<Acl>,
+    /// Its charge to the project's metadata budget.
+    #[serde(default)]
+    pub(crate) charged_bytes: u32,
 }
 
 impl Entity for UploadRecord {

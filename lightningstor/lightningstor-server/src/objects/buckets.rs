@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
+use photon_projects::SYSTEM_PROJECT;
 use uuid::Uuid;
 
 use super::{ATTEMPTS_MAX, ObjectError, Objects};
 use crate::{
+    budgets::{Footprint, charge_for},
     catalog::Bucket,
     clock,
     commits::{Change, Refused},
@@ -17,7 +19,11 @@ use crate::{
         replacing,
     },
     quota_usage::Kind,
+    system,
 };
+
+/// Settings up to this size are accepted over budget, because a lifecycle rule may be the remedy.
+const EXEMPT_SETTINGS_BYTES: usize = 4 << 10;
 
 impl Objects {
     #[cfg(test)]
@@ -39,6 +45,13 @@ impl Objects {
         settings: BucketRecord,
     ) -> Result<bool, ObjectError> {
         let (key, Owner { project, account }) = (keys::bucket(name), owner);
+        // The name stays reserved after a tenant that held it has deleted its bucket.
+        if self.catalog.bucket(&system::substitute_name(name)).await?.is_some() {
+            let existing = self.catalog.bucket_now(name).await?;
+            let is_own =
+                project == SYSTEM_PROJECT || existing.is_some_and(|bucket| bucket.record.project == project);
+            return if is_own { Ok(false) } else { Err(ObjectError::Taken(name.to_owned())) };
+        }
         let record = BucketRecord {
             id: Uuid::now_v7(),
             project,
@@ -46,6 +59,7 @@ impl Objects {
             created_unix_ms: clock::unix_ms(),
             versioning: is_locked.then_some(Versioning::Enabled),
             lock: is_locked.then(BucketLock::default),
+            has_retention_limit: is_locked,
             ..settings
         };
         let change = Change {
@@ -156,11 +170,24 @@ impl Objects {
         change: impl Fn(&mut BucketRecord) -> Result<(), ObjectError> + Send + Sync,
     ) -> Result<(), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
-            let mut bucket = self.again(bucket).await?;
+            let current = self.again(bucket).await?;
+            if current.record.project != bucket.record.project {
+                return Err(ObjectError::NoBucket(current.name));
+            }
+            let mut bucket = current.clone();
             let record = Arc::make_mut(&mut bucket.record);
             change(record)?;
             let key = keys::bucket(&bucket.name);
             let value = replacing(&self.store, &key, record).await?;
+            if record.lock != current.record.lock {
+                self.budgets.check_new_lock(record, None).await?;
+            }
+            let old_size = Footprint::of(charge_for(metadata_store::encode(&*current.record)?.len()));
+            let growth = Footprint::of(charge_for(value.len())) + -old_size;
+            let reservation = match value.len() <= EXEMPT_SETTINGS_BYTES {
+                true => self.budgets.reserve_unchecked(&record.project, growth),
+                false => self.budgets.reserve(&record.project, growth).await?,
+            };
             let change = Change {
                 compares: vec![Compare { key: key.clone(), version: bucket.version }],
                 writes: vec![Write::Put { key, value }],
@@ -170,6 +197,7 @@ impl Objects {
                 self.catalog.caught_up(version).await;
                 return Ok(());
             }
+            reservation.cancel();
         }
         Err(ObjectError::Contended)
     }

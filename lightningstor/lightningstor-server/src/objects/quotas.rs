@@ -36,13 +36,27 @@ impl Objects {
         Err(ObjectError::Contended)
     }
 
-    /// Commits a change of a bucket, within the quota of its project.
+    /// Commits a change of a bucket, within the quota and the metadata budget of its project.
     pub(super) async fn commit_in(&self, bucket: &Bucket, change: Change) -> Result<(), Refused> {
+        self.commit_charged(bucket, change, false).await
+    }
+
+    /// Like [`Self::commit_in`], but an exempt change may exceed the metadata budget.
+    pub(super) async fn commit_charged(
+        &self,
+        bucket: &Bucket,
+        change: Change,
+        is_exempt: bool,
+    ) -> Result<(), Refused> {
         let (quotas, growth) = (&self.commits.project_quotas, change.usage_of(bucket.record.id));
         Box::pin(quotas.check(&bucket.record, growth))
             .await
             .inspect_err(|_full| self.commits.lately_full.note(bucket.record.id))?;
-        self.commits.commit(change).await?;
+        let reservation = match is_exempt {
+            true => self.budgets.reserve_unchecked(&bucket.record.project, change.footprint()),
+            false => self.budgets.reserve(&bucket.record.project, change.footprint()).await?,
+        };
+        self.commits.commit(change).await.inspect_err(|_refused| reservation.cancel())?;
         quotas.count(&bucket.record.project, growth).await;
         Ok(())
     }

@@ -46,7 +46,7 @@ impl Objects {
         if !earlier.is_empty() {
             return Err(ObjectError::NoUpload);
         }
-        let mut change = upload.end(parts.iter().map(|(number, _)| *number).collect(), None)?;
+        let mut change = upload.end(&bucket, parts.iter().map(|(number, _)| *number).collect(), None)?;
         parts.iter().for_each(|(_, part)| change.lose_part(part));
         Ok(change)
     }

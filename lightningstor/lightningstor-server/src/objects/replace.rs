@@ -20,6 +20,7 @@ use crate::{
         records::{NullVersionRecord, Versioning},
     },
     replication,
+    system::is_system_object,
 };
 
 /// A new head, and what has to happen in the same commit.
@@ -84,6 +85,9 @@ impl Objects {
             && !matches!(condition, Condition::Present | Condition::Etag(_) | Condition::Same(_));
         let mut there = if guesses { None } else { self.there(&path).await? };
         for _ in 0..ATTEMPTS_MAX {
+            if bucket.record.rejects_system_objects && new.is_some() && is_system_object(key) {
+                return Err(ObjectError::ReservedKey);
+            }
             condition.check(there.as_ref().map(|(_, head)| &head.listed))?;
             let (change, written) = match bucket.record.versioning {
                 None if new.is_none() && there.is_none() => return Ok(None),
@@ -93,6 +97,9 @@ impl Objects {
                     (change, new.map(|new| new.head.listed.clone()))
                 }
                 Some(versioning) => {
+                    if let Some(new) = new.filter(|new| !new.was_begun) {
+                        self.budgets.check_new_lock(&bucket.record, new.head.details.lock).await?;
+                    }
                     let behind = self.behind(bucket, key, there.as_ref(), versioning).await?;
                     let (change, listed) =
                         next_version(bucket, key, versioning, there.as_ref(), &behind, new)?;
@@ -101,14 +108,16 @@ impl Objects {
             };
             let mut change = change;
             replication::track(bucket, key, &mut change)?;
-            let conflict = match self.commit_in(bucket, change).await {
+            // Deleting an object and completing an upload each add at most one record to one that was admitted.
+            let is_exempt = new.map_or_else(|| there.is_some(), |new| new.was_begun);
+            let conflict = match self.commit_charged(bucket, change, is_exempt).await {
                 Ok(()) => return Ok(written),
                 Err(Refused::Conflict(conflict)) => conflict,
-                Err(Refused::Full(full)) => {
+                Err(refused @ (Refused::Full(_) | Refused::OverBudget(_))) => {
                     // What it replaces may be larger than was known, or guessed.
                     let now = self.there(&path).await?;
                     if version_of(now.as_ref()) == version_of(there.as_ref()) {
-                        return Err(ObjectError::Full(bucket.name.clone(), full));
+                        return Err(ObjectError::in_bucket(bucket, refused));
                     }
                     there = now;
                     continue;
@@ -124,6 +133,10 @@ impl Objects {
                 } else if found.key == keys::bucket(&bucket.name) {
                     let known = self.catalog.bucket_now(&bucket.name).await?;
                     let known = known.filter(|known| known.record.id == bucket.record.id);
+                    // A tenant's upload must not follow its bucket into the system project.
+                    let known = known.filter(|known| {
+                        known.record.project == bucket.record.project || is_system_object(key)
+                    });
                     *bucket = known.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))?;
                 }
             }
@@ -205,13 +218,13 @@ fn replacement(bucket: Uuid, path: &str, there: Option<&Known>, new: Option<New<
     match new {
         Some(New { head, along, .. }) => {
             change.writes.push(Write::Put { key: path.to_owned(), value: head.encode() });
-            change.gain(bucket, &head.listed);
+            change.gain(bucket, head);
             add(&mut change, along);
         }
         None => change.writes.push(Write::Delete { key: path.to_owned() }),
     }
     if let Some((_, old)) = there {
-        change.lose(bucket, &old.listed);
+        change.lose(bucket, old);
         bury(old, &mut change);
     }
     change
@@ -234,7 +247,7 @@ fn next_version(
         compares: vec![is_at(&path, there), Compare { key: own_version.clone(), version: Version::ABSENT }],
         ..Change::default()
     };
-    let mut head = new.map_or_else(marker, |new| new.head.clone());
+    let mut head = new.map_or_else(|| marker().charged(key), |new| new.head.clone());
     head.details.lock = new.map_or(Ok(None), |new| new.lock_in(bucket))?;
     head.listed.turn = turn;
     head.listed.nonce = match (versioning, head.listed.nonce) {
@@ -242,12 +255,12 @@ fn next_version(
         (Versioning::Enabled, 0) => rand::random::<u64>().max(1),
         (Versioning::Enabled, imported) => imported,
     };
-    change.gain(id, &head.listed);
+    change.gain(id, &head);
     let mut null = None;
     if let Some((_, old)) = there {
         let is_null = old.listed.version() == VersionId::Null;
         if is_null && versioning == Versioning::Suspended {
-            change.lose(id, &old.listed);
+            change.lose(id, old);
             bury(old, &mut change);
         } else {
             let key = keys::version(id, key, old.listed.turn);
@@ -260,7 +273,7 @@ fn next_version(
         change.compares.push(Compare { key: keys::null_version(id, key), version: *named });
         change.compares.push(Compare { key: old_path.clone(), version: *version });
         change.writes.push(Write::Delete { key: old_path });
-        change.lose(id, &old.listed);
+        change.lose(id, old);
         bury(old, &mut change);
     }
     match new {
@@ -307,6 +320,7 @@ fn add(change: &mut Change, along: &Change) {
     change.compares.extend(along.compares.iter().cloned());
     change.writes.extend(along.writes.iter().cloned());
     change.usage.extend(&along.usage);
+    change.charges.extend(&along.charges);
 }
 
 impl Condition {

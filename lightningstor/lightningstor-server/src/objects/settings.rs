@@ -41,6 +41,7 @@ impl BucketRecord {
         if self.versioning != Some(Versioning::Enabled) {
             return Err(ObjectError::NoVersions);
         }
+        self.has_retention_limit |= self.lock.is_none();
         self.lock = Some(lock);
         Ok(())
     }

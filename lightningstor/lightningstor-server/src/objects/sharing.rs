@@ -44,7 +44,7 @@ impl Objects {
             };
             let listed =
                 Listed { modified_unix_ms: clock::unix_ms(), turn: 0, nonce: 0, ..source.listed.clone() };
-            let head = Head::new(listed, details, source.inline.clone());
+            let head = Head::new(listed, details, source.inline.clone()).charged(copy);
             let along = if has_data { self.shares(&found).await? } else { Change::default() };
             let new = New { head: &head, along: &along, was_begun: false };
             match self.replace(&mut to.clone(), copy, Some(new), condition).await {

@@ -337,6 +337,7 @@ async fn object_is_locked_and_encrypted_as_its_bucket_wants_it_by_now() {
 
 fn new_upload(key: &str) -> UploadRecord {
     UploadRecord {
+        charged_bytes: 0,
         key: key.to_owned(),
         headers: Vec::new(),
         checksum: String::new(),

@@ -11,9 +11,10 @@ use bytes::Bytes;
 use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use uuid::Uuid;
 
-pub(crate) use self::completion::{RequestedObject, RequestedPart};
+pub(crate) use self::completion::{PART_BYTES_MIN, RequestedObject, RequestedPart};
 use super::{Encryption, ObjectError, Objects, PendingUpload};
 use crate::{
+    budgets::{Footprint, charge_for},
     catalog::Bucket,
     clock,
     commits::{Change, Refused},
@@ -66,13 +67,20 @@ impl Upload {
     }
 
     /// The change that ends the upload.
-    pub(super) fn end(&self, adopted: Vec<u16>, etag: Option<String>) -> Result<Change, StoreError> {
+    pub(super) fn end(
+        &self,
+        bucket: &Bucket,
+        adopted: Vec<u16>,
+        etag: Option<String>,
+    ) -> Result<Change, StoreError> {
         // Nobody asks again for an aborted upload, and its parts count against quotas until they are swept.
         let due_unix_s = if etag.is_some() { clock::unix_s() + GRACE_S } else { 0 };
         let ended = EndedUploadRecord { due_unix_s, adopted, etag };
         let ended = Write::Put { key: keys::ended_upload(self.id), value: metadata_store::encode(&ended)? };
         let writes = vec![Write::Delete { key: self.path.clone() }, ended];
-        Ok(Change { compares: vec![self.unchanged()], writes, ..Change::default() })
+        let mut change = Change { compares: vec![self.unchanged()], writes, ..Change::default() };
+        change.charge(bucket.record.id, -Footprint::of(self.record.charged_bytes));
+        Ok(change)
     }
 }
 
@@ -89,15 +97,19 @@ impl Objects {
             if record.sealed.is_none() {
                 record.sealed = self.seal(&bucket, Encryption::Usual)?;
             }
-            let change = Change {
+            self.budgets.check_new_lock(&bucket.record, record.lock).await?;
+            record.charged_bytes = charge_for(record.key.len() + metadata_store::encode(&record)?.len());
+            let mut change = Change {
                 compares: vec![Compare { key: keys::bucket(&bucket.name), version: bucket.version }],
                 writes: vec![Write::Put { key: key.clone(), value: metadata_store::encode(&record)? }],
                 ..Change::default()
             };
-            if self.commits.try_commit(change).await?.is_some() {
-                return Ok(id);
+            change.charge(bucket.record.id, Footprint::of(record.charged_bytes));
+            match self.commit_in(&bucket, change).await {
+                Ok(()) => return Ok(id),
+                Err(Refused::Conflict(_)) => bucket = self.again(&bucket).await?,
+                Err(refused) => return Err(refused.into()),
             }
-            bucket = self.again(&bucket).await?;
         }
         Err(ObjectError::Contended)
     }
@@ -133,7 +145,7 @@ impl Objects {
     ) -> Result<Listed, ObjectError> {
         let path = keys::part(upload.id, number);
         let counted_in = Bytes::copy_from_slice(bucket.record.id.as_bytes());
-        let head = Head::of(arrived, Details { counted_in, ..Details::default() });
+        let head = Head::of(arrived, Details { counted_in, ..Details::default() }).charged("");
         let mut there: Option<(Version, Head)> = None;
         for _ in 0..ATTEMPTS_MAX {
             let version = there.as_ref().map_or(Version::ABSENT, |(version, _)| *version);
@@ -144,8 +156,10 @@ impl Objects {
             };
             arrived.stored.iter().for_each(|kept| kept.claim(&mut change));
             change.usage.extend(Usage::of_part(&head));
+            change.charge(bucket.record.id, head.footprint());
             if let Some((_, old)) = &there {
                 change.lose_part(old);
+                change.charge(bucket.record.id, -old.footprint());
                 bury(old, &mut change);
                 let value = replacing(&self.store, &upload.path, &upload.record).await?;
                 change.writes.push(Write::Put { key: upload.path.clone(), value });
@@ -153,14 +167,16 @@ impl Objects {
             let conflict = match self.commit_in(bucket, change).await {
                 Ok(()) => return Ok(head.listed),
                 Err(Refused::Conflict(conflict)) => conflict,
-                Err(Refused::Full(full)) => match self.there(&path).await? {
-                    // It replaces a part, which makes room.
-                    Some(old) if old.0 != version => {
-                        there = Some(old);
-                        continue;
+                Err(refused @ (Refused::Full(_) | Refused::OverBudget(_))) => {
+                    match self.there(&path).await? {
+                        // It replaces a part, which makes room.
+                        Some(old) if old.0 != version => {
+                            there = Some(old);
+                            continue;
+                        }
+                        _ => return Err(ObjectError::in_bucket(bucket, refused)),
                     }
-                    _ => return Err(ObjectError::Full(bucket.name.clone(), full)),
-                },
+                }
                 Err(refused) => return Err(refused.into()),
             };
             for found in &conflict.found {
@@ -206,8 +222,9 @@ impl Objects {
     pub(crate) async fn abort(&self, bucket: &Bucket, key: &str, id: &str) -> Result<(), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
             let upload = self.upload(bucket, key, id).await?;
-            if self.commits.try_commit(upload.end(Vec::new(), None)?).await?.is_some() {
-                return Ok(());
+            match self.commit_in(bucket, upload.end(bucket, Vec::new(), None)?).await {
+                Err(Refused::Conflict(_)) => {}
+                result => return Ok(result?),
             }
         }
         Err(ObjectError::Contended)

@@ -5,8 +5,10 @@ use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Wri
 use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, replace::Known};
 use crate::{
     acl::Acl,
+    budgets::Footprint,
     catalog::Bucket,
-    commits::Change,
+    clock,
+    commits::{Change, Refused},
     data::bury,
     locks::Lock,
     metadata::{
@@ -110,11 +112,14 @@ impl Objects {
         if change.writes.iter().any(|write| write.key() == current) {
             replication::track(bucket, key, &mut change)?;
         }
-        let is_committed = self.commits.try_commit(change).await?.is_some();
-        if !is_committed {
-            *bucket = self.again(bucket).await?;
+        match self.commit_in(bucket, change).await {
+            Ok(()) => Ok(true),
+            Err(Refused::Conflict(_)) => {
+                *bucket = self.again(bucket).await?;
+                Ok(false)
+            }
+            Err(refused) => Err(refused.into()),
         }
-        Ok(is_committed)
     }
 
     /// Replaces the ACL of the version that `authorized` is, unless its ACL has changed since.
@@ -154,12 +159,20 @@ impl Objects {
             if head.listed.is_marker {
                 return Err(ObjectError::Marker);
             }
+            let paid = head.details.charged_bytes;
+            let old_size = head.clone().charged(key).footprint();
             change(&mut head.details)?;
-            let change = Change {
+            head = head.charged(key);
+            // Only growth raises the charge, also of an object that an earlier release did not charge.
+            if head.footprint().bytes <= old_size.bytes {
+                head.details.charged_bytes = head.details.charged_bytes.min(paid);
+            }
+            let mut change = Change {
                 compares: vec![Compare { key: found.path.clone(), version }],
                 writes: vec![Write::Put { key: found.path, value: head.encode() }],
                 ..Change::default()
             };
+            change.charge(bucket.record.id, head.footprint() + -Footprint::of(paid));
             if self.try_change(bucket, key, change).await? {
                 return Ok(head.listed);
             }
@@ -195,10 +208,14 @@ impl Objects {
         bypasses: bool,
     ) -> Result<(), ObjectError> {
         let now = self.data.earliest_unix_ms();
+        let limits = self.budgets.limits(&bucket.record.project).await?;
         let change = |details: &mut Details| {
             let lock = details.lock.unwrap_or_default();
             if !lock.may_become(&wanted, now, bypasses) {
                 return Err(ObjectError::Locked);
+            }
+            if wanted.until_unix_ms > lock.until_unix_ms || wanted.mode != lock.mode {
+                limits.check_retention(&bucket.record, &wanted, clock::unix_ms()).map_err(Refused::from)?;
             }
             details.lock = Some(Lock { is_held: lock.is_held, ..wanted });
             Ok(())
@@ -288,7 +305,7 @@ impl Objects {
             writes: vec![Write::Delete { key: found.path.clone() }],
             ..Change::default()
         };
-        change.lose(id, &head.listed);
+        change.lose(id, head);
         bury(head, &mut change);
         let mut is_null = head.listed.version() == VersionId::Null && !found.is_live;
         let live = keys::object(id, key);

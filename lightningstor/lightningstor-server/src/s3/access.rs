@@ -10,8 +10,9 @@ mod condition_keys;
 mod scope;
 
 use async_trait::async_trait;
-use http::header::CONTENT_LENGTH;
+use http::{Extensions, header::CONTENT_LENGTH};
 use lightningstor_policy::{Decision, Request};
+use photon_projects::SYSTEM_PROJECT;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Result,
     access::S3AccessContext,
@@ -24,13 +25,15 @@ pub(super) use self::actions::has_grants;
 pub(super) use self::condition_keys::{Asked, SaidOfLock};
 use crate::{
     acl::{self, Acl},
+    budgets::RequestPermit,
     catalog::Bucket,
     metadata::{
         head::{Head, VersionId},
         records::Owner,
     },
-    objects::Objects,
+    objects::{ObjectError, Objects},
     s3::{Identity, XML_BYTES_MAX},
+    system,
     tags::Tags,
 };
 
@@ -91,6 +94,21 @@ impl Access {
             request.extensions_mut().insert(Admitted(bucket));
         }
         Ok(())
+    }
+
+    /// Takes a request slot of the signer's project or, for an anonymous request, of the bucket's.
+    pub(super) async fn take_slot(&self, extensions: &Extensions) -> S3Result<Option<RequestPermit>> {
+        let signature = extensions.get::<Identity>().and_then(Identity::signature);
+        let project = match (signature, extensions.get::<Admitted>()) {
+            (Some(signature), _) if !signature.is_operator => &signature.owner.project,
+            (None, Some(Admitted(bucket))) => &bucket.record.project,
+            _ => return Ok(None),
+        };
+        if project == SYSTEM_PROJECT {
+            return Ok(None);
+        }
+        let permit = self.0.budgets.admit_request(project, signature.is_none()).await;
+        Ok(Some(permit.map_err(ObjectError::from)?))
     }
 
     /// Lets somebody do something, or refuses it.
@@ -217,10 +235,22 @@ impl Access {
     /// The store is not asked for callers whom nobody knows, unless the copy may not have what was changed since.
     async fn find(&self, asked: &Asked<'_>, name: &str) -> S3Result<Bucket> {
         let found = match asked.identity.project() {
+            Some(SYSTEM_PROJECT) => {
+                Box::pin(system::find_bucket(&self.0.catalog, name)).await.map_err(ObjectError::from)?
+            }
             None if self.0.catalog.knows_buckets() => self.0.catalog.known_bucket(name),
-            _ => self.0.catalog.bucket(name).await.map_err(crate::objects::ObjectError::from)?,
+            _ => self.0.catalog.bucket(name).await.map_err(ObjectError::from)?,
         };
-        found.ok_or_else(|| crate::objects::ObjectError::NoBucket(name.to_owned()).into())
+        let bucket = found.ok_or_else(|| ObjectError::NoBucket(name.to_owned()))?;
+        // No policy or ACL opens a system bucket.
+        if bucket.record.project == SYSTEM_PROJECT && asked.identity.project() != Some(SYSTEM_PROJECT) {
+            return Err(denied());
+        }
+        if bucket.record.moving_from.is_some() {
+            let message = "images and backups are moving to the system project; try again";
+            return Err(S3Error::with_message(S3ErrorCode::ServiceUnavailable, message));
+        }
+        Ok(bucket)
     }
 
     async fn admit(&self, asked: &Asked<'_>, operation: &str, path: &S3Path) -> S3Result<Option<Bucket>> {

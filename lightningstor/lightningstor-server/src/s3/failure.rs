@@ -10,8 +10,8 @@ use s3s::{S3Error, S3ErrorCode};
 
 use super::payload::Broken;
 use crate::{
-    blocks::BlockError, catalog::KeyError, commits::Refused, data::ArrivalError, objects::ObjectError,
-    quota_usage::QuotaError,
+    blocks::BlockError, budgets::BudgetError, catalog::KeyError, commits::Refused, data::ArrivalError,
+    objects::ObjectError, quota_usage::QuotaError,
 };
 
 fn coded(code: Code, words: String) -> S3Error {
@@ -90,6 +90,7 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoBucket(_) => S3ErrorCode::NoSuchBucket,
             ObjectError::Taken(_) => S3ErrorCode::BucketAlreadyExists,
             ObjectError::Locked
+            | ObjectError::ReservedKey
             | ObjectError::PublicPolicy
             | ObjectError::PublicAcl
             | ObjectError::WrongKey => S3ErrorCode::AccessDenied,
@@ -112,14 +113,18 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoVersion => S3ErrorCode::NoSuchVersion,
             ObjectError::Marker => S3ErrorCode::MethodNotAllowed,
             ObjectError::Condition => S3ErrorCode::PreconditionFailed,
-            ObjectError::Contended => S3ErrorCode::SlowDown,
+            ObjectError::Contended | ObjectError::Refused(Refused::OverBudget(BudgetError::Requests)) => {
+                S3ErrorCode::SlowDown
+            }
             ObjectError::TooLate => S3ErrorCode::RequestTimeout,
             ObjectError::NoUpload => S3ErrorCode::NoSuchUpload,
             ObjectError::WrongPart(_) => S3ErrorCode::InvalidPart,
             ObjectError::NoParts => S3ErrorCode::MalformedXML,
             ObjectError::PartOrder => S3ErrorCode::InvalidPartOrder,
             ObjectError::SmallPart(_) => S3ErrorCode::EntityTooSmall,
-            ObjectError::Full(..) | ObjectError::Refused(Refused::Full(_)) => return full(error.to_string()),
+            ObjectError::Full(..) | ObjectError::Refused(Refused::Full(_) | Refused::OverBudget(_)) => {
+                return full(error.to_string());
+            }
             ObjectError::Refused(Refused::Withheld(QuotaError::TooMany { .. })) => {
                 S3ErrorCode::TooManyBuckets
             }

@@ -19,6 +19,8 @@ pub(crate) struct Signature {
     pub(crate) owner: Arc<Owner>,
     /// Whether it may change nothing.
     pub(crate) is_read_only: bool,
+    /// It belongs to an operator's session.
+    pub(crate) is_operator: bool,
     pub(crate) scope: Option<Arc<KeyScope>>,
     pub(crate) access_key: String,
     pub(crate) auth_type: AuthType,
@@ -46,6 +48,7 @@ impl Identity {
         let signature = Signature {
             owner: Arc::new(project.into()),
             is_read_only,
+            is_operator: false,
             scope: None,
             access_key: "PK1".to_owned(),
             auth_type: AuthType::Header,

@@ -30,6 +30,7 @@ use super::{
     proxies::TrustedProxies,
 };
 use crate::{
+    budgets::RequestPermit,
     config::{AccessLog, S3Config},
     metrics::Requests,
 };
@@ -49,7 +50,13 @@ pub(crate) struct Metered {
 
 /// The operation that a request turns out to be. It travels in the request's extensions.
 #[derive(Debug, Clone, Default)]
-struct Operation(Arc<OnceLock<Resolved>>);
+struct Operation(Arc<OperationState>);
+
+#[derive(Debug, Default)]
+struct OperationState {
+    resolved: OnceLock<Resolved>,
+    permit: OnceLock<RequestPermit>,
+}
 
 /// Notes the operation before the request is authorized.
 #[derive(Debug)]
@@ -66,7 +73,11 @@ pub(crate) struct Passing<B> {
 
 /// A request that is under way until this is dropped.
 #[derive(Debug)]
-struct UnderWay(Gauge);
+struct UnderWay {
+    gauge: Gauge,
+    /// Holds the request slot.
+    operation: Operation,
+}
 
 impl Metered {
     pub(crate) fn new(s3: S3, requests: Requests, config: &S3Config, health: Health) -> Self {
@@ -88,13 +99,13 @@ impl Metered {
 impl UnderWay {
     fn begin(gauge: &Gauge) -> Self {
         gauge.inc();
-        Self(gauge.clone())
+        Self { gauge: gauge.clone(), operation: Operation::default() }
     }
 }
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        self.0.dec();
+        self.gauge.dec();
     }
 }
 
@@ -117,16 +128,17 @@ impl Service<Request<Body>> for Metered {
         }
         let entry = Entry::begin(self.access_log, &request);
         let (began, requests) = (Instant::now(), self.requests.clone());
-        let (under_way, operation) = (UnderWay::begin(&requests.under_way), Operation::default());
+        let under_way = UnderWay::begin(&requests.under_way);
+        let operation = under_way.operation.clone();
         let received = requests.received_bytes.clone();
         let mut request = request.map(|body| Body::new(Passing { body, bytes: received, _under_way: None }));
         request.extensions_mut().insert(operation.clone());
         let s3 = self.s3.clone();
         Box::pin(async move {
             let response = s3.answer(request).await;
-            let name = operation.0.get().map_or(UNKNOWN, |resolved| &resolved.operation);
+            let name = operation.0.resolved.get().map_or(UNKNOWN, |resolved| &resolved.operation);
             if let Some(entry) = entry {
-                entry.write(operation.0.get(), &response, began.elapsed());
+                entry.write(operation.0.resolved.get(), &response, began.elapsed());
             }
             requests.answered(name, response.status(), began.elapsed());
             let bytes = requests.sent_bytes.clone();
@@ -146,9 +158,16 @@ impl S3Access for Named {
         };
         if let Some(operation) = request.extensions_mut().get::<Operation>() {
             // A request is one operation, and asked about once.
-            drop(operation.0.set(resolved));
+            drop(operation.0.resolved.set(resolved));
         }
-        self.0.check(request).await
+        self.0.check(request).await?;
+        let extensions = &*request.extensions_mut();
+        if let Some(permit) = self.0.take_slot(extensions).await?
+            && let Some(operation) = extensions.get::<Operation>()
+        {
+            drop(operation.0.permit.set(permit));
+        }
+        Ok(())
     }
 }
 

@@ -10,6 +10,7 @@ use photon_runtime::Origin;
 use super::*;
 use crate::{placement::ErasureCode, test_cluster::TestCluster};
 
+mod budgets;
 mod copies;
 mod documents;
 mod lifecycle;
@@ -17,6 +18,7 @@ mod lists;
 mod locks;
 mod reads;
 mod settings;
+mod system;
 mod uploads;
 mod versions;
 
@@ -30,7 +32,8 @@ type Headers<'a> = &'a [(&'a str, &'a str)];
 /// The owner of a bucket.
 struct Owner {
     s3: S3,
-    _site: TestCluster,
+    objects: Objects,
+    site: TestCluster,
 }
 
 struct Answer {
@@ -49,7 +52,7 @@ impl Owner {
         let site = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = site.objects();
         objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
-        Self { s3: S3::new(objects, &S3Config::default()), _site: site }
+        Self { s3: S3::new(objects.clone(), &S3Config::default()), objects, site }
     }
 
     /// Sends a request to the bucket. `rest` is what stands behind its name.
@@ -170,7 +173,7 @@ async fn bucket_beyond_the_limit_of_the_project_is_refused_with_the_limit() {
     let objects = site.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     objects.quota_usage.limit(DEFAULT_PROJECT, Some(1), None).await.unwrap();
-    let owner = Owner { s3: S3::new(objects, &S3Config::default()), _site: site };
+    let owner = Owner { s3: S3::new(objects.clone(), &S3Config::default()), objects, site };
     let answer = owner.ask_as(own(), "PUT", "/more", (&[], "")).await;
     assert_eq!(answer.status, 400, "{}", answer.text);
     let is_told =

@@ -1,6 +1,7 @@
 //! Deletes what is left of uploads that have ended.
 
-use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Write};
+use futures::future::try_join_all;
+use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Write};
 use uuid::Uuid;
 
 use super::{RECORDS_MAX, SweepError, Sweeper};
@@ -8,20 +9,33 @@ use crate::{
     commits::Change,
     data::bury,
     metadata::{head::Head, keys, records::EndedUploadRecord},
+    usage::Usage,
 };
+
+/// Uploads are swept in shared commits, to keep up with clients that abort many.
+const CONCURRENT_UPLOADS: usize = 64;
 
 impl Sweeper {
     /// Deletes the parts of uploads that have ended, and leaves the data of those that no object has adopted to the dead.
     pub(super) async fn sweep_uploads(&self) -> Result<(), SweepError> {
-        let page = self.store.scan(keys::ENDED_UPLOADS, 0, None).await?;
-        for record in &page.records {
-            let ended: EndedUploadRecord = record.decode()?;
-            let id = record.key.get(keys::ENDED_UPLOADS.len()..).and_then(|id| id.parse().ok());
-            if let Some(id) = id.filter(|_| ended.due_unix_s <= self.due_until()) {
-                while self.sweep_parts(id, &ended.adopted).await? {}
-                let writes = vec![Write::Delete { key: record.key.clone() }];
-                self.commits.commit(Change { writes, ..Change::default() }).await?;
+        let mut token = None;
+        loop {
+            let page = self.store.scan(keys::ENDED_UPLOADS, CONCURRENT_UPLOADS, token.as_ref()).await?;
+            try_join_all(page.records.iter().map(|record| self.sweep_upload(record))).await?;
+            token = page.next;
+            if token.is_none() {
+                return Ok(());
             }
+        }
+    }
+
+    async fn sweep_upload(&self, record: &Record) -> Result<(), SweepError> {
+        let ended: EndedUploadRecord = record.decode()?;
+        let id = record.key.get(keys::ENDED_UPLOADS.len()..).and_then(|id| id.parse().ok());
+        if let Some(id) = id.filter(|_| ended.due_unix_s <= self.due_until()) {
+            while self.sweep_parts(id, &ended.adopted).await? {}
+            let writes = vec![Write::Delete { key: record.key.clone() }];
+            self.commits.commit(Change { writes, ..Change::default() }).await?;
         }
         Ok(())
     }
@@ -33,8 +47,11 @@ impl Sweeper {
         let mut change = Change::default();
         for part in &page.records {
             let is_adopted = keys::part_number(&part.key).is_some_and(|number| adopted.contains(&number));
+            let head = Head::decode(&part.value).map_err(StoreError::from)?;
+            if let Some((bucket, _)) = Usage::of_part(&head) {
+                change.charge(bucket, -head.footprint());
+            }
             if !is_adopted {
-                let head = Head::decode(&part.value).map_err(StoreError::from)?;
                 bury(&head, &mut change);
                 change.lose_part(&head);
             }
@@ -46,6 +63,7 @@ impl Sweeper {
             && self.store.scan(&keys::usage(*bucket), 1, None).await?.records.is_empty()
         {
             change.usage.clear();
+            change.charges.clear();
         }
         if !change.writes.is_empty() {
             self.commits.commit(change).await?;

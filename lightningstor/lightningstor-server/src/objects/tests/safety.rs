@@ -76,6 +76,11 @@ async fn parts_count_against_the_quota_once_and_until_they_are_swept() {
     assert_eq!(objects.usage(&bucket).await.unwrap().0, Usage { objects: 1, bytes: 100 });
     sweep(&site).await;
     assert_eq!(objects.usage(&bucket).await.unwrap().0, Usage { objects: 1, bytes: 70 });
+    assert_eq!(
+        objects.budgets.measure(DEFAULT_PROJECT).await.unwrap().records,
+        2,
+        "the bucket and the object"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

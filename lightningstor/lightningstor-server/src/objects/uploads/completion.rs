@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Smallest part, but for the last one.
-const PART_BYTES_MIN: u64 = 5 << 20;
+pub(crate) const PART_BYTES_MIN: u64 = 5 << 20;
 
 /// A part as the client that completes the upload names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,11 +61,11 @@ impl Objects {
                 upload => upload?,
             };
             let mut counted = Change::default();
-            let mut head = self.assemble(&upload, &wanted.parts, &mut counted).await?;
+            let mut head = self.assemble(&upload, &wanted.parts, &mut counted).await?.charged(key);
             wanted.check(&head)?;
             let etag = head.listed.etag();
             let adopted = wanted.parts.iter().map(|part| part.number).collect();
-            let along = Change { usage: counted.usage, ..upload.end(adopted, Some(etag.clone()))? };
+            let along = Change { usage: counted.usage, ..upload.end(bucket, adopted, Some(etag.clone()))? };
             let new = New { head: &head, along: &along, was_begun: true };
             match self.replace(&mut bucket.clone(), key, Some(new), condition).await {
                 Ok(listed) => {

@@ -28,7 +28,13 @@ pub(super) fn check_bucket_operation(asked: &Asked<'_>, operation: &str) -> S3Re
 
 /// An application's key must not undo the locks that protect against its theft.
 pub(super) fn check_action(asked: &Asked<'_>, action: &str) -> S3Result {
-    require(asked, |_, _| action != "s3:BypassGovernanceRetention")
+    let lifts_hold = action == "s3:PutObjectLegalHold"
+        && asked.lock.as_ref().is_some_and(|lock| lock.legal_hold.as_deref() == Some("OFF"));
+    if (lifts_hold || action == "s3:BypassGovernanceRetention") && asked.identity.bucket_scope().is_some() {
+        let message = "Access Denied: a key that is limited to a bucket cannot lift or bypass Object Lock";
+        return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
+    }
+    Ok(())
 }
 
 fn require(asked: &Asked<'_>, is_allowed: impl FnOnce(&str, &str) -> bool) -> S3Result {

@@ -80,6 +80,7 @@ pub(super) async fn create_multipart_upload(
         checksum: kind.map(ChecksumKind::name).unwrap_or_default().to_owned(),
         is_composite,
         created_unix_ms: clock::unix_ms(),
+        charged_bytes: 0,
     };
     let (abort_rule_id, abort_date) = abort_rule(&bucket, &record).unzip();
     let id = codec.objects.begin_upload(&bucket, record).await?;

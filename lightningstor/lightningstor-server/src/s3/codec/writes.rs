@@ -49,7 +49,9 @@ pub(super) async fn put_object(
     codec.objects.admit(&bucket, &input.key, bytes).await?;
     let sealed = codec.objects.seal(&bucket, encryption::wanted(&request)?)?;
     let sealer = codec.objects.sealer(sealed.as_ref(), encryption::key(&request)?.as_ref())?;
-    let arrived = incoming.receive(&codec.objects, &outcome(&request), None, None, sealer).await?;
+    let system = codec.objects.for_system(&bucket);
+    let objects = system.as_deref().unwrap_or(&codec.objects);
+    let arrived = incoming.receive(objects, &outcome(&request), None, None, sealer).await?;
     let (checksum, record) = (arrived.computed.checked.clone(), Arc::clone(&bucket.record));
     let listed = codec.objects.put(bucket, &input.key, arrived, about, &condition).await?;
     let tags = || headers::tags(&request.headers);

@@ -1,0 +1,64 @@
+//! Issues temporary S3 credentials for the CLI and the console.
+
+use lightningstor_proto::v1::{CreateSessionRequest, Session, sessions_server::Sessions};
+use photon_projects::SYSTEM_PROJECT;
+use photon_runtime::Action;
+use tonic::{Request, Response, Status};
+
+use super::{Api, key_action, new_key_id, new_secret, owned::Caller};
+use crate::{
+    catalog::SessionClaims,
+    clock,
+    metadata::records::{Account, Owner},
+    system,
+};
+
+/// A session outlives the revocation of its creator's token by at most this time.
+const LIFETIME_S_MAX: u32 = 900;
+
+#[tonic::async_trait]
+impl Sessions for Api {
+    async fn create_session(
+        &self,
+        request: Request<CreateSessionRequest>,
+    ) -> Result<Response<Session>, Status> {
+        let action = key_action(request.get_ref().is_read_only);
+        let caller = Caller::admit(&request, action)?;
+        let CreateSessionRequest { project, is_read_only, lifetime_s } = request.into_inner();
+        if lifetime_s > LIFETIME_S_MAX {
+            let message = format!("lifetime_s: {lifetime_s}, expected at most {LIFETIME_S_MAX}");
+            return Err(Status::invalid_argument(message));
+        }
+        // Administrators may inspect the system's buckets, but not change them.
+        let owner =
+            if project == SYSTEM_PROJECT && is_read_only && caller.allow(Action::Admin, &project).is_ok() {
+                system::owner()
+            } else {
+                let project = self.project(&caller, &project).await?;
+                Owner { project: project.id, account: Account(project.account) }
+            };
+        caller.allow(action, &owner.project)?;
+        if self.is_endpoint_shared && !self.objects.budgets.gate.is_open() {
+            return Err(Status::unimplemented("sessions need all nodes to be upgraded; use an access key"));
+        }
+        let lifetime_s = if lifetime_s == 0 { LIFETIME_S_MAX } else { lifetime_s };
+        let access_key = new_key_id("PS");
+        let claims = SessionClaims {
+            project: owner.project,
+            account: owner.account,
+            secret: new_secret(),
+            is_read_only,
+            is_operator: caller.is_operator(),
+            expires_unix_ms: clock::unix_ms() + u64::from(lifetime_s) * 1_000,
+        };
+        let token = self.objects.catalog.seal_session(&access_key, &claims);
+        Ok(Response::new(Session {
+            access_key,
+            secret_key: claims.secret,
+            session_token: token.map_err(|error| Status::internal(error.to_string()))?,
+            expires_unix_ms: claims.expires_unix_ms,
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+        }))
+    }
+}

@@ -1,0 +1,83 @@
+//! Credentials outside a project's access keys: sessions, and the system project's key.
+
+use lightningstor_client::{Account, S3, Trusted};
+use lightningstor_proto::v1::{
+    CreateSessionRequest, EnsureSystemStorageRequest, Session, SystemStorageState,
+    sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
+};
+use tokio::time::sleep;
+
+use super::*;
+use crate::system::KEY_COMMENT;
+
+fn account(session: Session) -> Account {
+    let Session { endpoint, region, access_key, secret_key, session_token, .. } = session;
+    Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_need_no_quota_keep_the_role_and_expire() {
+    let node = Node::start().await;
+    let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
+    let no_keys = LimitProjectRequest { access_keys_max: Some(0), ..LimitProjectRequest::default() };
+    node.projects().limit_project(by(&node.admin, no_keys)).await.unwrap();
+    let create = async |token, project: &str, is_read_only, lifetime_s| {
+        let request =
+            by(token, CreateSessionRequest { project: project.to_owned(), is_read_only, lifetime_s });
+        let response = SessionsClient::new(node.channel.clone()).create_session(request).await;
+        response.map(Response::into_inner).map_err(|status| status.code())
+    };
+    let short = create(editor, "", false, 1).await.unwrap();
+    assert_eq!(create(editor, "", false, 901).await, Err(Code::InvalidArgument));
+    assert_eq!(create(other, "default", true, 0).await, Err(Code::NotFound));
+    assert_eq!(create(editor, SYSTEM_PROJECT, true, 0).await, Err(Code::NotFound));
+    assert_eq!(create(&node.admin, SYSTEM_PROJECT, false, 0).await, Err(Code::NotFound));
+
+    let writer = create(editor, "", false, 0).await.unwrap();
+    let reader = create(viewer, "", true, 0).await.unwrap();
+    let s3 = S3::new(account(writer.clone()), &Trusted::System).unwrap();
+    s3.create_bucket("photos").await.unwrap();
+    s3.set_credentials(account(reader.clone()));
+    assert_eq!(s3.buckets().await.unwrap().len(), 1);
+
+    sleep(Duration::from_millis(short.expires_unix_ms.saturating_sub(clock::unix_ms()))).await;
+    for (session, code) in [
+        (reader.clone(), "AccessDenied"),
+        (Session { access_key: reader.access_key, ..writer.clone() }, "InvalidToken"),
+        (Session { secret_key: reader.secret_key, ..writer }, "SignatureDoesNotMatch"),
+        (short, "ExpiredToken"),
+    ] {
+        s3.set_credentials(account(session));
+        assert_eq!(s3.delete_bucket("photos").await.unwrap_err().code(), code);
+    }
+    drop(s3);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_image_key_moves_to_the_system_project() {
+    let node = Node::start().await;
+    for (comment, has_secret, expected) in [
+        ("web server", true, SystemStorageState::Unmanaged),
+        (KEY_COMMENT, false, SystemStorageState::Unmanaged),
+        (KEY_COMMENT, true, SystemStorageState::Ready),
+    ] {
+        let request = CreateAccessKeyRequest { comment: comment.to_owned(), ..Default::default() };
+        let created = node.keys().create_access_key(by(&node.admin, request)).await.unwrap().into_inner();
+        let request = EnsureSystemStorageRequest {
+            bucket: "plasmavmc".to_owned(),
+            access_key: created.key.unwrap().id,
+            secret_key: if has_secret { created.secret_key } else { new_secret() },
+        };
+        let mut client = SystemStorageClient::new(node.channel.clone());
+        let response = client.ensure_system_storage(by(&MACHINES.0, request)).await.unwrap();
+        assert_eq!(response.get_ref().state(), expected);
+    }
+    assert_eq!(node.listed(&node.admin).await.len(), 2);
+    let project = node.projects().get_project(by(&node.admin, GetProjectRequest::default())).await;
+    assert_eq!(project.unwrap().into_inner().project.unwrap().access_keys, 2);
+    let buckets =
+        BucketsClient::new(node.channel.clone()).list_buckets(by(&node.admin, Default::default())).await;
+    assert!(buckets.unwrap().into_inner().buckets.is_empty());
+    node.stop().await;
+}

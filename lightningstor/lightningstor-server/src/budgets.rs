@@ -1,0 +1,251 @@
+//! Per-project budgets for metadata, Object Lock retention and concurrent requests.
+//!
+//! Metadata is counted in the usage rows that commits write anyway. A process sums a project's rows, and adds its
+//! own changes in memory. It sums them again only after using a fraction of the remaining budget, so a project far
+//! from its limit causes no scans. Other processes' recent writes can therefore exceed a budget slightly.
+
+mod footprint;
+mod limits;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures::future::try_join_all;
+use metadata_store::{MetadataStore as _, StoreError, Version};
+use photon_projects::SYSTEM_PROJECT;
+use photon_runtime::{Budget, BudgetPermit, feature_level::FeatureGate};
+use tokio::time::Instant;
+
+pub(crate) use self::{
+    footprint::{Footprint, charge_for},
+    limits::{BudgetError, DEFAULT_RETENTION_DAYS, Defaults, Limits},
+};
+use crate::{
+    clock,
+    commits::Refused,
+    locks::Lock,
+    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
+    quotas::{Books, Quota},
+};
+
+const CACHE_TTL: Duration = Duration::from_secs(2);
+/// Between measurements, a process assumes that this many processes write as much as it does.
+const ASSUMED_WRITERS: i64 = 64;
+const BUCKETS_PER_PAGE: usize = 64;
+
+/// A request slot, keyed by the project and by whether the request is anonymous.
+pub(crate) type RequestPermit = BudgetPermit<(String, bool)>;
+
+/// The budgets of all projects.
+#[derive(Debug)]
+pub(crate) struct Budgets {
+    store: ServiceStore,
+    pub(crate) defaults: Defaults,
+    /// Default metadata and request limits wait for all nodes, because older ones refund no charges.
+    pub(crate) gate: FeatureGate,
+    projects: Mutex<HashMap<String, Arc<Project>>>,
+    requests: Budget<(String, bool)>,
+}
+
+#[derive(Debug, Default)]
+struct Project {
+    settings: Mutex<Option<(Instant, Limits, Quota)>>,
+    measured: tokio::sync::Mutex<Option<(Instant, Footprint)>>,
+    local: Mutex<LocalChanges>,
+}
+
+#[derive(Debug, Default)]
+struct LocalChanges {
+    /// Since the last measurement.
+    committed: Footprint,
+    in_flight: Footprint,
+}
+
+/// Holds a part of the metadata budget while a commit is in flight.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    project: Arc<Project>,
+    growth: Footprint,
+}
+
+impl Reservation {
+    fn new(project: Arc<Project>, growth: Footprint) -> Self {
+        lock(&project.local).in_flight += growth.non_negative();
+        Self { project, growth }
+    }
+
+    /// The commit failed. A reservation that is merely dropped counts, since its commit may still succeed.
+    pub(crate) fn cancel(self) {
+        lock(&self.project.local).committed += -self.growth;
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut local = lock(&self.project.local);
+        local.in_flight += -self.growth.non_negative();
+        local.committed += self.growth;
+    }
+}
+
+impl Project {
+    fn unmeasured(&self) -> Footprint {
+        let local = lock(&self.local);
+        local.committed + local.in_flight
+    }
+}
+
+impl Budgets {
+    pub(crate) fn new(store: ServiceStore, defaults: Defaults, gate: FeatureGate) -> Self {
+        Self { store, defaults, gate, projects: Mutex::default(), requests: Budget::default() }
+    }
+
+    /// Reserves metadata for a commit, if the budget allows it.
+    pub(crate) async fn reserve(&self, id: &str, growth: Footprint) -> Result<Reservation, Refused> {
+        if growth.non_negative().is_zero() || id == SYSTEM_PROJECT {
+            return Ok(self.reserve_unchecked(id, growth));
+        }
+        let limits = self.limits(id).await?;
+        let project = self.project(id);
+        let mut measured = project.measured.lock().await;
+        let local = project.unmeasured() + growth;
+        let assumed =
+            Footprint { records: local.records * ASSUMED_WRITERS, bytes: local.bytes * ASSUMED_WRITERS };
+        let is_safe = |used| limits.check_growth(used + assumed.non_negative(), growth).is_ok();
+        let used = match *measured {
+            Some((at, used)) if is_safe(used) || at.elapsed() < CACHE_TTL => used,
+            _ => {
+                let included = lock(&project.local).committed;
+                let used = Box::pin(self.measure(id)).await?;
+                lock(&project.local).committed += -included;
+                *measured = Some((Instant::now(), used));
+                used
+            }
+        };
+        limits.check_growth(used + project.unmeasured(), growth)?;
+        Ok(Reservation::new(Arc::clone(&project), growth))
+    }
+
+    /// Reserves metadata for a commit that must succeed even over budget.
+    pub(crate) fn reserve_unchecked(&self, id: &str, growth: Footprint) -> Reservation {
+        Reservation::new(self.project(id), growth)
+    }
+
+    /// Checks the retention of a new version, which is `requested` or else the bucket's default.
+    pub(crate) async fn check_new_lock(
+        &self,
+        bucket: &BucketRecord,
+        requested: Option<Lock>,
+    ) -> Result<(), Refused> {
+        let now = clock::unix_ms();
+        if let Some(lock) = bucket.lock.as_ref().and_then(|config| config.of_new(requested, now)) {
+            self.limits(&bucket.project).await?.check_retention(bucket, &lock, now)?;
+        }
+        Ok(())
+    }
+
+    /// Takes a request slot. Anonymous requests have their own, so that visitors cannot lock a project out.
+    pub(crate) async fn admit_request(&self, id: &str, is_anonymous: bool) -> Result<RequestPermit, Refused> {
+        let key = (id.to_owned(), is_anonymous);
+        let permit = match self.limits(id).await?.requests {
+            Some(limit) => self.requests.try_acquire(key, usize::try_from(limit).unwrap_or(usize::MAX)),
+            None if !self.gate.is_open() => self.requests.try_acquire(key, usize::MAX),
+            None => self.requests.try_acquire_share(key, self.defaults.request_capacity as usize),
+        };
+        Ok(permit.ok_or(BudgetError::Requests)?)
+    }
+
+    /// The limits in force. One request refreshes them while the others use the cached ones.
+    pub(crate) async fn limits(&self, id: &str) -> Result<Limits, StoreError> {
+        let project = self.project(id);
+        let cached = match &mut *lock(&project.settings) {
+            Some((at, limits, quota)) if at.elapsed() < CACHE_TTL => Some((*limits, *quota)),
+            Some((at, ..)) if at.elapsed() < 2 * CACHE_TTL => {
+                *at = Instant::now();
+                None
+            }
+            _ => None,
+        };
+        let (limits, quota) = match cached {
+            Some(settings) => settings,
+            None => Box::pin(self.load(id)).await?,
+        };
+        Ok(if self.gate.is_open() { limits.with_defaults(self.defaults, quota) } else { limits })
+    }
+
+    /// Reads the limits from the store, and fills in the metadata defaults.
+    pub(crate) async fn reload(&self, id: &str) -> Result<Limits, StoreError> {
+        let (limits, quota) = self.load(id).await?;
+        Ok(limits.with_defaults(self.defaults, quota))
+    }
+
+    async fn load(&self, id: &str) -> Result<(Limits, Quota), StoreError> {
+        let (_, limits) = self.stored_limits(id).await?;
+        let quota = self.store.get(&keys::project_quota(id), Version::ABSENT).await?;
+        let quota: Quota = quota.map(|record| record.decode()).transpose()?.unwrap_or_default();
+        let project = self.project(id);
+        let previous = lock(&project.settings).replace((Instant::now(), limits, quota));
+        if previous.is_some_and(|(_, old_limits, old_quota)| old_limits != limits || old_quota != quota) {
+            *project.measured.lock().await = None;
+        }
+        Ok((limits, quota))
+    }
+
+    async fn stored_limits(&self, id: &str) -> Result<(Version, Limits), StoreError> {
+        match self.store.get(&keys::project_budget(id), Version::ABSENT).await? {
+            Some(record) => Ok((record.version, record.decode()?)),
+            None => Ok((Version::ABSENT, Limits::default())),
+        }
+    }
+
+    /// Changes the limits that `update` sets, and returns all limits.
+    pub(crate) async fn set(&self, id: &str, update: Limits) -> Result<Limits, StoreError> {
+        let (version, old) = self.stored_limits(id).await?;
+        let new = old.merge(update);
+        if new != old {
+            let key = keys::project_budget(id);
+            let value = replacing(&self.store, &key, &new).await?;
+            self.store.compare_and_set(&key, version, value).await?;
+        }
+        self.reload(id).await
+    }
+
+    /// Sums the metadata of a project's buckets and their contents.
+    pub(crate) async fn measure(&self, id: &str) -> Result<Footprint, StoreError> {
+        let mut used = Footprint::default();
+        let mut token = None;
+        loop {
+            let page = self.store.scan(keys::BUCKETS, BUCKETS_PER_PAGE, token.as_ref()).await?;
+            let mut reads = Vec::new();
+            for record in &page.records {
+                let bucket: BucketRecord = record.decode()?;
+                if bucket.project == id {
+                    used += Footprint::of(charge_for(record.value.len()));
+                    reads.push(Books::read(&self.store, bucket.id));
+                }
+            }
+            for books in try_join_all(reads).await? {
+                used += books.footprint();
+            }
+            token = page.next;
+            if token.is_none() {
+                return Ok(used);
+            }
+        }
+    }
+
+    fn project(&self, id: &str) -> Arc<Project> {
+        let mut projects = lock(&self.projects);
+        match projects.get(id) {
+            Some(project) => Arc::clone(project),
+            None => Arc::clone(projects.entry(id.to_owned()).or_default()),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,156 @@
+//! Per-project budgets, and the protection of locks from scoped keys.
+
+use http::Extensions;
+use time::{Duration, format_description::well_known::Rfc3339};
+
+use super::*;
+use crate::{budgets::Limits, metadata::records::KeyScope};
+
+impl Owner {
+    async fn limit(&self, limits: Limits) {
+        self.objects.budgets.set(DEFAULT_PROJECT, limits).await.unwrap();
+    }
+
+    async fn configure_locks(&self, rule: &str) -> Answer {
+        self.enable_versions().await;
+        let enabled = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
+        let document = format!("<ObjectLockConfiguration>{enabled}{rule}</ObjectLockConfiguration>");
+        self.ask("PUT", "?object-lock", &[], &document).await
+    }
+}
+
+fn identity(scope: Option<KeyScope>, is_operator: bool) -> Identity {
+    Identity::from(Signature {
+        owner: Arc::new(DEFAULT_PROJECT.into()),
+        is_read_only: false,
+        is_operator,
+        scope: scope.map(Arc::new),
+        access_key: "PK2".to_owned(),
+        auth_type: AuthType::Header,
+        at: OffsetDateTime::now_utc(),
+        payload: "UNSIGNED-PAYLOAD".to_owned(),
+    })
+}
+
+#[track_caller]
+fn assert_over_budget(answer: &Answer, option: &str) {
+    assert_eq!(answer.status, 403, "{}", answer.text);
+    assert!(answer.text.contains("QuotaExceeded") && answer.text.contains(option), "{}", answer.text);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_budget_counts_every_record_and_allows_deletion() {
+    let owner = Owner::new().await;
+    owner.enable_versions().await;
+    let empty = owner.objects.budgets.measure(DEFAULT_PROJECT).await.unwrap();
+    owner.limit(Limits { records: Some(3), ..Limits::default() }).await;
+    let version = owner.ask("PUT", "/a", &[], "data").await;
+    let upload = owner.ask("POST", "/b?uploads", &[], "").await.text;
+    let upload = upload.split("UploadId>").nth(1).unwrap().trim_end_matches("</");
+
+    let part = format!("/b?partNumber=1&uploadId={upload}");
+    for (method, path) in [("PUT", "/c"), ("DELETE", "/absent"), ("POST", "/c?uploads"), ("PUT", &part)] {
+        assert_over_budget(&owner.ask(method, path, &[], "").await, "--storage-records");
+    }
+    let copy = owner.ask("PUT", "/c", &[("x-amz-copy-source", "photos/a")], "").await;
+    assert_over_budget(&copy, "--storage-records");
+    for path in ["/other", "/other/a"] {
+        assert_eq!(owner.ask_as(Identity::of_project("shop"), "PUT", path, (&[], "")).await.status, 200);
+    }
+
+    let marker = owner.ask("DELETE", "/a", &[], "").await;
+    assert_eq!(marker.status, 204);
+    for answer in [marker, version] {
+        owner.ask("DELETE", &format!("/a?versionId={}", answer.header("x-amz-version-id")), &[], "").await;
+    }
+    owner.ask("DELETE", &format!("/b?uploadId={upload}"), &[], "").await;
+    assert_eq!(owner.objects.budgets.measure(DEFAULT_PROJECT).await.unwrap(), empty);
+
+    let markers = (0..20).map(async |number| owner.ask("DELETE", &format!("/{number}"), &[], "").await);
+    let answers = futures::future::join_all(markers).await;
+    assert_eq!(answers.iter().filter(|answer| answer.status == 204).count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn byte_budget_counts_inline_data_tags_and_settings() {
+    let owner = Owner::new().await;
+    owner.limit(Limits { record_bytes: Some(10_000), ..Limits::default() }).await;
+    let inline = "x".repeat(8_000);
+    owner.put("a", &[], &inline).await;
+    owner.put("a", &[], &inline).await;
+    owner.put("on-disk", &[], &inline.repeat(2)).await;
+    assert_over_budget(&owner.ask("PUT", "/b", &[], &inline).await, "--storage-metadata");
+
+    for (path, count) in [("/a?tagging", 10), ("?tagging", 20)] {
+        let tag = |number| format!("<Tag><Key>{number}</Key><Value>{}</Value></Tag>", &inline[..250]);
+        let document =
+            format!("<Tagging><TagSet>{}</TagSet></Tagging>", (0..count).map(tag).collect::<String>());
+        assert_over_budget(&owner.ask("PUT", path, &[], &document).await, "--storage-metadata");
+    }
+    owner.ask("DELETE", "/a", &[], "").await;
+    owner.put("b", &[], &inline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_limit_covers_every_way_to_lock() {
+    let owner = Owner::new().await;
+    owner.configure_locks("").await;
+    owner.put("a", &[], "").await;
+    for (limit, mode, days) in [(None, "COMPLIANCE", 3_653), (Some(7), "GOVERNANCE", 7)] {
+        owner.limit(Limits { retention_days: limit, ..Limits::default() }).await;
+        let date = |days| (OffsetDateTime::now_utc() + Duration::days(days)).format(&Rfc3339).unwrap();
+        let mode_header = ("x-amz-object-lock-mode", mode);
+        owner.put("b", &[mode_header, ("x-amz-object-lock-retain-until-date", &date(days))], "").await;
+
+        let days = days + 1;
+        let until = date(days);
+        let headers =
+            [mode_header, ("x-amz-object-lock-retain-until-date", &until), ("x-amz-copy-source", "photos/a")];
+        let retention =
+            format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>");
+        let rule = format!(
+            "<Rule><DefaultRetention><Mode>{mode}</Mode><Days>{days}</Days></DefaultRetention></Rule>"
+        );
+        for answer in [
+            owner.ask("PUT", "/b", &headers[..2], "").await,
+            owner.ask("PUT", "/b", &headers, "").await,
+            owner.ask("POST", "/b?uploads", &headers[..2], "").await,
+            owner.ask("PUT", "/a?retention", &[], &retention).await,
+            owner.configure_locks(&rule).await,
+        ] {
+            assert_over_budget(&answer, "--retention-days");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_slots_are_per_project_and_exempt_operators() {
+    let owner = Owner::new().await;
+    owner.limit(Limits { requests: Some(1), ..Limits::default() }).await;
+    let take = async |identity: Identity| {
+        let mut extensions = Extensions::new();
+        extensions.insert(identity);
+        Access(owner.objects.clone()).take_slot(&extensions).await
+    };
+    let _anonymous = owner.objects.budgets.admit_request(DEFAULT_PROJECT, true).await.unwrap();
+    let slot = take(own()).await.unwrap();
+
+    assert_eq!(take(own()).await.unwrap_err().code(), &S3ErrorCode::SlowDown);
+    take(Identity::of_project("shop")).await.unwrap();
+    take(identity(None, true)).await.unwrap();
+    drop(slot);
+    take(own()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scoped_key_sets_but_cannot_lift_a_legal_hold() {
+    let owner = Owner::new().await;
+    owner.configure_locks("").await;
+    owner.put("a", &[], "").await;
+    let scoped = identity(Some(KeyScope { bucket: Some(BUCKET.to_owned()), ..KeyScope::default() }), false);
+    for (caller, hold, status) in [(scoped.clone(), "ON", 200), (scoped, "OFF", 403), (own(), "OFF", 200)] {
+        let document = format!("<LegalHold><Status>{hold}</Status></LegalHold>");
+        let answer = owner.ask_as(caller, "PUT", "/photos/a?legal-hold", (&[], &document)).await;
+        assert_eq!(answer.status, status, "{hold}: {}", answer.text);
+    }
+}
