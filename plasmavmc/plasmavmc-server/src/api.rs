@@ -2,6 +2,7 @@
 //! it is carried out; no rule stands here.
 
 mod backups;
+mod concurrency;
 mod consoles;
 mod copies;
 mod detached;
@@ -26,10 +27,13 @@ mod wire;
 use metadata_store::{Entity, Record, StoreError};
 use photon_projects::{Projects, tenancy};
 use photon_records::Listed;
+use photon_runtime::feature_level::FeatureGate;
 use tonic::Status;
 use uuid::Uuid;
 
-pub(crate) use self::{detached::DetachedTasks, ec2::InstanceLocation, image_gc::clear, peers::Peers};
+pub(crate) use self::{
+    concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, image_gc::clear, peers::Peers,
+};
 use crate::{
     backups::Targets,
     editor::{EditError, Editor, Stored},
@@ -56,6 +60,9 @@ pub(crate) struct Api {
     pub(crate) errands: DetachedTasks,
     pub(crate) spot: InstanceLocation,
     pub(crate) backups: Targets,
+    pub(crate) concurrency: Concurrency,
+    /// Open when every node enforces the backup quota.
+    pub(crate) isolation: FeatureGate,
 }
 
 /// Something in a project, by its id.

@@ -4,6 +4,7 @@
 //! manifests/<project>/<instance>/<id>   JSON: the instance, and the index pages of each disk
 //! chunks/<instance>/<SHA-256>           zstd: 1 MiB of a disk, an index page, or the state of a TPM
 //! locks/<instance>/<kind>/<id>          empty: somebody writes a backup, or prunes
+//! usage/<project>/<instance>/<chunks>   empty: the number of chunks, or `pending`
 //! ```
 //!
 //! An index page has the digests of 1,024 chunks; 32 zero bytes stand for a chunk of zeros. Every backup names all of its chunks, so any one can be
@@ -13,6 +14,7 @@ mod chunks;
 mod prune;
 mod repository;
 mod targets;
+mod usage;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -33,7 +33,7 @@ mod volumes;
 
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, PageError, TransactionRunner};
+use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
 use plasmavmc_placement::Refusals;
 use uuid::Uuid;
 
@@ -66,7 +66,10 @@ pub(crate) use self::{
 };
 use crate::{
     hosts::Hosts,
-    metadata::{ServiceStore, keys::Kind},
+    metadata::{
+        ServiceStore,
+        keys::{self, Kind},
+    },
     quota::QuotaError,
     spec::{Invalid, quoted},
 };
@@ -201,11 +204,17 @@ pub(crate) struct Editor {
     runner: TransactionRunner,
     hosts: Hosts,
     promised: host_names::Promised,
+    metadata: MetadataBudget,
 }
 
 impl Editor {
     pub(crate) fn new(store: ServiceStore, hosts: Hosts) -> Self {
-        Self { runner: TransactionRunner::new(store), hosts, promised: host_names::Promised::default() }
+        Self {
+            runner: TransactionRunner::new(store),
+            hosts,
+            promised: host_names::Promised::default(),
+            metadata: MetadataBudget::new(keys::PREFIX, keys::COLLECTIONS),
+        }
     }
 
     /// All machines.
@@ -239,6 +248,10 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
     async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
         let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
         let made = self.change.decide(&mut transaction).await?;
+        let budget = &self.editor.metadata;
+        budget
+            .admit(transaction.records, self.project, &mut transaction.held, self.author.is_operator)
+            .await?;
         transaction.finish().await?;
         Ok(made)
     }

@@ -90,6 +90,10 @@ pub(crate) enum ImageError {
     /// Only its sender can unpack it.
     #[error("the image is compressed, and {0} is not installed here; unpack it first: {0} -dk FILE")]
     Packed(&'static str),
+    #[error(
+        "the unpacked image exceeds the project's image quota; delete images, or ask an operator for more"
+    )]
+    OverQuota,
     /// Its sender has stopped.
     #[error("the image upload is incomplete")]
     Ended(#[source] Status),
@@ -116,7 +120,7 @@ impl ImageError {
             Self::NoStorage => Code::FailedPrecondition,
             Self::Storage(error) if error.status().is_none() || error.is_passing() => Code::Unavailable,
             Self::Disk(error) if error.kind() == ErrorKind::StorageFull => Code::ResourceExhausted,
-            Self::Tool(ToolError::NoRoom(_)) => Code::ResourceExhausted,
+            Self::OverQuota | Self::Tool(ToolError::NoRoom(_)) => Code::ResourceExhausted,
             Self::Tool(ToolError::Missing(_)) => Code::FailedPrecondition,
             Self::Storage(_) | Self::Disk(_) | Self::Tool(_) => Code::Internal,
             Self::Absent(why) => why.code(),
@@ -126,7 +130,7 @@ impl ImageError {
     /// Whether it does not help to try again.
     pub(crate) fn is_lasting(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::Packed(_) | Self::NoStorage => true,
+            Self::Refused(_) | Self::Packed(_) | Self::OverQuota | Self::NoStorage => true,
             // It has answered, and will not say anything else.
             Self::Storage(error) => error.status().is_some() && !error.is_passing(),
             Self::Ended(_) | Self::Disk(_) | Self::Tool(_) => false,
@@ -155,7 +159,7 @@ impl Images {
         Ok(Self { data_dir: data_dir.to_owned(), storage, copies: Arc::new(Copies::new(folder)) })
     }
 
-    /// Takes an image, checks it, and stores it. Its record has no stamp yet.
+    /// Takes an image, checks it, and stores it. Its record has no stamp yet. `bytes_max` limits its unpacked size.
     ///
     /// # Errors
     /// Nothing of it is left then, unless object storage is away: after that, [`Images::delete`] takes it away.
@@ -164,10 +168,11 @@ impl Images {
         id: Uuid,
         spec: &ImageSpec,
         pieces: impl Stream<Item = Result<Piece, Status>> + Send,
+        bytes_max: u64,
     ) -> Result<ImageRecord, ImageError> {
         self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         let named = Named::new(kind(spec.format()), &spec.sha256)?;
-        self.store(id, spec, receive(&self.data_dir, &named, pieces).await?).await
+        self.store(id, spec, receive(&self.data_dir, &named, pieces).await?, bytes_max).await
     }
 
     /// The same for a file of this node.
@@ -177,13 +182,20 @@ impl Images {
         spec: &ImageSpec,
         file: std::fs::File,
     ) -> Result<ImageRecord, ImageError> {
-        self.store(id, spec, Uploaded { image: writer::Written::read(file).await?, initrd: None }).await
+        self.store(id, spec, Uploaded { image: writer::Written::read(file).await?, initrd: None }, u64::MAX)
+            .await
     }
 
-    async fn store(&self, id: Uuid, spec: &ImageSpec, sent: Uploaded) -> Result<ImageRecord, ImageError> {
+    async fn store(
+        &self,
+        id: Uuid,
+        spec: &ImageSpec,
+        sent: Uploaded,
+        bytes_max: u64,
+    ) -> Result<ImageRecord, ImageError> {
         let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         let sha256 = sent.image.sha256.clone();
-        let kept = keep(sent, kind(spec.format()), &spec.member, &self.data_dir).await?;
+        let kept = keep(sent, kind(spec.format()), &spec.member, &self.data_dir, bytes_max).await?;
         for (name, part) in &kept.parts {
             if let Err(error) = storage.put(id, name, part).await {
                 // Whoever waits hears of the failure soon; where object storage is away, this is tried again by `delete`.

@@ -38,6 +38,7 @@ mod seed;
 mod server;
 mod spec;
 mod status;
+mod system_storage;
 mod volumes;
 
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig};

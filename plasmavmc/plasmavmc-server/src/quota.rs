@@ -26,11 +26,13 @@ pub(crate) enum Quota {
     KeyPairs,
     Groups,
     Templates,
+    /// Per backup target. Records hold only the limit; the usage is measured at the target.
+    BackupMib,
 }
 
 impl Quota {
     /// All of them.
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Instances,
         Self::Cpus,
         Self::MemoryMib,
@@ -42,6 +44,7 @@ impl Quota {
         Self::KeyPairs,
         Self::Groups,
         Self::Templates,
+        Self::BackupMib,
     ];
 }
 
@@ -59,6 +62,7 @@ impl Countable for Quota {
             Self::KeyPairs => "key_pairs",
             Self::Groups => "groups",
             Self::Templates => "templates",
+            Self::BackupMib => "backup_mib",
         }
     }
 
@@ -75,6 +79,7 @@ impl Countable for Quota {
             Self::KeyPairs => "key pair",
             Self::Groups => "group",
             Self::Templates => "template",
+            Self::BackupMib => "MiB of backups",
         }
     }
 
@@ -85,11 +90,12 @@ impl Countable for Quota {
             Self::Cpus | Self::Volumes | Self::Snapshots | Self::ImageGib => 10_000,
             Self::MemoryMib => 16 << 20,
             Self::VolumeGib => 1 << 20,
+            Self::BackupMib => 1 << 30,
         }
     }
 
     fn is_unit(self) -> bool {
-        matches!(self, Self::MemoryMib | Self::VolumeGib | Self::ImageGib)
+        matches!(self, Self::MemoryMib | Self::VolumeGib | Self::ImageGib | Self::BackupMib)
     }
 }
 

@@ -27,6 +27,7 @@ mod run;
 mod steps;
 mod sweep;
 mod templates;
+mod transfer_slots;
 mod transfers;
 mod worker;
 mod workers;
@@ -37,7 +38,7 @@ use metadata_store::Version;
 use photon_records::Informer;
 use photon_runtime::{Context, StartError};
 use tokio::{
-    sync::{Semaphore, mpsc, watch},
+    sync::{mpsc, watch},
     task::JoinSet,
     time::timeout,
 };
@@ -55,6 +56,7 @@ use self::{
     metrics::InstanceMetrics,
     sweep::Sweeper,
     templates::{Nursery, Templates},
+    transfer_slots::TransferSlots,
     workers::Workers,
 };
 use crate::{
@@ -132,7 +134,7 @@ impl Reconciler {
             copies,
             backups: Targets::new(editor.store().clone(), config),
             claims: Claims::default(),
-            transfers: Semaphore::new(transfers::CONCURRENT_MAX),
+            transfers: TransferSlots::new(),
             ways: Tunnels::new(editor.hosts().clone(), context),
             images,
             networks,

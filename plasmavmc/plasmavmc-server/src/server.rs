@@ -8,6 +8,7 @@ use photon_registry::{About, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_folder},
+    feature_level::PROJECT_ISOLATION,
 };
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
@@ -22,7 +23,7 @@ use plasmavmc_proto::{
 };
 
 use crate::{
-    api::{self, Api, DetachedTasks, InstanceLocation, Peers, ec2::Ec2},
+    api::{self, Api, Concurrency, DetachedTasks, InstanceLocation, Peers, ec2::Ec2},
     backups::Targets,
     config::{Config, Ec2Config},
     desired_state::DesiredState,
@@ -33,6 +34,7 @@ use crate::{
     networks::Networks,
     reconciler::{Parts, Reconciler},
     status::Guests,
+    system_storage,
 };
 
 /// They last for as long as somebody looks.
@@ -136,6 +138,7 @@ pub(crate) async fn start(
             let _stopped = stopping.run_until_cancelled(remains).await;
         });
     }
+    system_storage::start(config, context)?;
     let networks = Networks::new(&config.networks, context)?;
     let reconciler = match &config.node {
         Some(node) => {
@@ -158,6 +161,8 @@ pub(crate) async fn start(
         errands,
         spot,
         backups: Targets::new(store.clone(), config),
+        concurrency: Concurrency::default(),
+        isolation: context.feature_gate(PROJECT_ISOLATION),
     })
 }
 

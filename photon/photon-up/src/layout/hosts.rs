@@ -16,7 +16,7 @@ pub const QEMU: &str = "qemu-system-x86_64";
 pub const FIRST_USER: u32 = 1_900_000_000;
 /// See [`FIRST_USER`].
 pub const USERS: u32 = 65_536;
-/// What LightningSTOR says of its key.
+/// LightningSTOR moves the key to the system project only if it has this comment.
 const COMMENT: &str = "images of virtual machines";
 
 /// A process of PlasmaVMC.

@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     Api, Caller,
+    concurrency::CallKind,
     peers::{PeerCredentials, Seat},
 };
 use crate::{
@@ -146,6 +147,7 @@ impl Consoles for Api {
         let request = request.into_inner();
         let stored = self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
         let program = program(&request).map_err(EditError::from)?;
+        let _permit = self.concurrency.admit(CallKind::Exec, &stored.project)?;
         match self.seat(&stored, papers).await? {
             Seat::Here(guest) => {
                 let Outcome { exit_code, output, error_output, is_cut } =

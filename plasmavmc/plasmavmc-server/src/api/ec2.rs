@@ -56,7 +56,7 @@ use self::{
     terminated::Terminated,
     xml::Xml,
 };
-use super::Api;
+use super::{Api, concurrency::CallKind};
 use crate::config::Ec2Config;
 
 /// What signatures name the service.
@@ -121,6 +121,8 @@ fn told(status: StatusCode, document: String) -> Response {
 /// Carries out an action; returns its name and what is answered.
 async fn carry_out(ec2: Ec2, parts: &Parts, body: &[u8]) -> Result<(String, Xml), Fault> {
     let call = Call::read(ec2, parts, body).await?;
+    let permit = call.api().concurrency.admit(CallKind::Ec2, call.project());
+    let _permit = permit.map_err(|status| Fault::new(Code::RequestLimitExceeded, status.message()))?;
     let action = call.action.clone();
     let answer = begin(call)?.await?;
     Ok((action, answer))

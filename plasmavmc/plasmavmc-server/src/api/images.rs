@@ -11,7 +11,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, failure::may_have_happened, image_gc, wire};
+use super::{Api, Caller, Place, concurrency::CallKind, failure::may_have_happened, image_gc, wire};
 use crate::{
     editor::{Author, CreateImage, DeleteImage, EditError, Stored},
     images::{ImageError, Piece},
@@ -96,6 +96,7 @@ impl Api {
         let held = self.editor.held(project).await?;
         held.clone().gain(Quota::Images, 1)?;
         held.clone().gain(Quota::ImageGib, 1)?;
+        self.check_deleted_images(project, &held).await?;
         let found = match self.editor.id(Kind::Image, project, &spec.name).await {
             Ok(id) => self.editor.get::<ImageRecord>(Kind::Image, project, id).await,
             Err(error) => Err(error),
@@ -112,6 +113,22 @@ impl Api {
         }
     }
 
+    /// Deleted images leave the quota at once, but keep their data while in use. They get the same limit again.
+    async fn check_deleted_images(&self, project: &str, usage: &QuotaUsage) -> Result<(), EditError> {
+        let prefix = keys::all(Kind::Image, Some(project));
+        let images = photon_records::resources::<ImageRecord>(self.editor.store(), &prefix).await?;
+        let deleted = images.iter().filter(|image| image.record.is_gone);
+        let deleted_gib: u64 = deleted.map(|image| gib(image.record.stored_bytes)).sum();
+        let (_, limit_gib) = usage.of(Quota::ImageGib);
+        if deleted_gib > limit_gib {
+            return Err(EditError::Precondition(
+                "deleted images that are still in use exceed the project's image quota; \
+                 delete their instances, volumes and templates, or ask an operator for more",
+            ));
+        }
+        Ok(())
+    }
+
     /// Takes an image, whole or not at all.
     async fn import(
         self,
@@ -120,8 +137,10 @@ impl Api {
         steps: Streaming<ImportImageRequest>,
     ) -> Result<Stored<ImageRecord>, Status> {
         let id = Uuid::now_v7();
+        let _permit = self.concurrency.admit(CallKind::Import, &project)?;
+        let bytes_max = allowance.bytes_max();
         let pieces = steps.map(move |step| allowance.spend(piece(step)?));
-        let imported = self.errands.unless_stopping(self.images.import(id, &spec, pieces)).await;
+        let imported = self.errands.unless_stopping(self.images.import(id, &spec, pieces, bytes_max)).await;
         let Some(imported) = imported else {
             // There is a moment left to take back what was stored.
             drop(self.images.delete(id).await);
@@ -164,6 +183,11 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
+    fn bytes_max(&self) -> u64 {
+        let (used_gib, limit_gib) = self.held.of(Quota::ImageGib);
+        limit_gib.saturating_sub(used_gib).saturating_mul(1 << 30)
+    }
+
     /// Lets a piece through, if there may be so much.
     fn spend(&mut self, piece: Piece) -> Result<Piece, Status> {
         if let Piece::Data(data) = &piece {

@@ -1,29 +1,98 @@
 //! The API for project usage and quotas, and for the first step of project deletion.
 
+use std::time::Duration;
+
 use photon_records::Countable as _;
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project, Stock,
     projects_server::Projects,
 };
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use super::{Api, Caller};
 use crate::{
+    backups::LOCAL,
     editor::{CloseProject, EditError, LimitProject},
     quota::{Quota, QuotaUsage},
     spec::{Invalid, quoted},
 };
 
+/// Quotas must stay readable while object storage is down.
+const BACKUP_USAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Api {
-    fn held(&self, id: String, held: &QuotaUsage) -> Response<Project> {
+    async fn describe_project(&self, id: String, usage: &QuotaUsage) -> Result<Response<Project>, Status> {
+        let backup_mib = timeout(BACKUP_USAGE_TIMEOUT, self.local_backup_mib(&id)).await;
+        let backup_mib = backup_mib.ok().and_then(Result::ok);
         let stock = |quota: Quota| {
-            let (used, limit) = held.of(quota);
-            Stock { resource: quota.name().to_owned(), used, limit }
+            let (recorded, limit) = usage.of(quota);
+            // An unknown usage is omitted rather than shown as zero.
+            let used = if quota == Quota::BackupMib { backup_mib? } else { recorded };
+            Some(Stock { resource: quota.name().to_owned(), used, limit })
         };
-        let (name, stocks) = (self.projects.name(&id), Quota::ALL.map(stock).to_vec());
-        Response::new(Project { id, name, stocks, is_closed: held.is_closed() })
+        let mut stocks: Vec<_> = Quota::ALL.into_iter().filter_map(stock).collect();
+        for quota in self.editor.metadata_quotas(&id, usage).await? {
+            stocks.push(Stock {
+                resource: quota.kind.name().to_owned(),
+                used: quota.used,
+                limit: quota.limit,
+            });
+        }
+        let name = self.projects.name(&id);
+        Ok(Response::new(Project { id, name, stocks, is_closed: usage.is_closed() }))
+    }
+
+    async fn local_backup_mib(&self, project: &str) -> Result<u64, Status> {
+        self.backups.open(LOCAL).await?.used_mib(project).await
+    }
+
+    /// Fails if any target has backups of the project, or cannot be checked.
+    async fn require_no_backups(&self, project: &str, is_trial: bool) -> Result<(), Status> {
+        let local = self.backups.has_local().then(|| LOCAL.to_owned());
+        for target in local.into_iter().chain(self.backups.all().await?.into_keys()) {
+            let message = match Box::pin(self.backup_blocker(&target, project, is_trial)).await {
+                Ok(None) => continue,
+                Ok(Some(blocker)) => blocker,
+                Err(status) if target == LOCAL => return Err(status),
+                Err(status) => format!(
+                    "the project may have backups at target {target}: {}; repair the target, or run: \
+                     photon vm backup target delete {target}",
+                    status.message()
+                ),
+            };
+            return Err(Status::failed_precondition(message));
+        }
+        Ok(())
+    }
+
+    /// Describes the project's backups at a target. Except in a trial, unfinished ones are deleted.
+    async fn backup_blocker(
+        &self,
+        target: &str,
+        project: &str,
+        is_trial: bool,
+    ) -> Result<Option<String>, Status> {
+        let repository = self.backups.open(target).await?;
+        let count = repository.manifest_keys(&format!("{project}/")).await?.len();
+        if count > 0 {
+            let plural = if count == 1 { "" } else { "s" };
+            let name = self.projects.name(project);
+            return Ok(Some(format!(
+                "the project has {count} backup{plural} at target {target}, which must be deleted first; see: \
+                 photon vm backup list --project {name} --target {target}"
+            )));
+        }
+        if is_trial {
+            return Ok(None);
+        }
+        repository.prune_unfinished(project).await?;
+        let is_locked = repository.used_mib(project).await? > 0;
+        Ok(is_locked.then(|| {
+            format!("an interrupted backup is still locked at target {target}; try again in ten minutes")
+        }))
     }
 }
 
@@ -38,7 +107,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
         let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        Ok(self.held(project, &held))
+        self.describe_project(project, &held).await
     }
 
     async fn limit_project(
@@ -48,9 +117,12 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Admin)?;
         let LimitProjectRequest { project, limits } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
+        if limits.contains_key(Quota::BackupMib.name()) {
+            self.isolation.require("a backup quota").await?;
+        }
         let change = LimitProject { limits: &limits };
         let (held, _) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(self.held(project, &held))
+        self.describe_project(project, &held).await
     }
 
     async fn close_project(
@@ -65,6 +137,9 @@ impl Projects for Api {
             return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
         }
         let (author, change) = (caller.author(), CloseProject { is_trial });
+        // Instances come first: while one exists, new backups can appear.
+        self.editor.edit(&id, &author, &CloseProject { is_trial: true }).await?;
+        self.require_no_backups(&id, is_trial).await?;
         // What a project has left may be more than fits into one change.
         while !self.editor.edit(&id, &author, &change).await?.0 {}
         Ok(Response::new(CloseProjectResponse {}))

@@ -1,6 +1,12 @@
 //! Turns disks into content-addressed chunks, and back.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
@@ -30,14 +36,34 @@ pub(crate) struct Uploader<'a> {
     instance: Uuid,
     /// What the target has, in order. It is listed and not remembered, so a lost chunk is sent again.
     stored: Vec<u128>,
+    /// The chunks that this backup adds.
+    added: Mutex<BTreeSet<u128>>,
+    /// The project's usage when the backup began.
+    used_mib: u64,
+    limit_mib: u64,
     transferred_bytes: AtomicU64,
 }
 
 impl<'a> Uploader<'a> {
-    pub(crate) async fn new(repository: &'a Repository, instance: Uuid) -> Result<Self, Status> {
+    pub(crate) async fn new(
+        repository: &'a Repository,
+        project: &str,
+        instance: Uuid,
+        limit_mib: u64,
+    ) -> Result<Self, Status> {
+        let used_mib = repository.used_mib(project).await?;
+        repository.mark_pending(project, instance).await?;
         let mut stored = repository.list(&format!("chunks/{instance}/"), short).await?;
         stored.sort_unstable();
-        Ok(Self { repository, instance, stored, transferred_bytes: AtomicU64::new(0) })
+        Ok(Self {
+            repository,
+            instance,
+            stored,
+            added: Mutex::default(),
+            used_mib,
+            limit_mib,
+            transferred_bytes: AtomicU64::new(0),
+        })
     }
 
     pub(crate) fn transferred_bytes(&self) -> u64 {
@@ -73,12 +99,28 @@ impl<'a> Uploader<'a> {
     pub(crate) async fn put(&self, data: Vec<u8>) -> Result<[u8; 32], Status> {
         let (digest, data): ([u8; 32], _) = apart(move || Ok((Sha256::digest(&data).into(), data))).await?;
         let name = hex(&digest);
-        if short(&name).is_none_or(|short| self.stored.binary_search(&short).is_err()) {
+        if short(&name).map_or(Ok(true), |chunk| self.reserve(chunk))? {
             let packed = apart(move || zstd::bulk::compress(&data, 1)).await?;
             self.transferred_bytes.fetch_add(packed.len() as u64, Ordering::Relaxed);
             self.repository.put(&format!("chunks/{}/{name}", self.instance), packed.into()).await?;
         }
         Ok(digest)
+    }
+
+    /// Charges a chunk to the quota. Returns false if the target has it, or this backup already uploads it.
+    fn reserve(&self, chunk: u128) -> Result<bool, Status> {
+        let mut added = self.added.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.stored.binary_search(&chunk).is_ok() || !added.insert(chunk) {
+            return Ok(false);
+        }
+        let Self { used_mib, limit_mib, .. } = *self;
+        if added.len() as u64 > limit_mib.saturating_sub(used_mib) {
+            return Err(Status::resource_exhausted(format!(
+                "the project may have {limit_mib} MiB of backups at this target, has {used_mib}, and this \
+                 backup does not fit; delete some, or ask an operator for more"
+            )));
+        }
+        Ok(true)
     }
 }
 

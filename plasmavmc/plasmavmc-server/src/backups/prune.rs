@@ -98,7 +98,8 @@ impl Repository {
                 .map(|key| async move { self.delete(&key).await })
                 .buffer_unordered(CONCURRENCY)
                 .try_collect::<()>()
-                .await
+                .await?;
+            self.record_usage(project, instance, used.len()).await
         };
         self.locked(instance, Lock::Prune, Box::pin(sweep)).await.map(drop)
     }

@@ -59,6 +59,10 @@ impl Targets {
         connect(record, secret.expose())
     }
 
+    pub(crate) fn has_local(&self) -> bool {
+        self.config.images.is_some()
+    }
+
     /// All but [`LOCAL`], by their names.
     pub(crate) async fn all(&self) -> Result<BTreeMap<String, TargetRecord>, EditError> {
         let page = self.store.scan(keys::BACKUP_TARGETS, 0, None).await?;

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use photon_records::MetadataKind;
+
 use super::{Change, EditError, read::all, transaction::Transaction};
 use crate::{
     metadata::{
@@ -25,7 +27,15 @@ impl Change for LimitProject<'_> {
     type Made = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
-        for (quota, limit) in spec::limits(self.limits)? {
+        let mut resource_limits = HashMap::new();
+        for (name, &limit) in self.limits {
+            if let Some(kind) = MetadataKind::from_name(name) {
+                transaction.held.limit_metadata(kind, limit);
+            } else {
+                resource_limits.insert(name.clone(), limit);
+            }
+        }
+        for (quota, limit) in spec::limits(&resource_limits)? {
             transaction.held.limit(quota, limit);
         }
         Ok(transaction.held.clone())

@@ -1,7 +1,7 @@
 //! Read-only queries and name resolution.
 
 use metadata_store::{Entity, MetadataStore as _, Record, Scan, StoreError, Version};
-use photon_records::{NameRecord, read};
+use photon_records::{MetadataQuota, NameRecord, read};
 pub(super) use photon_records::{resources as all, scan_keys as keyed};
 use uuid::Uuid;
 
@@ -26,6 +26,15 @@ impl Editor {
     pub(crate) async fn held(&self, project: &str) -> Result<QuotaUsage, StoreError> {
         let found = read::<QuotaUsage>(self.store(), &keys::project(project)).await?;
         Ok(found.map(|(_, held)| held).unwrap_or_default())
+    }
+
+    /// Measures the number and size of a project's records.
+    pub(crate) async fn metadata_quotas(
+        &self,
+        project: &str,
+        usage: &QuotaUsage,
+    ) -> Result<[MetadataQuota; 2], EditError> {
+        Ok(self.metadata.quotas(self.store(), project, usage).await?)
     }
 
     /// The id of something that is given by id or name. Whether there is one of this id is not known yet. Images that are for all projects are found

@@ -14,7 +14,7 @@ use crate::{
         keys::{self, Kind},
         records::{ImageRecord, InstanceRecord, ReservedRecord, TemplateCopy, TemplateRecord, TemplateState},
     },
-    quota::Quota,
+    quota::{Quota, QuotaError},
     spec,
 };
 
@@ -40,6 +40,13 @@ impl Change for CreateTemplate<'_> {
         let image = transaction.id(Kind::Image, &self.request.image).await?;
         let made_of = transaction.image(image).await?;
         let new = spec::template(self.request, &made_of)?;
+        // The guest that builds the template is not charged, but must not exceed the whole quota.
+        for (kind, wanted) in [(Quota::Cpus, new.cpus.into()), (Quota::MemoryMib, new.memory_mib.into())] {
+            let (count, limit) = transaction.held.of(kind);
+            if wanted > limit {
+                return Err(QuotaError::TooMany { kind, limit, count, wanted }.into());
+            }
+        }
         let wanted = TemplateCopy { state: TemplateState::Wanted, error: String::new() };
         let copies = [(transaction.place_of(&new).await?, wanted)].into();
         let hardware = Some(transaction.with_cpu_features(Hardware::default()).await?);

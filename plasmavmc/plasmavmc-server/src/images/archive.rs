@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Seek as _},
+    io::{self, Read, Seek as _},
 };
 
 use super::{
@@ -15,23 +15,31 @@ const DISK_ENDINGS: [&str; 8] = [".vmdk", ".qcow2", ".raw", ".img", ".vhd", ".vh
 const ENTRIES_MAX: usize = 1_000;
 /// Of a header with a long name or other attributes, which the reader holds in memory.
 const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
+const COPY_STEP_BYTES: u64 = 16 << 20;
 
 /// Copies the member of this name to `output`; without a name, the only disk.
 pub(super) async fn extract_disk(
     archive: Written,
     member: String,
     output: File,
+    bytes_max: u64,
 ) -> Result<Written, ImageError> {
-    let room = room(&output)?;
-    let extracted = apart(move || Ok(extract(&archive.file, &member, &output, room)?.map(|()| output))).await;
+    let extracted =
+        apart(move || Ok(extract(&archive.file, &member, &output, bytes_max)?.map(|()| output))).await;
     let output = extracted.map_err(|error| match error.kind() {
         io::ErrorKind::Other => Refusal::Damaged(error.to_string()).into(),
+        io::ErrorKind::FileTooLarge => ImageError::OverQuota,
         _ => ImageError::Disk(error),
     })??;
     Ok(Written::read(output).await?)
 }
 
-fn extract(mut file: &File, member: &str, mut output: &File, room: u64) -> io::Result<Result<(), Refusal>> {
+fn extract(
+    mut file: &File,
+    member: &str,
+    mut output: &File,
+    bytes_max: u64,
+) -> io::Result<Result<(), Refusal>> {
     file.rewind()?;
     // A sparse member ends this raw walk early, with an error.
     let mut headers = tar::Archive::new(file);
@@ -49,10 +57,13 @@ fn extract(mut file: &File, member: &str, mut output: &File, room: u64) -> io::R
         let is_disk = DISK_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending));
         if !is_found && (name == member || (member.is_empty() && is_disk)) {
             let needed = entry.size();
-            if needed > room {
+            if needed > bytes_max {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            if needed > room(output)? {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let found = io::copy(&mut entry, &mut output)?;
+            let found = copy_member(&mut entry, output)?;
             if found < needed {
                 return Ok(Err(Refusal::Truncated { found, needed }));
             }
@@ -70,4 +81,16 @@ fn extract(mut file: &File, member: &str, mut output: &File, room: u64) -> io::R
     } else {
         Err(Refusal::Members(disks))
     })
+}
+
+/// Checks the free space between steps, because other imports write to the same disk.
+fn copy_member(member: &mut impl Read, mut output: &File) -> io::Result<u64> {
+    let mut total = 0;
+    loop {
+        room(output)?;
+        match io::copy(&mut member.by_ref().take(COPY_STEP_BYTES), &mut output)? {
+            0 => return Ok(total),
+            copied => total += copied,
+        }
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::{path::Path, time::Duration};
 
+use tokio::time::sleep;
+
 use super::{
     ImageError, archive,
     files::{apart, nameless, part, room},
@@ -21,6 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_S_MIN: u64 = 4 << 20;
 /// What `qemu-img check` ends with when nothing is wrong but that some room is wasted.
 const LEAKED: i32 = 3;
+const FREE_SPACE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An image as it is kept.
 #[derive(Debug)]
@@ -41,12 +44,13 @@ pub(super) async fn keep(
     named: Option<Kind>,
     member: &str,
     folder: &Path,
+    bytes_max: u64,
 ) -> Result<ConvertedImage, ImageError> {
     let Uploaded { image, initrd } = sent;
-    let mut image = unpacked(image, folder).await?;
+    let mut image = unpacked(image, folder, bytes_max).await?;
     if find(&part(&image.file, 0, HEAD_BYTES)?, &[]) == Found::Archive(TAR) && named != Some(Kind::Raw) {
-        image = unpacked(archive::extract_disk(image, member.to_owned(), nameless(folder)?).await?, folder)
-            .await?;
+        let disk = archive::extract_disk(image, member.to_owned(), nameless(folder)?, bytes_max).await?;
+        image = unpacked(disk, folder, bytes_max).await?;
     }
     let (image, kind) = recognised(image, named).await?;
     if named != Some(Kind::Raw) {
@@ -64,27 +68,51 @@ pub(super) async fn keep(
         Kind::Raw => (Format::Raw, padded(image).await?),
         Kind::Iso => (Format::Iso, padded(image).await?),
         Kind::Qcow2 => (Format::Qcow2, checked(image).await?),
-        _ => (Format::Qcow2, converted(image, kind, folder).await?),
+        _ => (Format::Qcow2, converted(image, kind, folder, bytes_max).await?),
     };
     let disk_bytes = if format == Format::Qcow2 { size(&disk)? } else { disk.bytes };
     Ok(ConvertedImage { format, disk_bytes, parts: vec![("disk", disk)] })
 }
 
 /// What a compressed file has in it; another file as it is.
-async fn unpacked(sent: Written, folder: &Path) -> Result<Written, ImageError> {
+async fn unpacked(sent: Written, folder: &Path, bytes_max: u64) -> Result<Written, ImageError> {
     let Found::Packed(program) = find(&part(&sent.file, 0, HEAD_BYTES)?, &[]) else { return Ok(sent) };
     let arguments: &[&str] = if program == "zstd" { &["-dcq", "--sparse"] } else { &["-dc"] };
-    let output = nameless(folder)?;
     // How much is in it, it does not say.
-    let (output_bytes_max, patience) = (room(&output)?, patience(sent.bytes.saturating_mul(16)));
-    let (input, written) = (Some(&sent.file), Some(&output));
-    let tool = Tool { program, arguments, input, output: written, output_bytes_max, patience };
-    tool.run().await.map_err(|error| match error {
-        ToolError::Missing(_) => ImageError::Packed(program),
-        ToolError::Failed { words, .. } => Refusal::Damaged(words).into(),
-        error => error.into(),
-    })?;
-    Ok(Written::read(output).await?)
+    let patience = patience(sent.bytes.saturating_mul(16));
+    let input = Some(&sent.file);
+    let tool = Tool { program, arguments, input, output: None, output_bytes_max: bytes_max, patience };
+    match run_into_file(tool, folder).await {
+        Err(ImageError::Tool(ToolError::Missing(_))) => Err(ImageError::Packed(program)),
+        result => result,
+    }
+}
+
+/// Runs a tool whose output limit is the project's remaining quota, and returns its output.
+async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<Written, ImageError> {
+    let output = nameless(dir)?;
+    let free_bytes = room(&output)?;
+    let quota_bytes = tool.output_bytes_max;
+    let tool = Tool { output: Some(&output), output_bytes_max: quota_bytes.min(free_bytes), ..tool };
+    // Concurrent imports all start with the same free space, and together would take the guests' reserve.
+    let disk_full = async {
+        loop {
+            sleep(FREE_SPACE_INTERVAL).await;
+            if let Err(error) = room(&output) {
+                return error;
+            }
+        }
+    };
+    let result = tokio::select! {
+        result = tool.run() => result,
+        error = disk_full => return Err(error.into()),
+    };
+    match result {
+        Ok(()) => Ok(Written::read(output).await?),
+        Err(ToolError::NoRoom(_)) if quota_bytes < free_bytes => Err(ImageError::OverQuota),
+        Err(ToolError::Failed { words, .. }) => Err(Refusal::Damaged(words).into()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// What an image is, if it may be opened as that.
@@ -128,18 +156,14 @@ async fn checked(disk: Written) -> Result<Written, ImageError> {
 }
 
 /// A disk in QEMU's own format, made of one in another.
-async fn converted(image: Written, kind: Kind, folder: &Path) -> Result<Written, ImageError> {
+async fn converted(image: Written, kind: Kind, folder: &Path, bytes_max: u64) -> Result<Written, ImageError> {
     let source = stdin_as(kind.driver());
-    let output = nameless(folder)?;
-    let (output_bytes_max, patience) = (room(&output)?, patience(image.bytes.saturating_mul(4)));
+    let patience = patience(image.bytes.saturating_mul(4));
     let arguments: &[&str] = &["convert", "-q", "-O", "qcow2", &source, STDOUT];
-    let (input, written) = (Some(&image.file), Some(&output));
-    let tool = Tool { program: QEMU_IMG, arguments, input, output: written, output_bytes_max, patience };
-    match tool.run().await {
-        Ok(()) => Ok(Written::read(output).await?),
-        Err(ToolError::Failed { words, .. }) => Err(Refusal::Damaged(words).into()),
-        Err(error) => Err(error.into()),
-    }
+    let input = Some(&image.file);
+    let tool =
+        Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: bytes_max, patience };
+    run_into_file(tool, folder).await
 }
 
 /// How large a disk is.

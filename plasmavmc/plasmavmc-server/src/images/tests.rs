@@ -62,7 +62,7 @@ impl Machine {
         pieces: Vec<Piece>,
     ) -> Result<(Uuid, ImageRecord), ImageError> {
         let id = Uuid::now_v7();
-        let record = self.images.import(id, spec, stream::iter(pieces.into_iter().map(Ok))).await?;
+        let record = self.images.import(id, spec, stream::iter(pieces.into_iter().map(Ok)), u64::MAX).await?;
         Ok((id, record))
     }
 }
@@ -208,4 +208,21 @@ async fn copy_is_fetched_once_for_all_and_anew_when_it_is_damaged() {
     machine.kept.lock().unwrap().objects = objects;
     ready().await.unwrap();
     assert!(fs::read(&path).unwrap() == disk);
+}
+
+#[tokio::test]
+#[ignore = "needs qemu-img, xz, zstd"]
+async fn unpacking_stops_at_the_quota() {
+    let machine = Machine::new();
+    machine.disk();
+    let spec = spec(ImageFormat::Unspecified);
+    for program in ["gzip", "xz", "zstd", "tar"] {
+        let mut pack = Command::new(program);
+        pack.args(["-c", "disk.raw"]).current_dir(machine.folder.path());
+        let pieces = stream::iter([Ok(Piece::Data(pack.output().unwrap().stdout.into()))]);
+
+        let result = machine.images.import(Uuid::now_v7(), &spec, pieces, 1 << 20).await;
+
+        assert!(matches!(result, Err(ImageError::OverQuota)), "{program}: {result:?}");
+    }
 }

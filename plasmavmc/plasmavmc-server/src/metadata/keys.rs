@@ -38,6 +38,9 @@ pub(crate) const DELETIONS: &str = "/plasmavmc/deletions/";
 pub(crate) const BACKUP_TARGETS: &str = "/plasmavmc/backup-targets/";
 /// The prefix of all images that are for everybody.
 pub(crate) const PUBLIC: &str = "/plasmavmc/public/";
+/// The collections that count against a project's metadata budget.
+pub(crate) const COLLECTIONS: &[&str] =
+    &["instances", "volumes", "snapshots", "images", "key-pairs", "groups", "templates"];
 
 /// What there is in projects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,20 +1,24 @@
 //! Backs up the instances of this node, on demand and by their schedules.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use photon_records::unix_ms;
-use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::Reconciler;
 use crate::{
     backups::{FORMAT, Lock, Manifest, ManifestDisk, Repository, Uploader},
     copies::hex,
-    editor::NoteBackup,
+    editor::{EditError, NoteBackup},
     metadata::{backups::BackupSchedule, records::DiskRecord},
     plan::Instance,
     progress::Progress,
+    quota::Quota,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_S: u32 = 600;
 /// Of one project at one target.
 const BACKUPS_MAX: usize = 10_000;
+/// Concurrent scheduled backups of a node, each of a different project.
+const SCHEDULED_MAX: usize = 4;
 
 impl Reconciler {
     /// Makes a backup, and returns its id. With `keep`, it is a scheduled one, and only so many of these stay.
@@ -39,9 +45,15 @@ impl Reconciler {
             )));
         }
         let write = Box::pin(self.write_backup(&repository, (project, instance), keep.is_some(), progress));
-        let id = repository.locked(instance, Lock::Backup, write).await?;
-        let id =
-            id.ok_or_else(|| Status::aborted("old backups of the instance are being pruned; try again"))?;
+        let result = repository.locked(instance, Lock::Backup, write).await;
+        // Chunks without a manifest count against the quota, and users cannot delete them.
+        if result.as_ref().is_err_and(|status| status.code() == Code::ResourceExhausted)
+            && let Err(error) = Box::pin(repository.prune_unfinished(project)).await
+        {
+            tracing::warn!(project, %error, "cannot delete unfinished backups");
+        }
+        let id = result?
+            .ok_or_else(|| Status::aborted("old backups of the instance are being pruned; try again"))?;
         let clean_up = async {
             if let Some(keep) = keep {
                 let mut older = repository.manifests(&format!("{project}/{instance}/")).await?;
@@ -81,7 +93,11 @@ impl Reconciler {
             ));
         }
         let total = opened.iter().map(|(_, content, _)| content.size_bytes).sum();
-        let (uploader, mut disks, mut done) = (Uploader::new(repository, instance).await?, Vec::new(), 0);
+        let quotas = self.tools.editor.held(project).await.map_err(EditError::from)?;
+        let (_, limit_mib) = quotas.of(Quota::BackupMib);
+        let uploader = Uploader::new(repository, project, instance, limit_mib).await?;
+        let mut disks = Vec::new();
+        let mut done = 0;
         for (DiskRecord { volume, ends_with_instance }, content, tpm) in opened {
             let size_bytes = content.size_bytes;
             let pages = uploader.put_disk(content, &|offset, _| progress(done + offset, total)).await?;
@@ -107,32 +123,45 @@ impl Reconciler {
         repository.put_manifest(&manifest).await.map(|()| manifest.id)
     }
 
-    /// Makes the backups that are due, one at a time, for as long as it is polled.
+    /// Makes the backups that are due, one per project at a time, for as long as it is polled.
     pub(super) async fn run_schedules(&self) {
+        let mut backups = JoinSet::<String>::new();
+        let mut busy_projects = BTreeSet::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let (plan, began_unix_ms) = (self.plan(), unix_ms());
-            let next = plan
-                .instances
-                .values()
-                .filter_map(|instance| Some((due(instance)?, instance)))
-                .min_by_key(|((at, _), _)| *at);
-            let Some(((_, schedule), instance)) = next.filter(|((at, _), _)| *at <= began_unix_ms) else {
-                continue;
-            };
-            let (project, id) = (instance.project(), instance.id);
-            let made = self.back_up((project, id), &schedule.target, Some(schedule.keep), &|_, _| ()).await;
-            let error = made
-                .err()
-                .map(|status| status.message().to_owned())
-                .inspect(|why| tracing::warn!(instance = %id, why, "a scheduled backup has failed"));
-            let note = NoteBackup { id, began_unix_ms, error: error.unwrap_or_default() };
-            if let Ok(((), version)) = self.tools.editor.edit(project, &self.tools.author, &note).await {
-                drop(
-                    timeout(POLL_INTERVAL, self.plans.clone().wait_for(|plan| plan.version >= version)).await,
-                );
+            while let Some(Ok(project)) = backups.try_join_next() {
+                busy_projects.remove(&project);
+            }
+            let plan = self.plan();
+            let mut queue: Vec<_> =
+                plan.instances.values().filter_map(|instance| Some((due(instance)?, instance))).collect();
+            queue.sort_by_key(|((due_unix_ms, _), _)| *due_unix_ms);
+            for ((due_unix_ms, schedule), instance) in queue {
+                if due_unix_ms > unix_ms() || backups.len() >= SCHEDULED_MAX {
+                    break;
+                }
+                if busy_projects.insert(instance.project().to_owned()) {
+                    backups.spawn(self.clone().run_schedule(Arc::clone(instance), schedule.clone()));
+                }
             }
         }
+    }
+
+    /// Makes one scheduled backup and records the outcome. Returns the instance's project.
+    async fn run_schedule(self, instance: Arc<Instance>, schedule: BackupSchedule) -> String {
+        let project = instance.project();
+        let id = instance.id;
+        let began_unix_ms = unix_ms();
+        let result = self.back_up((project, id), &schedule.target, Some(schedule.keep), &|_, _| ()).await;
+        let error = result
+            .err()
+            .map(|status| status.message().to_owned())
+            .inspect(|why| tracing::warn!(instance = %id, why, "a scheduled backup has failed"));
+        let note = NoteBackup { id, began_unix_ms, error: error.unwrap_or_default() };
+        if let Ok(((), version)) = self.tools.editor.edit(project, &self.tools.author, &note).await {
+            drop(timeout(POLL_INTERVAL, self.plans.clone().wait_for(|plan| plan.version >= version)).await);
+        }
+        project.to_owned()
     }
 }
 

@@ -11,10 +11,7 @@ mod snapshots;
 use std::{sync::Arc, time::Duration};
 
 use photon_runtime::errors::chain;
-use tokio::{
-    sync::{Semaphore, watch},
-    time::timeout,
-};
+use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -29,6 +26,7 @@ use super::{
     observed::{Made, ObservedState},
     steps::Step,
     templates::Templates,
+    transfer_slots::TransferSlots,
 };
 use crate::{
     backups::Targets,
@@ -68,7 +66,7 @@ pub(super) struct Tools {
     pub(super) leaving: CancellationToken,
     pub(super) backups: Targets,
     pub(super) claims: Claims,
-    pub(super) transfers: Semaphore,
+    pub(super) transfers: TransferSlots,
 }
 
 /// All that a step is done with.

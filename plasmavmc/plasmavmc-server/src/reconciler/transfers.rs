@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use metadata_store::Version;
 use plasmavmc_proto::v1::{ImageSpec, TransferUpdate};
 use tokio::{
-    sync::{SemaphorePermit, mpsc},
+    sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
 };
 use tonic::Status;
@@ -23,16 +23,14 @@ use crate::{
     progress::Progress,
 };
 
-/// Transfers of one node at a time. Others wait.
-pub(super) const CONCURRENT_MAX: usize = 4;
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A snapshot that is being read. If this is dropped, the next review deletes it.
-pub(super) struct TemporarySnapshot<'a> {
+pub(super) struct TemporarySnapshot {
     pub(super) id: Uuid,
     /// As it was when the snapshot became ready.
     pub(super) instance: Arc<Instance>,
-    _held: (Option<Claim>, SemaphorePermit<'a>),
+    _held: (Option<Claim>, OwnedSemaphorePermit),
 }
 
 impl Reconciler {
@@ -40,9 +38,9 @@ impl Reconciler {
         &self,
         project: &str,
         instance: Uuid,
-    ) -> Result<TemporarySnapshot<'_>, Status> {
+    ) -> Result<TemporarySnapshot, Status> {
         let (tools, id) = (&self.tools, Uuid::now_v7());
-        let held = (tools.claims.take(id), self.transfer_permit().await?);
+        let held = (tools.claims.take(id), tools.transfers.acquire(project).await?);
         let (_, version) =
             tools.editor.edit(project, &tools.author, &CreateTemporarySnapshot { id, instance }).await?;
         let of = |plan: &Plan| {
@@ -69,7 +67,7 @@ impl Reconciler {
     }
 
     /// Deletes it, and fails if somebody else did so first: what was read from it may then be wrong.
-    pub(super) async fn release_snapshot(&self, snapshot: &TemporarySnapshot<'_>) -> Result<(), Status> {
+    pub(super) async fn release_snapshot(&self, snapshot: &TemporarySnapshot) -> Result<(), Status> {
         let Stored::<SnapshotRecord> { project, id, version, record } =
             self.tools.editor.find(Kind::Snapshot, snapshot.id).await?;
         if record.state != SnapshotState::Ready {
@@ -82,10 +80,6 @@ impl Reconciler {
         Ok(())
     }
 
-    async fn transfer_permit(&self) -> Result<SemaphorePermit<'_>, Status> {
-        self.tools.transfers.acquire().await.map_err(|closed| Status::unavailable(closed.to_string()))
-    }
-
     /// Sends the chunks of a volume that have data.
     pub(crate) async fn export(
         &self,
@@ -94,7 +88,7 @@ impl Reconciler {
     ) -> Result<(), Status> {
         let (snapshot, _permit) = match volume.record.instance {
             Some(instance) => (Some(self.take_snapshot(&volume.project, instance).await?), None),
-            None => (None, Some(self.transfer_permit().await?)),
+            None => (None, Some(self.tools.transfers.acquire(&volume.project).await?)),
         };
         let mut disk =
             self.tools.volumes.read(volume.id, snapshot.as_ref().map(|snapshot| snapshot.id)).await?;
@@ -156,7 +150,7 @@ impl Reconciler {
         if to == machine {
             return Ok(());
         }
-        let _permit = self.transfer_permit().await?;
+        let _permit = self.tools.transfers.acquire(&volume.project).await?;
         let (twin, begun) =
             editor.edit(&volume.project, author, &BeginVolumeMove { id, from: machine, to }).await?;
         let sent = copies.send(ways, (id, &twin), true, progress).await;

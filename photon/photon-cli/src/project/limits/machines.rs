@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use clap::Args;
 use plasmavmc_proto::v1::Project;
 
-use crate::vm::parse::{self, GIB};
+use crate::vm::parse::{self, GIB, MIB};
 
 /// What is counted, as it is called there and here.
-const KINDS: [(&str, &str); 11] = [
+const KINDS: [(&str, &str); 12] = [
     ("instances", "instances"),
     ("cpus", "CPUs"),
     ("memory_mib", "memory MiB"),
@@ -20,6 +20,7 @@ const KINDS: [(&str, &str); 11] = [
     ("key_pairs", "key pairs"),
     ("groups", "instance groups"),
     ("templates", "templates"),
+    ("backup_mib", "backup MiB"),
 ];
 
 /// PlasmaVMC quotas.
@@ -58,6 +59,9 @@ pub(super) struct OfMachines {
     /// Maximum number of templates (`photon vm template`).
     #[arg(long, value_name = "NUMBER", group = "limits")]
     templates: Option<u64>,
+    /// Maximum total size of instance backups at each target, before compression, e.g. 2T.
+    #[arg(long, value_name = "SIZE", value_parser = parse::disk, group = "limits")]
+    backup_space: Option<u64>,
 }
 
 impl OfMachines {
@@ -76,6 +80,7 @@ impl OfMachines {
             self.key_pairs,
             self.instance_groups,
             self.templates,
+            self.backup_space.map(|bytes| bytes.div_ceil(MIB)),
         ];
         let limits = KINDS.iter().zip(given);
         limits.filter_map(|((resource, _), limit)| Some(((*resource).to_owned(), limit?))).collect()

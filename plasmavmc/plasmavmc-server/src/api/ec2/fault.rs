@@ -3,6 +3,7 @@
 use std::{error::Error as _, fmt};
 
 use axum::http::StatusCode;
+use metadata_store::StoreError;
 use tonic::Status;
 
 use super::xml::Xml;
@@ -76,6 +77,7 @@ codes! {
     NotPermitted = BAD_REQUEST "OperationNotPermitted",
     NotThere = NOT_FOUND "InvalidAction",
     RequestExpired = BAD_REQUEST "RequestExpired",
+    RequestLimitExceeded = SERVICE_UNAVAILABLE "RequestLimitExceeded",
     ResourceLimitExceeded = BAD_REQUEST "ResourceLimitExceeded",
     TakenAddress = BAD_REQUEST "InvalidIPAddress.InUse",
     TooLarge = PAYLOAD_TOO_LARGE "RequestEntityTooLarge",
@@ -135,6 +137,7 @@ fn known(error: &EditError) -> Option<Code> {
         EditError::Withheld(_) => Code::NotPermitted,
         EditError::NoRoom(_) | EditError::Alone => Code::InsufficientCapacity,
         EditError::Changed { .. } | EditError::Contended | EditError::Busy => Code::Unavailable,
+        EditError::Store(StoreError::NoSpace { .. }) => Code::ResourceLimitExceeded,
         EditError::Store(_) => return None,
     })
 }

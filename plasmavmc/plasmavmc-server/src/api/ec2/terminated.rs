@@ -123,10 +123,19 @@ impl Known {
 
     fn forget(&mut self, now: Instant) {
         self.going.retain(|_, going| going.gone.is_none_or(|gone| now.duration_since(gone) < TOLD_FOR));
-        while self.going.len() > KNOWN_MAX {
-            // The oldest, by its id.
-            self.going.pop_first();
+        while self.going.len() > KNOWN_MAX
+            && let Some(id) = self.oldest_of_largest_project()
+        {
+            self.going.remove(&id);
         }
+    }
+
+    fn oldest_of_largest_project(&self) -> Option<Uuid> {
+        let mut projects = BTreeMap::<&str, (usize, Uuid)>::new();
+        for (id, going) in &self.going {
+            projects.entry(&going.project).or_insert((0, *id)).0 += 1;
+        }
+        projects.into_values().max().map(|(_, oldest)| oldest)
     }
 }
 
@@ -187,5 +196,14 @@ mod tests {
         assert_eq!(told(&known, "shop", start + TOLD_FOR), [2]);
         known.take(event(3, None), start + TOLD_FOR * 2);
         assert!(known.going.is_empty());
+    }
+
+    #[test]
+    fn eviction_spares_smaller_projects() {
+        let mut known = Known::default();
+        for (project, id) in [("shop", 1), ("lab", 2), ("lab", 3)] {
+            known.see(&keys::object(Kind::Instance, project, Uuid::from_u128(id)), &value(true));
+        }
+        assert_eq!(known.oldest_of_largest_project(), Some(Uuid::from_u128(2)));
     }
 }

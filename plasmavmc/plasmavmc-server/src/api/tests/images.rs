@@ -92,3 +92,21 @@ async fn image_for_everybody_is_seen_by_all_and_deleted_by_its_own() {
     assert_eq!(refused(images.get_image(by(eve, get(&found.id))).await).0, Code::NotFound);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_images_in_use_are_limited() {
+    let node = Node::start().await;
+    let [_, (eve, _), _] = &*MEMBERS;
+    node.edit(&LimitProject { limits: &[("image_gib".to_owned(), 1)].into() }).await;
+    let record = ImageRecord { is_gone: true, stored_bytes: 2 * GIB, ..image("old") };
+    let key = keys::object(keys::Kind::Image, "default", Uuid::now_v7());
+    let writes = vec![Write::Put { key, value: metadata_store::encode(&record).unwrap() }];
+    node.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
+
+    let spec = ImageSpec { name: "new".to_owned(), ..ImageSpec::default() };
+    let mut images = ImagesClient::new(node.channel.clone());
+    let (_, message) = refused(images.import_image(by(eve, stream::iter(steps(spec)))).await);
+
+    assert!(message.starts_with("deleted images that are still in use"), "{message}");
+    node.stop().await;
+}

@@ -46,7 +46,7 @@ async fn nothing_is_left_of_an_instance_but_what_was_there_before() {
     assert_eq!(stored().await, before);
     let held = editor.held("shop").await.unwrap();
     let left = Quota::ALL.map(|quota| held.of(quota).0);
-    assert_eq!(left, [0, 0, 0, 1, 1, 0, 1, 1, 0, 1, 0]);
+    assert_eq!(left, [0, 0, 0, 1, 1, 0, 1, 1, 0, 1, 0, 0]);
     assert_eq!(cloud.reserved("host-1").await, ReservedRecord::default());
     let volume: Stored<VolumeRecord> = editor.get(Kind::Volume, "shop", data).await.unwrap();
     assert_eq!(volume.record.instance, None);

@@ -54,3 +54,18 @@ async fn template_outlives_its_image_and_leaves_nothing() {
     let left: Vec<String> = cloud.records().await.into_iter().map(|(key, _)| key).collect();
     assert_eq!(left, [keys::host("host-1"), keys::project("shop"), keys::reserved("host-1")]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn template_must_fit_the_memory_quota() {
+    let cloud = Cloud::new(&["host-1"]).await;
+    let editor = cloud.editor();
+    debian(&editor, "shop").await;
+    let limits = [("memory_mib".to_owned(), 16)].into();
+    edit(&editor, "shop", &LimitProject { limits: &limits }).await.unwrap();
+    let request =
+        CreateTemplateRequest { name: "web".to_owned(), image: "debian".to_owned(), ..Default::default() };
+
+    let message = refusal(&editor, "shop", &CreateTemplate { request: &request }).await;
+
+    assert!(message.starts_with("the project may have 16 MiB of memory"), "{message}");
+}

@@ -1,7 +1,7 @@
 //! Builds this node's templates by booting each once, in turn.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, ErrorKind},
     path::PathBuf,
@@ -40,11 +40,13 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(10);
 pub(in crate::reconciler) struct Nursery {
     tools: Arc<Tools>,
     plans: watch::Receiver<Arc<Plan>>,
+    /// The project whose template was built last.
+    last_project: String,
 }
 
 impl Nursery {
     pub(in crate::reconciler) fn new(tools: Arc<Tools>, plans: watch::Receiver<Arc<Plan>>) -> Self {
-        Self { tools, plans }
+        Self { tools, plans, last_project: String::new() }
     }
 
     /// Goes on for as long as it is polled.
@@ -59,9 +61,8 @@ impl Nursery {
                 self.clear(&templates).await;
             }
             before = Some(templates);
-            let next = plan.templates.iter().find(|(id, mold)| self.is_next(**id, mold));
-            if let Some((id, mold)) = next {
-                self.make(*id, mold).await;
+            if let Some((id, mold)) = self.choose(&plan).await {
+                self.make(id, mold).await;
                 continue;
             }
             let (plans, templates) = (&mut self.plans, &self.tools.templates);
@@ -71,6 +72,19 @@ impl Nursery {
                 () = sleep(LOOK_EVERY) => templates.let_go(),
             }
         }
+    }
+
+    /// Chooses the next template. Projects take turns, because a boot lasts as long as its guest wants.
+    async fn choose<'a>(&mut self, plan: &'a Plan) -> Option<(Uuid, &'a TemplateSource)> {
+        let mut oldest = BTreeMap::new();
+        for (id, source) in &plan.templates {
+            if self.is_next(*id, source) {
+                // A failed lookup affects only the order.
+                let project = self.tools.editor.home(*id).await.ok().flatten().unwrap_or_default();
+                oldest.entry(project).or_insert((*id, source));
+            }
+        }
+        round_robin(oldest, &mut self.last_project)
     }
 
     fn templates(&self) -> &Templates {
@@ -188,4 +202,24 @@ async fn remove(folder: PathBuf) -> io::Result<()> {
         _ => Ok(()),
     })
     .await
+}
+
+/// Takes the candidate whose key follows `last`, wrapping around.
+fn round_robin<T>(candidates: BTreeMap<String, T>, last: &mut String) -> Option<T> {
+    let (key, candidate) = candidates.into_iter().min_by_key(|(key, _)| *key <= *last)?;
+    *last = key;
+    Some(candidate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn projects_take_turns() {
+        let candidates = BTreeMap::from([("lab".to_owned(), 1), ("shop".to_owned(), 2)]);
+        let mut last = String::new();
+        let order = [(); 3].map(|()| round_robin(candidates.clone(), &mut last).unwrap());
+        assert_eq!(order, [1, 2, 1]);
+    }
 }
