@@ -29,6 +29,25 @@ test("a viewer changes nothing, projects stay apart, and revocation ends a sessi
   await editor.act("Create bucket", { Name: "secret" });
   await editor.follow("secret");
   await editor.act("Upload", { Files: file("plan", "red") });
+  await editor.go("DNS");
+  await editor.act("Create zone", { Name: "red.test" });
+  await editor.act("Import zone", {
+    Name: "red.test",
+    "Zone file": file("zone", "$TTL 60\n@ SOA ns admin 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.1\n"),
+  });
+  await editor.follow("red.test.");
+  await editor.act("Add record", { Name: "www", Type: "A", Values: "192.0.2.7" });
+  await viewer.go("DNS", "red.test.");
+  await viewer.sees("192.0.2.7");
+  assert.equal(await viewer.button("Add record").count(), 0);
+  await stranger.go("DNS");
+  await stranger.sees("No zones");
+  await admin.go("DNS");
+  await admin.act("Create zone", { Name: "given.test", "Owning project": "blue" });
+  await stranger.sees("given.test.");
+  await admin.act("Assign", { "Owning project": "" }, "given.test.");
+  await stranger.sees("No zones");
+  await admin.go("Projects", "Tokens");
 
   await viewer.go("Networks", "Networks");
   await viewer.sees("secret");

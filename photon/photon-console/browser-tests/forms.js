@@ -110,7 +110,16 @@ test("objects are paged, and a large one is uploaded in parts", async () => {
   await user.page.getByRole("searchbox").fill("n11");
   await eventually(async () => assert.equal(await user.page.locator("tbody tr").count(), 10));
   await user.follow("files");
+  for (const name of ["<a>&amp; ", "line\r\n\u0001"]) {
+    assert.ok((await user.request("PUT", `/s3?${new URLSearchParams({ path: `files/../${name}` })}`, "x")).ok());
+  }
+  const methods = /** @type {string[]} */ ([]);
+  user.page.on("request", (request) => request.url().includes("/s3?") && methods.push(request.method()));
   await user.remove("../");
+  assert.deepEqual(
+    methods.filter((method) => method !== "GET"),
+    ["DELETE", "POST"],
+  );
   await user.remove("large");
 });
 
@@ -142,6 +151,37 @@ test("a bucket is versioned, shared and replicated", async () => {
   await user.act("Stop replication");
 });
 
+test("new HTTP listeners replace forwarding headers", async () => {
+  const user = await User.admin();
+  /** @param {string} listener */
+  async function settings(listener) {
+    const response = await user.request("POST", "/api/photon.fiberlb.v1.Listeners/GetListener", { listener });
+    const { replace_forwarded_headers, host_names, trusted_proxies } = await response.json();
+    return [replace_forwarded_headers, ...host_names, ...trusted_proxies];
+  }
+  await user.go("Load balancers");
+  await user.act("Create load balancer", {
+    Name: "site",
+    Port: 8080,
+    "Host names": "site.test",
+    "Send traffic to": "host",
+    "Host name": "localhost",
+    "Member port": 8000,
+  });
+  assert.deepEqual(await settings("site-8080"), [true, "site.test"]);
+  await user.follow("site");
+  await user.follow("Listeners");
+  await user.act("Edit", { "Host names": "", "Trusted proxies": "192.0.2.0/24" });
+  assert.deepEqual(await settings("site-8080"), [true, "192.0.2.0/24"]);
+  await user.row("site.test").waitFor({ state: "detached" });
+  await user.act("Edit", { "forwarding headers": false });
+  assert.deepEqual(await settings("site-8080"), [false]);
+  await user.act("Add listener", { Port: 8081, "Default pool": "site" });
+  assert.deepEqual(await settings("site-8081"), [true]);
+  await user.act("Add listener", { Protocol: "tcp", Port: 8082, "Default pool": "site" });
+  assert.deepEqual(await settings("site-8082"), [false]);
+});
+
 test("every quota can be set", async () => {
   photon("project create limited");
   const user = await User.admin();
@@ -149,7 +189,7 @@ test("every quota can be set", async () => {
   await user.page.getByLabel("Project", { exact: true }).selectOption("limited");
   await user.page.locator("table").nth(3).waitFor();
   for (const title of await user.page.locator("td:first-child").allInnerTexts()) {
-    const label = title === "memory" ? "Limit (MiB)" : /space|storage/.test(title) ? "Limit (GiB)" : "Limit";
+    const label = /memory|backup/.test(title) ? "Limit (MiB)" : /space|storage/.test(title) ? "Limit (GiB)" : "Limit";
     await user.act("Set limit", { [label]: 777 }, new RegExp(`^${title}\\d`));
     await user.row(new RegExp(`^${title}\\d.* of 777`)).waitFor();
   }

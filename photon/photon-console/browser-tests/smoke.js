@@ -20,6 +20,8 @@ test("a login link works once, and its session can store an object", async () =>
   await user.page.keyboard.press("Control+A");
   await user.page.keyboard.type("smoke\n");
   await user.follow("smoke");
+  // The object browser needs no access key.
+  photon("project limit default --access-keys 0");
   const name = "<b>ü +%&#'.html";
   await user.act("Upload", { Files: file(name, "hello") });
   assert.equal(`${await user.download(() => user.follow(name))}`, "hello");

@@ -26,8 +26,7 @@ use axum::{
     Router, middleware,
     routing::{any, get, post},
 };
-use photon_runtime::{Authenticator, CommonRef, Context, StartError, Tasks};
-use tokio::sync::Semaphore;
+use photon_runtime::{Authenticator, Budget, CommonRef, Context, StartError, Tasks};
 use tonic::Status;
 
 pub use self::config::ConsoleConfig;
@@ -46,7 +45,8 @@ struct App {
     sessions: Arc<Sessions>,
     upstream: Upstream,
     downloads: Expiring<s3::Download>,
-    terminals: Arc<Semaphore>,
+    /// By project; `None` for operators.
+    terminals: Budget<Option<String>>,
     assets_dir: Option<PathBuf>,
     tasks: Tasks,
 }
@@ -71,7 +71,7 @@ impl Console {
             sessions: Arc::clone(&sessions),
             upstream: Upstream::new(&config.apis, common.auth.machines_file.clone(), ca)?,
             downloads: Expiring::new(s3::DOWNLOAD_LINK_LIFETIME),
-            terminals: Arc::new(Semaphore::new(terminal::CONNECTIONS_MAX)),
+            terminals: Budget::default(),
             assets_dir: config.assets_dir.clone(),
             tasks: context.tasks.clone(),
         });

@@ -1,6 +1,11 @@
 //! Accepts browsers' connections. Unlike the runtime's listener, it upgrades to WebSockets and can show any CA's certificate.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::{
     Router,
@@ -12,7 +17,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use photon_runtime::{BoxError, StartError, Tasks, TlsConfig};
+use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig};
 use rustls::{
     ServerConfig,
     crypto::ring::default_provider,
@@ -78,6 +83,7 @@ pub(crate) async fn start(
     let shutdown = tasks.shutdown();
     tasks.spawn("console", async move {
         let (mut connections, mut reload) = (JoinSet::new(), interval(RELOAD_INTERVAL));
+        let clients = Budget::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
@@ -85,7 +91,12 @@ pub(crate) async fn start(
                 _ = reload.tick() => tls = identity.as_ref().and_then(|files| files.load().ok()).or(tls),
                 Some(ended) = connections.join_next() => tracing::debug!(?ended, "console connection ended"),
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((stream, _)) => drop(connections.spawn(connection(stream, tls.clone(), router.clone()))),
+                    Ok((stream, peer)) => match clients.try_acquire_share(peer.ip(), CONNECTIONS_MAX) {
+                        Some(permit) => {
+                            connections.spawn(connection(stream, tls.clone(), router.clone(), permit));
+                        }
+                        None => tracing::debug!(%peer, "too many console connections from one address"),
+                    },
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a console connection");
                         sleep(ACCEPT_BACKOFF).await;
@@ -97,7 +108,12 @@ pub(crate) async fn start(
     Ok(())
 }
 
-async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, router: Router) -> Result<(), BoxError> {
+async fn connection(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    router: Router,
+    _permit: BudgetPermit<IpAddr>,
+) -> Result<(), BoxError> {
     stream.set_nodelay(true)?;
     let Some(tls) = tls else { return serve(stream, router).await };
     let mut first = [0];

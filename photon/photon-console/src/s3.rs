@@ -1,4 +1,4 @@
-//! Signs and forwards S3 requests. Like the CLI, it uses a temporary access key, which the user's token creates.
+//! Signs and forwards S3 requests. Like the CLI, it uses session credentials, which the user's token obtains.
 
 use std::{sync::Arc, time::Duration};
 
@@ -51,7 +51,19 @@ pub(crate) struct Download {
     target: Target,
 }
 
-/// Deleted when it is dropped.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Credentials {
+    access_key: String,
+    secret_key: String,
+    session_token: Option<String>,
+    endpoint: String,
+    region: String,
+    #[serde(skip)]
+    _key: Option<TemporaryKey>,
+}
+
+/// An access key, for servers without sessions. Deleted when it is dropped.
 struct TemporaryKey {
     app: Arc<App>,
     token: Secret,
@@ -72,13 +84,13 @@ pub(crate) async fn create_download(app: Shared, session: Session, uri: Uri) -> 
 pub(crate) async fn download(app: Shared, Path(code): Path<String>) -> Result {
     let found =
         app.downloads.take(&code).ok_or_else(|| Status::not_found("this link was used or has expired"))?;
-    forward(&app, &app.sessions.find(&found.session_id)?, &found.target, Request::new(Body::empty())).await
+    forward(&app, &app.sessions.admit(&found.session_id)?, &found.target, Request::new(Body::empty())).await
 }
 
 async fn forward(app: &Arc<App>, session: &Session, target: &Target, request: Request) -> Result {
-    let key = TemporaryKey::create(app, session, &target.project, request.method().is_safe()).await?;
-    let request =
-        key.sign(target, request.map(|body| if body.is_end_stream() { body } else { session.limit(body) }))?;
+    let credentials = Credentials::obtain(app, session, &target.project, request.method().is_safe()).await?;
+    let request = credentials
+        .sign(target, request.map(|body| if body.is_end_stream() { body } else { session.limit(body) }))?;
     let (head, body) = app.upstream.send("lightningstor", request).await?.into_parts();
     let name = encode_value(target.path.rsplit('/').next().unwrap_or_default());
     let inert = [
@@ -109,19 +121,36 @@ impl TemporaryKey {
     fn field(&self, pointer: &str) -> &str {
         self.created.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
+}
+
+impl Credentials {
+    async fn obtain(app: &Arc<App>, session: &Session, project: &str, is_read_only: bool) -> Result<Self> {
+        let request =
+            json!({ "project": project, "is_read_only": is_read_only, "lifetime_s": KEY_LIFETIME_S });
+        match call(app, &session.token, "Sessions/CreateSession", &request).await {
+            // During a rolling upgrade, the service may not have sessions yet.
+            Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
+                let key = TemporaryKey::create(app, session, project, is_read_only).await?;
+                let credentials = Self::deserialize(&key.created).map_err(invalid)?;
+                Ok(Self { access_key: key.field("/key/id").to_owned(), _key: Some(key), ..credentials })
+            }
+            response => Self::deserialize(&response?).map_err(invalid),
+        }
+    }
 
     fn sign(&self, target: &Target, request: Request) -> Result<Request> {
         let (head, body) = request.into_parts();
-        let (endpoint, path) = (self.field("/endpoint"), encode_path(&format!("/{}", target.path)));
+        let endpoint = &self.endpoint;
+        let path = encode_path(&format!("/{}", target.path));
         let mut headers = vec![("host", endpoint.split_once("://").unwrap_or_default().1.as_bytes())];
         headers.extend(
             FORWARDED_HEADERS.into_iter().filter_map(|name| Some((name, head.headers.get(name)?.as_bytes()))),
         );
         let signer = Signer {
-            access_key: self.field("/key/id"),
-            secret_key: self.field("/secret_key"),
-            session_token: None,
-            endpoint: &Endpoint::s3(self.field("/region")),
+            access_key: &self.access_key,
+            secret_key: &self.secret_key,
+            session_token: self.session_token.as_deref(),
+            endpoint: &Endpoint::s3(&self.region),
             now: OffsetDateTime::now_utc(),
         };
         let unsigned = sigv4::Request {
@@ -146,7 +175,7 @@ impl Drop for TemporaryKey {
     fn drop(&mut self) {
         let (app, token, id) = (Arc::clone(&self.app), self.token.clone(), self.field("/key/id").to_owned());
         self.app.tasks.spawn("console key deletion", async move {
-            if let Err(error) = call(&app, &token, "DeleteAccessKey", &json!({ "id": id })).await {
+            if let Err(error) = call(&app, &token, "AccessKeys/DeleteAccessKey", &json!({ "id": id })).await {
                 tracing::warn!(id, ?error, "cannot delete a temporary access key");
             }
         });
@@ -156,17 +185,17 @@ impl Drop for TemporaryKey {
 async fn create_key(app: &App, token: &Secret, request: &Value) -> Result<Value> {
     let mut expiring = request.clone();
     expiring["lifetime_s"] = KEY_LIFETIME_S.into();
-    match call(app, token, "CreateScopedAccessKey", &expiring).await {
+    match call(app, token, "AccessKeys/CreateScopedAccessKey", &expiring).await {
         // During a rolling upgrade, the service may not have expiring keys yet.
         Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
-            call(app, token, "CreateAccessKey", request).await
+            call(app, token, "AccessKeys/CreateAccessKey", request).await
         }
         created => created,
     }
 }
 
 async fn call(app: &App, token: &Secret, method: &str, request: &Value) -> Result<Value> {
-    let rpc = format!("photon.lightningstor.v1.AccessKeys/{method}");
+    let rpc = format!("photon.lightningstor.v1.{method}");
     let response =
         timeout(KEY_CALL_TIMEOUT, app.upstream.call(token, &rpc, None, request.to_string().into())).await;
     let (head, body) =

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{body::Body, extract::FromRequestParts};
 use futures::StreamExt as _;
 use http::{header::AUTHORIZATION, request::Parts};
-use photon_runtime::{Authenticator, MemberRole, Principal, Role, Secret};
+use photon_runtime::{Authenticator, Budget, BudgetPermit, MemberRole, Principal, Role, Secret};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::sleep;
@@ -21,12 +21,14 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 const CODE_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const LOGIN_BYTES_MAX: usize = 4 << 10;
+const REQUESTS_PER_PROJECT_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Sessions {
     authenticator: Authenticator,
     tokens: Expiring<Secret>,
     codes: Expiring<Secret>,
+    requests: Budget,
 }
 
 /// The caller of a request.
@@ -36,6 +38,8 @@ pub(crate) struct Session {
     pub(crate) token: Secret,
     principal: Arc<Principal>,
     sessions: Arc<Sessions>,
+    /// Held until the request and its streamed bodies end.
+    _permit: Option<Arc<BudgetPermit<String>>>,
 }
 
 #[derive(Deserialize)]
@@ -47,7 +51,12 @@ enum Credential {
 
 impl Sessions {
     pub(crate) fn new(authenticator: Authenticator) -> Self {
-        Self { authenticator, tokens: Expiring::new(SESSION_LIFETIME), codes: Expiring::new(CODE_LIFETIME) }
+        Self {
+            authenticator,
+            tokens: Expiring::new(SESSION_LIFETIME),
+            codes: Expiring::new(CODE_LIFETIME),
+            requests: Budget::default(),
+        }
     }
 
     pub(crate) fn create_code(&self, token: &str) -> std::result::Result<String, Status> {
@@ -58,11 +67,28 @@ impl Sessions {
     pub(crate) fn find(self: &Arc<Self>, id: &str) -> Result<Session> {
         let token = self.tokens.get(id).ok_or_else(session_ended)?;
         let principal = self.authenticator.identify(token.expose())?;
-        Ok(Session { id: id.to_owned(), token, principal, sessions: Arc::clone(self) })
+        Ok(Session { id: id.to_owned(), token, principal, sessions: Arc::clone(self), _permit: None })
+    }
+
+    /// Like [`Self::find`], and counts a member's request against the project's budget.
+    pub(crate) fn admit(self: &Arc<Self>, id: &str) -> Result<Session> {
+        let session = self.find(id)?;
+        let Some(project) = session.project() else { return Ok(session) };
+        let permit = self.requests.try_acquire(project, REQUESTS_PER_PROJECT_MAX).ok_or_else(|| {
+            Status::resource_exhausted(format!(
+                "the project has {REQUESTS_PER_PROJECT_MAX} console requests in progress; wait for one to finish"
+            ))
+        })?;
+        Ok(Session { _permit: Some(Arc::new(permit)), ..session })
     }
 }
 
 impl Session {
+    /// `None` for operators.
+    pub(crate) fn project(&self) -> Option<String> {
+        self.principal.project().map(str::to_owned)
+    }
+
     /// Returns after logout, expiry, or revocation of the token.
     pub(crate) async fn ended(self) -> Status {
         while self.sessions.find(&self.id).is_ok() {
@@ -83,7 +109,7 @@ impl FromRequestParts<Arc<App>> for Session {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self> {
         let id =
             parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        app.sessions.find(id.unwrap_or_default())
+        app.sessions.admit(id.unwrap_or_default())
     }
 }
 

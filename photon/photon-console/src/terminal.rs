@@ -1,6 +1,6 @@
 //! Bridges a WebSocket to an instance's serial console or VNC screen.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use axum::{extract::Request, response::IntoResponse as _};
 use futures::{SinkExt as _, StreamExt as _};
@@ -31,7 +31,7 @@ use crate::{
     session::Session,
 };
 
-pub(crate) const CONNECTIONS_MAX: usize = 256;
+const CONNECTIONS_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const QUEUED_MESSAGES_MAX: usize = 4;
 /// RFC 6455 §5.5.
@@ -59,9 +59,11 @@ pub(crate) async fn open(app: Shared, request: Request) -> Result {
     let session = app.sessions.find(offered.unwrap_or_default().1.trim())?;
     let key = request.headers().get(SEC_WEBSOCKET_KEY).ok_or_else(|| invalid("expected a WebSocket"))?;
     let (accept, target) = (derive_accept_key(key.as_bytes()), parse_query(request.uri())?);
-    let permit = Arc::clone(&app.terminals).try_acquire_owned();
-    let permit =
-        permit.map_err(|_full| Status::resource_exhausted(format!("{CONNECTIONS_MAX} consoles are open")))?;
+    let permit = app.terminals.try_acquire_share(session.project(), CONNECTIONS_MAX).ok_or_else(|| {
+        Status::resource_exhausted(format!(
+            "the project uses its share of this node's {CONNECTIONS_MAX} consoles; close one"
+        ))
+    })?;
     let (upgrade, shutdown) = (hyper::upgrade::on(request), app.tasks.shutdown());
     let client = ConsolesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
     app.tasks.spawn("console terminal", async move {

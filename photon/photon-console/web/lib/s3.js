@@ -7,6 +7,8 @@ import { state } from "./state.js";
 const PART_BYTES = 32 * MIB;
 const PARTS_MAX = 10_000;
 const PAGE_SIZE = "50";
+const DELETE_BATCH_SIZE = "1000";
+const NOT_XML_SAFE = /[\p{Cc}\uFFFE\uFFFF]/u;
 
 /** @typedef {Record<string, string>} Query */
 
@@ -104,20 +106,37 @@ export class Bucket {
     return this.request("DELETE", key, versionId ? { versionId } : {});
   }
 
+  /** @param {Resource[]} objects */
+  async #deleteBatch(objects) {
+    let entries = "";
+    for (const { key, versionId } of objects) {
+      const version = versionId ? `<VersionId>${escapeXml(versionId)}</VersionId>` : "";
+      if (NOT_XML_SAFE.test(key)) await this.delete({ key, versionId });
+      else entries += `<Object><Key>${escapeXml(key)}</Key>${version}</Object>`;
+    }
+    if (!entries) return;
+    const body = `<Delete><Quiet>true</Quiet>${entries}</Delete>`;
+    // DeleteObjects reports failures in a successful response.
+    const failure = (await this.request("POST", "", { delete: "" }, { body })).querySelector("Error");
+    if (failure) throw new Error(`${xmlText(failure, "Key")}: ${xmlText(failure, "Message")}`);
+  }
+
   /** @type {(prefix: string, withVersions: boolean, task: Task) => Promise<void>} */
   async deleteAll(prefix, withVersions, task) {
     const cancellation = new AbortController();
     task.cancel = () => cancellation.abort(new Error("The deletion was cancelled."));
     let deleted = 0;
-    for (let page; (page = await this.list({ prefix }, withVersions)).rows.length;) {
-      for (const object of page.rows) {
-        cancellation.signal.throwIfAborted();
-        await this.delete(object);
-        task.report(`${++deleted} objects deleted`);
-      }
+    for (let page; (page = await this.list({ prefix, "max-keys": DELETE_BATCH_SIZE }, withVersions)).rows.length;) {
+      cancellation.signal.throwIfAborted();
+      await this.#deleteBatch(page.rows);
+      deleted += page.rows.length;
+      task.report(`${deleted} objects deleted`);
     }
   }
 }
 
 /** @type {(parent: Element, name: string) => string} */
 const decoded = (parent, name) => decodeURIComponent(xmlText(parent, name).replaceAll("+", " "));
+
+/** @param {string} text */
+const escapeXml = (text) => text.replace(/[<>&]/g, (character) => `&#${character.charCodeAt(0)};`);

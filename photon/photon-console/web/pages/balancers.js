@@ -13,6 +13,7 @@ import { html } from "../vendor/preact.js";
 import { Certificates } from "./balancers/certificates.js";
 import { LISTENER_FIELDS, listenerPort, listenerSpec, listenerTables } from "./balancers/listeners.js";
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
+import { sharingFlags } from "./balancers/sharing.js";
 import { accessLog, trafficCharts } from "./balancers/traffic.js";
 
 /** @type {Action} */
@@ -30,6 +31,7 @@ const createBalancer = {
     photon("lb create", [input.name], {
       listen: `${input.port}/${input.protocol}`,
       certificate: input.certificate,
+      ...sharingFlags(input),
       member: memberOperand(input),
       "dns-name": input.dns_name,
       "address-pool": input.address_pool,

@@ -3,6 +3,7 @@
 import { base64, dns } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { count, date, words } from "../lib/format.js";
+import { isOperator } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
@@ -15,12 +16,24 @@ import { dnssec, secondaries, tsigKeys } from "./dns/settings.js";
 /** @type {Field} */
 const ZONE = { ...NAME, hint: "Such as example.org." };
 
+/** @type {Field} */
+const OWNER = {
+  name: "project",
+  label: "Owning project",
+  hint: "Its editors manage the zone. Empty: only operators do.",
+  when: isOperator,
+};
+
 /** @type {Action} */
 const createZone = {
   label: "Create zone",
-  fields: [ZONE, { name: "name_servers", label: "Name servers", hint: "Default: ns1 in the zone." }],
-  command: ({ name, name_servers }) => photon("dns zone create", [name], { "name-server": words(name_servers) }),
-  run: ({ name, name_servers }) => dns.call("Zones/CreateZone", { name, name_servers: words(name_servers) }),
+  fields: [ZONE, { name: "name_servers", label: "Name servers", hint: "Default: ns1 in the zone." }, OWNER],
+  command: ({ name, name_servers, project }) =>
+    photon("dns zone create", [name], { "name-server": words(name_servers), project }),
+  run({ name, name_servers, project }) {
+    const zone = { name, name_servers: words(name_servers) };
+    return project ? dns.call("ProjectZones/CreateProjectZone", { project, zone }) : dns.call("Zones/CreateZone", zone);
+  },
 };
 
 /** @param {Values} input */
@@ -35,6 +48,7 @@ const importZone = {
     {
       name: "source",
       label: "Source",
+      when: isOperator,
       options: [
         ["upload", "A zone file"],
         ["axfr", "Another server (AXFR)"],
@@ -90,6 +104,16 @@ const deleteZone = ({ name }) =>
     next: "dns",
   });
 
+/** @type {RowAction} */
+const assignZone = ({ name, project_name }) => ({
+  label: "Assign",
+  subject: name,
+  role: "admin",
+  fields: [{ ...OWNER, value: project_name }],
+  command: ({ project }) => photon(`dns zone ${project ? "assign" : "unassign"}`, [name, project]),
+  run: ({ project }) => dns.call("ProjectZones/AssignZone", { name, project }),
+});
+
 const Zones = () =>
   liveTable(() => dns.list("Zones/ListZones", { page_size: 1000 }), {
     noun: "zones",
@@ -97,11 +121,12 @@ const Zones = () =>
     actions: [createZone, importZone],
     columns: {
       Name: ({ name }) => link(name, "dns/zone", { id: name }),
+      Project: (row) => row.project_name,
       "Record sets": (row) => count(row.record_sets),
       Serial: (row) => row.serial,
       Created: (row) => date(row.created_unix_ms),
     },
-    rowActions: (row) => [deleteZone(row)],
+    rowActions: (row) => [assignZone(row), deleteZone(row)],
   });
 
 /** @type {Page} */
@@ -121,10 +146,4 @@ const Zone = ({ id }) =>
   );
 
 /** @type {Section} */
-export const zones = {
-  title: "DNS",
-  icon: "globe",
-  operatorsOnly: true,
-  tabs: { zones: ["Zones", Zones] },
-  details: { zone: Zone },
-};
+export const zones = { title: "DNS", icon: "globe", tabs: { zones: ["Zones", Zones] }, details: { zone: Zone } };

@@ -8,6 +8,7 @@ import { liveTable, table } from "../../ui/table.js";
 import { mono } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { rewriteFields, rewriteFlags, rewriteSpec, rewriteSummary } from "./rewrite.js";
+import { sharingFields, sharingFlags, sharingSpec } from "./sharing.js";
 import { health } from "./traffic.js";
 
 /** @type {Field[]} */
@@ -21,15 +22,17 @@ export const LISTENER_FIELDS = [
     options: lb.names("Certificates/ListCertificates"),
     when: ({ protocol }) => protocol === "https",
   },
+  ...sharingFields(),
 ];
 
 /** @type {(balancer: string, input: Values) => Resource} */
-export const listenerSpec = (balancer, { protocol, port, certificate, pool }) => ({
+export const listenerSpec = (balancer, { protocol, port, certificate, pool, ...input }) => ({
   name: `${balancer}-${port}${protocol === "udp" ? "-udp" : ""}`,
   protocol: toEnum(protocol.replace("https", "terminated-https"), "LISTENER_PROTOCOL"),
   protocol_port: port,
   default_certificate: certificate,
   default_pool: pool,
+  ...sharingSpec(input),
 });
 
 /** @param {Resource} listener */
@@ -50,6 +53,7 @@ const editListener = (listener) => ({
       value: listener.abort_on_close,
       when: () => isHttp(listener),
     },
+    ...sharingFields(listener),
     ...(isHttp(listener) ? rewriteFields(listener.rewrite) : []),
   ],
   command: (input) =>
@@ -57,13 +61,20 @@ const editListener = (listener) => ({
       "access-log": `${input.access_log}`,
       "abort-on-close": input.abort_on_close?.toString(),
       "clear-rewrite": isHttp(listener),
+      ...sharingFlags(input, listener),
       ...rewriteFlags(input),
     }),
   run: ({ access_log, abort_on_close, ...input }) =>
     lb.call("Listeners/UpdateListener", {
       listener: listener.id,
       expected_version: listener.version,
-      spec: { access_log, abort_on_close, clear_rewrite: isHttp(listener), rewrite: rewriteSpec(input) },
+      spec: {
+        access_log,
+        abort_on_close,
+        clear_rewrite: isHttp(listener),
+        rewrite: rewriteSpec(input),
+        ...sharingSpec(input, listener),
+      },
     }),
 });
 
@@ -150,7 +161,8 @@ export function listenerTables(balancer, statuses, pools) {
     label: "Add listener",
     subject: nameOf(balancer),
     fields: [...LISTENER_FIELDS, { name: "pool", label: "Default pool", required: true, options: pools.map(nameOf) }],
-    command: ({ port, protocol, ...flags }) => photon("lb listener create", [nameOf(balancer), `${port}/${protocol}`], flags),
+    command: ({ port, protocol, certificate, pool, ...input }) =>
+      photon("lb listener create", [nameOf(balancer), `${port}/${protocol}`], { certificate, pool, ...sharingFlags(input) }),
     run: (input) =>
       lb.call("Listeners/CreateListener", { load_balancer: balancer.id, spec: listenerSpec(nameOf(balancer), input) }),
   };
@@ -162,6 +174,7 @@ export function listenerTables(balancer, statuses, pools) {
       actions: [add],
       columns: {
         Port: listenerPort,
+        "Host names": (row) => mono(row.host_names),
         State: (row) => health(row.findings),
         "Default pool": (row) => nameLookup(pools)(row.default_pool_id),
         "Access log": (row) => (row.access_log ? "on" : "off"),

@@ -87,10 +87,11 @@ export const secondaries = (zone) =>
   liveTable(() => dns.list("ZoneSettings/ListSecondaries", { zone }), {
     noun: "secondaries",
     heading: "Secondaries",
-    empty: "Create a TSIG key for transfers, then add the servers that follow this zone.",
+    empty: "Create a TSIG key for transfers, then an operator adds the servers that follow this zone.",
     actions: [
       {
         label: "Add secondary",
+        role: "admin",
         subject: zone,
         fields: [
           { name: "address", label: "Address", required: true },
@@ -116,7 +117,7 @@ export const secondaries = (zone) =>
         address,
         photon("dns secondary remove", [zone, address]),
         () => dns.call("ZoneSettings/RemoveSecondary", { zone, address }),
-        { label: "Remove" },
+        { label: "Remove", role: "admin" },
       ),
     ],
   });

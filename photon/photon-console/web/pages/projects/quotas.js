@@ -16,6 +16,7 @@ const FLAGS = {
   memory_mib: ["memory", "M", MIB],
   volume_gib: ["volume-space", "G", GIB],
   image_gib: ["image-space", "G", GIB],
+  backup_mib: ["backup-space", "M", MIB],
   bytes: ["storage", "G", 1],
   groups: ["instance-groups"],
   floatingip: ["floating-ips"],
@@ -59,7 +60,12 @@ function quotaTable(heading, client, read, write) {
       run: ({ limit }) => client.call("Projects/LimitProject", { project, ...write(quota.resource, limit * factor) }),
     };
   }
-  return liveTable(async () => read(await client.call("Projects/GetProject", { project })), {
+  async function load() {
+    const quotas = read(await client.call("Projects/GetProject", { project }));
+    // No command sets a metadata budget for one service alone.
+    return quotas.filter(({ resource }) => !resource.startsWith("metadata_"));
+  }
+  return liveTable(load, {
     noun: "quotas",
     heading,
     columns: { Resource: titleOf, Usage: usage },
