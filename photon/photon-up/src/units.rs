@@ -87,6 +87,8 @@ CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_NET_RAW
 
 const PRISMNET: &str = "\
 PrivateTmp=yes
+# The control socket of wireguard-go.
+TemporaryFileSystem=/run/wireguard:mode=1777
 # Tables of the program in the kernel; kernels before 5.11 count them as locked memory.
 LimitMEMLOCK=infinity
 # Where the program in the kernel stays while no process runs.

@@ -36,7 +36,7 @@ use crate::backup::{
 };
 
 /// Records that stay as they are now, beside the nodes' [`REPORTS`]: all under a prefix, or one key.
-const INFRASTRUCTURE: [&str; 7] = [
+const INFRASTRUCTURE: [&str; 8] = [
     "/photon/machines/",
     "/photon/join-tokens/",
     "/photon/counts/joined",
@@ -44,6 +44,7 @@ const INFRASTRUCTURE: [&str; 7] = [
     "/lightningstor/backups/",
     "/plasmavmc/backups/",
     "/plasmavmc/leases/",
+    "/prismnet/encryption/setting",
 ];
 const INSTANCES: &str = "/plasmavmc/instances/";
 const VOLUMES: &str = "/plasmavmc/volumes/";
