@@ -7,6 +7,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb     7 instances::what_cannot_be_is_refused_and_leaves_nothing "root ip qemu-system-x86_64 busybox qemu-img",
     Gate Flaredb   137 instances::lost_machines_guests_run_elsewhere_and_never_twice "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
     Gate Flaredb    40 systems::backups_restore_here_and_in_a_new_cloud "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy curl socat",
+    Gate Flaredb     8 isolation::system_project_owns_images_and_backups "root ip curl jq python3 qemu-system-x86_64 qemu-img",
+    Full Flaredb    60 isolation::system_project_follows_the_image_settings "root ip curl jq nft socat qemu-system-x86_64 qemu-img",
     Full Flaredb   300 systems::guest_migrates_ten_times_and_outlives_failed_moves "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat" exclusive,
     Full Flaredb    90 systems::guest_installs_itself_from_an_iso_and_shows_its_screen "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy xorriso gvnccapture /usr/lib/ISOLINUX",
     Full Flaredb    90 systems::states_are_true_after_panics_full_disks_and_held_volumes "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy",

@@ -19,7 +19,12 @@ use plasmavmc_proto::v1::{GetProjectRequest, ListMachinesRequest};
 use serde_json::Value;
 
 use super::api::Api;
-use crate::{cloud::Cloud, namespace::Namespace, wait::Timeout};
+use crate::{
+    cloud::Cloud,
+    namespace::Namespace,
+    s3::{Asked, Key},
+    wait::Timeout,
+};
 
 const RECORDS: Records = Records { name: "plasmavmc", prefix: "/plasmavmc/" };
 /// What is written of machines, and of what projects may have.
@@ -63,8 +68,10 @@ pub(super) async fn ensure_nothing_is_known(cloud: &Cloud, api: &Api) -> Result<
             machine.name
         );
     }
-    let objects = cloud.photon(&["--output", "json", "storage", "object", "list", "plasmavmc"])?;
-    ensure!(objects.trim() == "[]", "objects are left: {objects}");
+    let key: Key = serde_json::from_slice(&fs::read(cloud.layout.pki().join("images-key.json"))?)?;
+    let listing = key.ask(key.connect().await?, &Asked::new("GET", "/plasmavmc")).await?;
+    let objects = String::from_utf8_lossy(&listing.data);
+    ensure!(listing.status == 200 && !objects.contains("<Key>"), "objects are left: {objects}");
     Ok(())
 }
 

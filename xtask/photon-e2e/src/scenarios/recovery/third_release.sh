@@ -2,6 +2,7 @@
 # Checks everything that released/f5168510/README.md lists, against a cloud in /srv/photon.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/common.sh"
+. "$(dirname "$0")/../isolation/system_project.sh"
 
 scripts=$(dirname "$0")
 released=$scripts/../../../released/f5168510
@@ -95,6 +96,7 @@ check_instances() {
 
 check_cloud() {
     start cloud "$PHOTON" up --data /srv/photon
+    check_system_project /srv/photon
     check_records_and_objects
     check_storage_access
     check_replication
@@ -102,5 +104,5 @@ check_cloud() {
     check_project_token
     check_load_balancers
     check_instances
-    stop cloud TERM
+    check_new_image new
 }

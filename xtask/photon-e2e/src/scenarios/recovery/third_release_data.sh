@@ -7,3 +7,4 @@ unpack photon
 # The certificates expire, so the start issues new ones from the stored CA.
 rm /srv/photon/pki/*-*.{crt,key}
 check_cloud
+stop cloud TERM
