@@ -34,7 +34,7 @@ use std::{
 
 use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, Record, Version};
 use photon_records::unix_ms;
-use photon_runtime::{Context, StartError, errors::chain};
+use photon_runtime::{Budget, Context, StartError, errors::chain};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::{AbortHandle, JoinSet},
@@ -141,6 +141,7 @@ impl Clerk {
         let (mut certificates, mut listeners) = (self.certificates.versions(), self.listeners.versions());
         let (mut errands, mut under_way) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
         let mut memory = Memory::default();
+        let slots = Budget::default();
         while !self.stopping.is_cancelled() {
             certificates.mark_unchanged();
             listeners.mark_unchanged();
@@ -148,10 +149,16 @@ impl Clerk {
             let now_unix_ms = unix_ms();
             let Schedule { due, next_unix_ms } =
                 self.agenda(&under_way.keys().copied().collect(), &mut memory, now_unix_ms);
-            let room = ERRANDS_MAX.saturating_sub(under_way.len());
-            for due in due.into_iter().take(room) {
+            for due in due {
+                let Some(slot) = slots.try_acquire_share(due.project.clone(), ERRANDS_MAX) else { continue };
                 let (clerk, certificate) = (Arc::clone(&self), due.certificate);
-                under_way.insert(certificate, errands.spawn(async move { clerk.attend(&due).await }));
+                under_way.insert(
+                    certificate,
+                    errands.spawn(async move {
+                        clerk.attend(&due).await;
+                        drop(slot);
+                    }),
+                );
             }
             let until = next_unix_ms.map(|next| Duration::from_millis(next.saturating_sub(now_unix_ms)));
             tokio::select! {

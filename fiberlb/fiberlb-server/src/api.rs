@@ -13,6 +13,7 @@ mod policies;
 mod pools;
 mod projects;
 mod rollback;
+mod sharing;
 mod stats;
 pub(crate) mod traffic;
 mod wire;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use fiberlb_balance::{Checker, Member};
-use photon_runtime::open_files;
+use photon_runtime::{Budget, open_files};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinSet,
@@ -67,6 +67,8 @@ pub(crate) struct Checks {
     agenda: BTreeSet<(Duration, Uuid)>,
     running: JoinSet<Finding>,
     running_max: usize,
+    /// The running checks of each project.
+    slots: Budget,
     reports: Reports,
     census: HealthMetrics,
     /// Told when other members are down than before, as requests may wait for them.
@@ -92,6 +94,7 @@ impl Checks {
             agenda: BTreeSet::new(),
             running: JoinSet::new(),
             running_max,
+            slots: Budget::default(),
             reports,
             census,
             downs,
@@ -228,17 +231,25 @@ impl Checks {
 
     /// Begins a check. If too many are running, as when all members hang, it is left out until its next time.
     fn check(&mut self, pool: &Arc<Pool>, member: Arc<Member<Target>>) {
-        if self.running.len() < self.running_max {
-            let pool = Arc::clone(pool);
-            let began = Instant::now();
-            self.running.spawn_local(async move {
-                let seen = match &pool.check {
-                    Some(check) => probe::check(&member.target, check).await,
-                    None => Some(Ok(())),
-                };
-                Finding { pool, member, seen, took: began.elapsed() }
-            });
-        }
+        let project = pool.tenant.project.clone();
+        let slot = match pool.tenant.is_alone {
+            true => self.slots.try_acquire(project, self.running_max),
+            false => self.slots.try_acquire_share(project, self.running_max),
+        };
+        let Some(slot) = slot else {
+            self.census.skipped.inc();
+            return;
+        };
+        let pool = Arc::clone(pool);
+        let began = Instant::now();
+        self.running.spawn_local(async move {
+            let seen = match &pool.check {
+                Some(check) => probe::check(&member.target, check).await,
+                None => Some(Ok(())),
+            };
+            drop(slot);
+            Finding { pool, member, seen, took: began.elapsed() }
+        });
     }
 }
 

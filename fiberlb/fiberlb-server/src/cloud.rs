@@ -33,7 +33,7 @@ const BATCH: usize = 200;
 /// The other services. The default has none.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cloud {
-    networks: Option<Channel>,
+    pub(crate) networks: Option<Channel>,
     instances: Option<Channel>,
     zones: Option<Channel>,
     pub(crate) dns: Publisher,

@@ -3,6 +3,7 @@
 //! Of a record that only newer programs can read, the last form that this one can read stays, and it is noted.
 
 mod checkpoint;
+mod isolation;
 mod unreadable;
 
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
@@ -12,6 +13,7 @@ use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::isolation::Isolation;
 pub(crate) use self::unreadable::UnreadableRecords;
 use crate::{
     codes::Codes,
@@ -30,12 +32,13 @@ pub(crate) struct DesiredState {
     /// Of the last revision that changed anything here.
     pub(crate) version: Version,
     pub(crate) balancers: BTreeMap<Uuid, BalancerRecord>,
-    /// Whose the load balancers are.
+    /// The projects of load balancers and certificates.
     pub(crate) projects: BTreeMap<Uuid, String>,
     pub(crate) listeners: BTreeMap<Uuid, ListenerRecord>,
     pub(crate) pools: BTreeMap<Uuid, Arc<DesiredPool>>,
     pub(crate) certificates: BTreeMap<Uuid, Arc<CertificateRecord>>,
     pub(crate) address_pools: AddressPools,
+    pub(crate) isolation: Isolation,
     /// What is older in here than it is wanted.
     pub(crate) unread: UnreadableRecords,
 }
@@ -69,10 +72,20 @@ impl DesiredState {
                 let record = decode(key, value)?;
                 self.pool(pool).members.insert(address, record);
             }
-            Place::Certificate(id) => drop(self.certificates.insert(id, Arc::new(decode(key, value)?))),
+            Place::Certificate(id) => {
+                self.projects.insert(id, keys::project_of(key).to_owned());
+                self.certificates.insert(id, Arc::new(decode(key, value)?));
+            }
             Place::AddressPools => self.address_pools = decode(key, value)?,
         }
         Ok(())
+    }
+
+    fn apply_isolation(&mut self, key: &str, value: Option<&[u8]>) -> bool {
+        self.isolation.apply(key, value).unwrap_or_else(|error| {
+            tracing::warn!(error = %chain(&error), "ignoring a record that this version cannot read");
+            false
+        })
     }
 
     fn pool(&mut self, id: Uuid) -> &mut DesiredPool {
@@ -107,7 +120,7 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
-        let Some(place) = keys::place(key) else { return false };
+        let Some(place) = keys::place(key) else { return self.apply_isolation(key, Some(value)) };
         let read = self.try_put(place, key, value);
         if let Err(error) = &read {
             tracing::error!(error = %chain(error), "this version cannot read a record, and keeps using its previous revision");
@@ -117,14 +130,17 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn remove(&mut self, key: &str) -> bool {
-        let Some(place) = keys::place(key) else { return false };
+        let Some(place) = keys::place(key) else { return self.apply_isolation(key, None) };
         self.unread.note(place, None);
         match place {
             Place::Balancer(id) => drop((self.balancers.remove(&id), self.projects.remove(&id))),
             Place::Listener(id) => drop(self.listeners.remove(&id)),
             Place::Pool(id) => self.pool(id).record = None,
             Place::Member(pool, address) => drop(self.pool(pool).members.remove(&address)),
-            Place::Certificate(id) => drop(self.certificates.remove(&id)),
+            Place::Certificate(id) => {
+                self.certificates.remove(&id);
+                self.projects.remove(&id);
+            }
             Place::AddressPools => self.address_pools = AddressPools::default(),
         }
         if let Place::Pool(id) | Place::Member(id, _) = place

@@ -5,10 +5,12 @@
 
 mod addresses;
 mod balancers;
+mod budgets;
 mod certificate_refs;
 mod certificates;
 mod dependencies;
 mod guests;
+mod host_names;
 mod hosts;
 mod isolation;
 mod listeners;
@@ -16,6 +18,7 @@ mod members;
 mod orders;
 mod policies;
 mod pools;
+mod ports;
 mod projects;
 mod read;
 mod secrets;
@@ -30,8 +33,10 @@ use std::{
 };
 
 use metadata_store::{StoreError, Version};
+use photon_projects::Projects;
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, PageError, TransactionRunner};
+use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_runtime::feature_level::FeatureGate;
 use uuid::Uuid;
 
 use self::transaction::Transaction;
@@ -40,6 +45,7 @@ pub(crate) use photon_projects::tenancy::Author;
 pub(crate) use self::{
     addresses::AddressError,
     balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
+    budgets::SetBudgets,
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
     guests::SyncGuests,
     hosts::SyncHost,
@@ -57,7 +63,10 @@ use crate::{
     certificates::{Unsealed, Vault},
     cloud::Cloud,
     config::Ports,
-    metadata::{ServiceStore, keys::Kind},
+    metadata::{
+        ServiceStore,
+        keys::{self, Kind},
+    },
     quota::QuotaError,
     spec::{Invalid, quoted},
 };
@@ -82,7 +91,7 @@ pub(crate) enum EditError {
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
-    #[error("protocol_port: {port} is taken {}", taken_at(*address, *listener))]
+    #[error("protocol_port: {port} is taken {}{}", taken_at(*address, *listener), sharing_hint(*port))]
     PortTaken {
         port: u16,
         address: Option<IpAddr>,
@@ -107,7 +116,7 @@ pub(crate) enum EditError {
     NoCa,
     #[error(transparent)]
     Unsealed(#[from] Unsealed),
-    /// Another service has refused, or has not answered.
+    /// A refusal with its own status code, such as that of another service.
     #[error("{1}")]
     Service(tonic::Code, String),
     /// Whatever the change was; but what is too much is said above.
@@ -147,6 +156,14 @@ impl From<PageError> for EditError {
     }
 }
 
+fn sharing_hint(port: u16) -> &'static str {
+    if crate::plan::is_web_port(port) {
+        "; listeners with host names can share it, see `photon lb site add`"
+    } else {
+        ""
+    }
+}
+
 fn taken_at(address: Option<IpAddr>, listener: Option<Uuid>) -> String {
     let at = address.map_or_else(|| "on all nodes".to_owned(), |address| format!("at {address}"));
     match listener {
@@ -169,6 +186,8 @@ impl EditError {
 pub(crate) trait Change: Sync {
     /// What it has made.
     type Made: Send;
+    /// Whether its updates pass even when the project's metadata budget is exhausted.
+    const IS_MAINTENANCE: bool = false;
 
     /// Puts the change together.
     fn decide(
@@ -195,6 +214,15 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
         let mut transaction =
             Transaction::new(self.editor, (self.project, self.author), &self.vip, records).await?;
         let made = self.change.decide(&mut transaction).await?;
+        Box::pin(transaction.check_host_names()).await?;
+        let may_grow = self.author.is_operator || C::IS_MAINTENANCE;
+        Box::pin(self.editor.metadata.admit(
+            transaction.records,
+            self.project,
+            &mut transaction.held,
+            may_grow,
+        ))
+        .await?;
         transaction.finish()?;
         Ok(made)
     }
@@ -211,6 +239,10 @@ pub(crate) struct Editor {
     /// Certificates may be such that a CA is asked for them.
     takes_orders: bool,
     pub(crate) cloud: Cloud,
+    /// The source of domain grants.
+    projects: Option<Projects>,
+    gate: FeatureGate,
+    pub(crate) metadata: MetadataBudget,
 }
 
 impl Editor {
@@ -222,6 +254,12 @@ impl Editor {
             vault: Arc::default(),
             takes_orders: false,
             cloud: Cloud::default(),
+            projects: None,
+            gate: FeatureGate::open(),
+            metadata: MetadataBudget::new(
+                keys::PREFIX,
+                &["balancers", "listeners", "pools", "members", "certificates"],
+            ),
         }
     }
 
@@ -238,6 +276,11 @@ impl Editor {
     /// Asks these services for what changes name.
     pub(crate) fn in_cloud(self, cloud: Cloud) -> Self {
         Self { cloud, ..self }
+    }
+
+    /// Applies the projects' domain grants, and refuses settings that older nodes would ignore until `gate` opens.
+    pub(crate) fn with_isolation(self, projects: Projects, gate: FeatureGate) -> Self {
+        Self { projects: Some(projects), gate, ..self }
     }
 
     /// Carries out a change in a project; returns what it has made, and the version of the change.

@@ -3,6 +3,8 @@
 //! A listener that has nothing of this pays nothing for it: what is not there is not looked at.
 
 mod entry;
+mod forwarding;
+mod head;
 mod identity;
 mod local_response;
 mod normalize;
@@ -18,12 +20,15 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     entry::{Entry, Guest},
+    head::HeadEdits,
     identity::{Identity, NOBODY},
     local_response::LocalResponse,
     policies::{Policies, Way},
     rule::regex,
+    view::host_name,
 };
 use crate::{
+    cidr::Cidr,
     metadata::{
         handling::{HandlingRecord, Passed, RewriteRecord},
         tls::CertificateHeader,
@@ -44,6 +49,10 @@ pub(crate) struct Handling {
     pub(crate) rewrite: Option<Arc<RewriteRecord>>,
     pub(crate) access_log: bool,
     pub(crate) abort_on_close: bool,
+    /// The listener routes or strips by path, so members get the normalized path.
+    normalizes_path: bool,
+    replaces_forwarded: bool,
+    trusted_proxies: Vec<Cidr>,
 }
 
 impl Handling {
@@ -61,6 +70,9 @@ impl Handling {
         chosen.dedup();
         Self {
             passed: record.passed,
+            normalizes_path: normalize::is_needed(record),
+            replaces_forwarded: record.replaces_forwarded,
+            trusted_proxies: record.trusted_proxies.clone(),
             rewrite: record.rewrite.shared(),
             access_log: record.access_log,
             abort_on_close: record.abort_on_close,
@@ -75,16 +87,22 @@ impl Handling {
         Self { policies: None, pools: Vec::new(), ..self.clone() }
     }
 
+    /// Whether a member could read a target as another path than the one that was routed.
+    pub(crate) fn is_ambiguous(&self, target: &str) -> bool {
+        self.normalizes_path && normalize::hides_parent_segment(target)
+    }
+
     /// Whether clients may come from there.
     pub(crate) fn allows(&self, client: IpAddr) -> bool {
-        self.entry.as_ref().is_none_or(|entry| entry.allows(client))
+        self.entry.as_ref().is_none_or(|entry| entry.allows(client) || self.is_trusted(client))
     }
 
     /// A client has connected; `None`: it is not let in.
     pub(crate) fn enter(&self, client: IpAddr) -> Option<Guest> {
         match &self.entry {
-            Some(entry) => entry.enter(client),
-            None => Some(Guest::default()),
+            // A trusted proxy's clients are checked with each request.
+            Some(entry) if !self.is_trusted(client) => entry.enter(client),
+            _ => Some(Guest::default()),
         }
     }
 }

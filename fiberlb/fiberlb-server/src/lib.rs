@@ -8,7 +8,7 @@
 //! Which way requests go, and who may send them, is decided in `handling`; to which member clients come back, in `persistence`. Whether
 //! members are well, `checks` finds out; which machine has an address, `addresses`. What a machine makes of it, `workers` and `checks` tell
 //! `reports`, which writes it down, and `status` explains it to people. Where the records are, and what is in them, is in `metadata`.
-//! What has passed on all machines is added up in `stats`.
+//! What has passed on all machines is added up in `stats`. `host_names` decides which project owns a host name.
 //!
 //! To change what can be asked for, start in `spec` and `metadata::records`; what is served, in `plan`. Octavia's REST API is in
 //! `api::octavia` and calls the same `editor`, so no rule stands twice.
@@ -39,11 +39,13 @@ mod desired_state;
 mod dial;
 mod editor;
 mod handling;
+mod host_names;
 mod informer;
 mod kernel;
 mod machines;
 mod memory;
 mod metadata;
+mod node_access;
 mod persistence;
 mod plan;
 mod proxy;

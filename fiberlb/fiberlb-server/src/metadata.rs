@@ -11,6 +11,7 @@ pub(crate) mod networks;
 pub(crate) mod notes;
 mod protocols;
 pub(crate) mod records;
+pub(crate) mod sharing;
 pub(crate) mod tls;
 
 use metadata_store::{LazyStore, Namespace};

@@ -5,6 +5,7 @@
 //! same objects for as long as their addresses stay: their health and their load go on through all plans.
 
 mod outdated;
+mod router;
 mod tenants;
 
 use std::{
@@ -23,12 +24,17 @@ use self::{
     outdated::ListenerError,
     tenants::{Tenant, Tenants},
 };
+pub(crate) use self::{
+    router::{HTTP_PORT, HTTPS_PORT, HostRouter, is_web_port},
+    tenants::VXLAN_PORT,
+};
 use crate::{
     certificates::Vault,
     cidr::Cidr,
     codes::Codes,
     desired_state::{DesiredPool, DesiredState},
     handling::Handling,
+    host_names::HostNames,
     metadata::{
         addresses::Floating,
         handling::PersistenceRecord,
@@ -48,10 +54,15 @@ use crate::{
 pub(crate) struct Plan {
     /// Of the last change that is in it; 0: nothing is known yet.
     pub(crate) version: Version,
-    /// By where they listen. `[::]` means all addresses, those of IPv4 as well.
+    /// The default listener of each TCP port, or a [placeholder](Listener::is_placeholder). `[::]` means all addresses, those of IPv4 as well.
     pub(crate) listeners: BTreeMap<SocketAddr, Arc<Listener>>,
     /// The same for those of UDP.
     pub(crate) datagrams: BTreeMap<SocketAddr, Arc<Listener>>,
+    /// The listeners with host names.
+    pub(crate) sites: BTreeMap<(SocketAddr, Uuid), Arc<Listener>>,
+    /// For the ports whose default listener does not get all traffic.
+    pub(crate) routers: BTreeMap<SocketAddr, Arc<HostRouter>>,
+    pub(crate) host_names: Arc<HostNames>,
     /// Whose members are checked, also if no listener uses them yet.
     pub(crate) pools: BTreeMap<Uuid, Arc<Pool>>,
     /// For listeners of metrics, and for who counts what passes.
@@ -70,7 +81,7 @@ pub(crate) struct Plan {
 }
 
 /// Where clients connect, and what becomes of their requests.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listener {
     pub(crate) id: Uuid,
     pub(crate) tenant: Arc<Tenant>,
@@ -109,7 +120,9 @@ pub(crate) struct Pool {
     outdated: Vec<Arc<Member<Target>>>,
     /// What it was made of.
     source: Arc<DesiredPool>,
-    tenant: Arc<Tenant>,
+    /// The members that the project may no longer reach, with the reasons.
+    blocked: BTreeMap<u128, String>,
+    pub(crate) tenant: Arc<Tenant>,
 }
 
 /// Where a member is.
@@ -172,6 +185,11 @@ impl Pool {
         self.source.record.as_ref().is_some_and(|record| record.close_on_down)
     }
 
+    /// Whether the member at this address must stay off the nodes and other projects.
+    pub(crate) fn is_restricted(&self, address: SocketAddr) -> bool {
+        self.source.members.get(&address).is_some_and(|member| member.is_restricted && member.guest.is_none())
+    }
+
     /// If not, its members get no requests.
     pub(crate) fn is_enabled(&self) -> bool {
         self.source.record.as_ref().is_some_and(|record| record.is_enabled)
@@ -179,6 +197,11 @@ impl Pool {
 }
 
 impl Listener {
+    /// Whether it stands in for the missing default listener of a shared port. It belongs to no project and serves no name.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.id.is_nil()
+    }
+
     /// Whoever connects from there speaks for somebody else.
     pub(crate) fn is_proxy(&self, address: IpAddr) -> bool {
         self.proxies.iter().any(|cidr| cidr.contains(address))
@@ -217,9 +240,14 @@ impl Plan {
             let address = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
             let address = SocketAddr::new(address, record.port);
             record.is_enabled.then(|| {
-                let tls = self.tls(address, *id, record, &certificates);
-                let before = self.of(record.protocol).get(&address);
+                let before =
+                    self.sites.get(&(address, *id)).or_else(|| self.of(record.protocol).get(&address));
                 let known = before.filter(|before| before.id == *id);
+                let known_tls = known.and_then(|known| known.tls.as_ref());
+                let tls = record
+                    .certificates
+                    .as_ref()
+                    .map(|shown| Tls::next(known_tls, *id, shown, &certificates, &self.vault));
                 let handling = Handling::next(known.map(|known| &known.handling), &record.handling, &pools);
                 (
                     address,
@@ -237,12 +265,18 @@ impl Plan {
         };
         let (datagrams, listeners): (Vec<_>, Vec<_>) =
             wanted.listeners.iter().partition(|(_, record)| record.protocol == ListenerProtocol::Udp);
+        let (listeners, sites): (Vec<_>, Vec<_>) =
+            listeners.into_iter().partition(|(_, record)| record.handling.host_names.is_empty());
+        let sites = sites.into_iter().filter_map(served);
         let floating = |balancer: &BalancerRecord| {
             let address = balancer.address.filter(|_address| balancer.is_enabled)?;
             Some((address, wanted.address_pools.floating(address)?))
         };
-        Self {
+        let mut plan = Self {
             version: wanted.version,
+            sites: sites.map(|(address, listener)| ((address, listener.id), listener)).collect(),
+            routers: BTreeMap::new(),
+            host_names: Arc::new(HostNames::collect(wanted, &|id| certificates.subject_names(id))),
             listeners: listeners.into_iter().filter_map(served).collect(),
             datagrams: datagrams.into_iter().filter_map(served).collect(),
             addresses: wanted.balancers.values().filter_map(floating).collect(),
@@ -253,7 +287,9 @@ impl Plan {
             exposed,
             tenants,
             source: wanted.clone(),
-        }
+        };
+        plan.add_routers();
+        plan
     }
 
     /// Listeners by where they listen, those of the same transport as this protocol.
@@ -263,22 +299,19 @@ impl Plan {
 
     /// The ids of all listeners, also of those of which there is only something to say. Some come twice.
     pub(crate) fn served(&self) -> impl Iterator<Item = Uuid> {
-        let listeners = self.listeners.values().chain(self.datagrams.values());
-        listeners.map(|listener| listener.id).chain(self.outdated.keys().copied())
+        self.all_listeners().map(|listener| listener.id).chain(self.outdated.keys().copied())
     }
 
-    /// The TLS of before, if it is the same.
-    fn tls(
-        &self,
-        address: SocketAddr,
-        id: Uuid,
-        record: &ListenerRecord,
-        certificates: &Certificates,
-    ) -> Option<Arc<Tls>> {
-        let before = self.listeners.get(&address).filter(|before| before.id == id);
-        let before = before.and_then(|before| before.tls.as_ref());
-        let shown = record.certificates.as_ref()?;
-        Some(Tls::next(before, id, shown, certificates, &self.vault))
+    fn all_listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
+        let listeners = self.listeners.values().chain(self.sites.values()).chain(self.datagrams.values());
+        listeners.filter(|listener| !listener.is_placeholder())
+    }
+
+    /// All listeners of a TCP port.
+    pub(crate) fn listeners_at(&self, address: SocketAddr) -> impl Iterator<Item = &Arc<Listener>> {
+        let sites = self.sites.range((address, Uuid::nil())..=(address, Uuid::max()));
+        let default = self.listeners.get(&address).filter(|listener| !listener.is_placeholder());
+        sites.map(|(_, listener)| listener).chain(default)
     }
 
     /// The pool of before, if it is the same.
@@ -302,6 +335,7 @@ impl Plan {
         if let Some(same) = before.filter(is_same) {
             return Arc::clone(same);
         }
+        let mut blocked = BTreeMap::new();
         let seats = source.members.iter().map(|(address, member)| {
             let target = Target {
                 address: *address,
@@ -311,17 +345,16 @@ impl Plan {
                 proxy: record.proxy,
                 tls: tls.as_ref().map(|tls| Arc::new(MemberTls::new(tls, member, address.ip()))),
             };
-            let is_barred = member.is_restricted
-                && member.guest.is_none()
-                && (tenant.is_foreign(address.ip()) || tenant.is_foreign(target.checked_at.ip()));
             let id = member.id.as_u128();
+            let block = tenant.block(member, &target, record.protocol);
+            blocked.extend(block.map(|reason| (id, format!("blocked: {reason}"))));
             let known =
                 before.and_then(|before| before.members.member(id)).filter(|known| known.target == target);
             Seat {
                 member: known.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
                 weight: member.weight,
                 is_backup: member.is_backup,
-                is_enabled: member.is_enabled && record.is_enabled && !is_barred,
+                is_enabled: member.is_enabled && record.is_enabled && block.is_none(),
             }
         });
         let members = Arc::new(fiberlb_balance::Pool::new(rules(record), seats));
@@ -330,7 +363,17 @@ impl Plan {
             Persistence::next(before.and_then(|before| before.persistence.as_ref()), persistence, id, ids)
         });
         let check = record.checked_by().map(check);
-        Arc::new(Pool { id, check, members, persistence, tls, outdated, source: Arc::clone(source), tenant })
+        Arc::new(Pool {
+            id,
+            check,
+            members,
+            persistence,
+            tls,
+            outdated,
+            source: Arc::clone(source),
+            blocked,
+            tenant,
+        })
     }
 }
 

@@ -33,6 +33,7 @@ mod minimum_rate;
 mod pipes;
 mod retries;
 mod secure;
+mod shared_port;
 mod stream;
 mod tcp;
 mod timer;
@@ -42,6 +43,7 @@ mod upload;
 
 use std::{
     cell::{Cell, LazyCell, RefCell},
+    collections::HashMap,
     rc::Rc,
     time::Duration,
 };
@@ -49,15 +51,17 @@ use std::{
 use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
 use tokio::sync::mpsc;
+use uuid::Uuid;
 
 use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Trunks};
 pub(crate) use self::{
     connection_limit::{ConnectionLimit, ProcessLimit},
     counters::{CLASSES, Counters},
-    dispatch::receive,
+    dispatch::{receive, screen},
     failure::{Failure, is_lack},
     frontend::{ConnectionGuard, Frontend, Route},
     retries::Retries,
+    shared_port::route_connection,
     transport::Traffic,
 };
 use crate::{checks::Failing, plan::Target};
@@ -79,6 +83,10 @@ pub(crate) struct WorkerContext {
     failing: mpsc::Sender<Failing>,
     lines: Cell<u32>,
     pub(crate) house: ProcessLimit,
+    /// The frontends that a host router can select, by listener.
+    pub(crate) frontends: RefCell<HashMap<Uuid, Rc<Frontend>>>,
+    /// Scratch space for inspecting new connections.
+    peek_buffer: RefCell<Vec<u8>>,
 }
 
 impl WorkerContext {
@@ -92,8 +100,14 @@ impl WorkerContext {
             batch: LazyCell::new(RefCell::default),
             failing,
             lines: Cell::default(),
+            frontends: RefCell::default(),
+            peek_buffer: RefCell::default(),
             house,
         })
+    }
+
+    fn frontend(&self, listener: Uuid) -> Option<Rc<Frontend>> {
+        self.frontends.borrow().get(&listener).cloned()
     }
 
     /// To be called each second.
@@ -107,7 +121,6 @@ impl WorkerContext {
     pub(crate) fn close(&self, door: &Frontend, idle_time: Duration) {
         door.close(idle_time);
         self.house.look();
-        door.route().listener.tenant.room.look();
     }
 
     /// Ends what the process can do without, because it has too much open.

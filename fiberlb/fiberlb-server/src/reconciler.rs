@@ -1,6 +1,9 @@
 //! Keeps members in step with their ports, groups and host names, and DNS records with their load balancers. The first living node does it.
 
+mod isolation;
+
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
@@ -9,10 +12,11 @@ use std::{
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metadata_store::Version;
 use photon_addresses::dns::Names;
+use photon_projects::Projects;
 use photon_runtime::{BoxError, Context, errors::chain};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, interval, sleep},
 };
 use uuid::Uuid;
 
@@ -30,23 +34,26 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// A long pass is followed by a pause of so many times its length.
 const PAUSE_FACTOR: u32 = 4;
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
-const LOOKUPS_MAX: usize = 16;
+/// Per project.
+const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciler {
     pub(crate) node: String,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
     pub(crate) editor: Editor,
+    pub(crate) projects: Projects,
     pub(crate) machines: Machines,
 }
 
 impl Reconciler {
     pub(crate) fn start(self, context: &Context) {
+        self.start_isolation(context);
         let (publisher, stop) = (self.clone(), context.tasks.shutdown());
         self.editor.cloud.dns.spawn(context, move || publisher.clone().dns_names());
         let (hosts, stopping) = (self.clone(), stop.clone());
         context.tasks.spawn("members by host name", async move {
-            while stopping.run_until_cancelled(hosts.sync_hosts()).await.is_some() {}
+            stopping.run_until_cancelled(hosts.sync_hosts()).await;
         });
         context.tasks.spawn("members in networks", async move {
             while self.editor.cloud.has_networks()
@@ -83,25 +90,51 @@ impl Reconciler {
         Author { name: format!("service fiberlb/{}", self.node), is_operator: false }
     }
 
+    /// Each project has its own pass, so that its slow name servers delay no other project.
     async fn sync_hosts(&self) {
-        sleep(RESOLVE_INTERVAL).await;
-        let (plan, _) = self.lead().await.unwrap_or_default();
+        let mut ticks = interval(RESOLVE_INTERVAL);
+        let mut passes = FuturesUnordered::new();
+        let mut running = BTreeSet::<String>::new();
+        loop {
+            tokio::select! {
+                Some(project) = passes.next() => {
+                    running.remove::<String>(&project);
+                    continue;
+                }
+                _ = ticks.tick() => {}
+            }
+            let (plan, _) = self.lead().await.unwrap_or_default();
+            for project in plan.tenants.keys() {
+                if running.insert(project.clone()) {
+                    passes.push(self.sync_project_hosts(Arc::clone(&plan), project.clone()));
+                }
+            }
+        }
+    }
+
+    /// Returns `project`.
+    async fn sync_project_hosts(&self, plan: Arc<Plan>, project: String) -> String {
         let mut lookups = FuturesUnordered::new();
         for (id, pool) in &plan.source.pools {
             let Some(record) = &pool.record else { continue };
-            let project = plan.source.project_of(record.balancer);
+            let owner = plan.source.project_of(record.balancer);
+            if owner != project {
+                continue;
+            }
             for host in &record.hosts {
                 if lookups.len() == LOOKUPS_MAX {
                     lookups.next().await;
                 }
                 lookups.push(async move {
-if let Err(error) = self.sync_host(project, *id, pool, host).await {
-tracing::warn!(pool = %id, host = host.name, error = %chain(error.as_ref()), "could not update the members of a host name");
-}
-});
+                    if let Err(error) = self.sync_host(owner, *id, pool, host).await {
+                        let error = chain(error.as_ref());
+                        tracing::warn!(pool = %id, host = host.name, %error, "could not update the members of a host name");
+                    }
+                });
             }
         }
         while lookups.next().await.is_some() {}
+        project
     }
 
     /// A failed lookup changes nothing.
@@ -112,7 +145,7 @@ tracing::warn!(pool = %id, host = host.name, error = %chain(error.as_ref()), "co
         pool: &DesiredPool,
         host: &HostRecord,
     ) -> Result<(), BoxError> {
-        let addresses = resolver::resolve(host).await?;
+        let addresses = resolver::resolve(project, host).await?;
         let has_stale = pool
             .members
             .iter()

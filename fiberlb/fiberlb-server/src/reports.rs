@@ -4,7 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -27,6 +27,7 @@ use crate::{
 
 /// Between two writes of a machine's record, when changes are rare.
 const PAUSE: Duration = Duration::from_millis(100);
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// What a machine says fits into its record. Most of it is said of many at once, and then each costs as much as its id.
 const BYTES_MAX: usize = 800 << 10;
 const ID_BYTES: usize = 40;
@@ -50,6 +51,9 @@ pub(crate) struct Seen {
     /// Those that the machine has as others do.
     shared: BTreeSet<IpAddr>,
     routers: BTreeMap<IpAddr, RouterRecord>,
+    pub(crate) node_addresses: BTreeSet<IpAddr>,
+    pub(crate) bound_tcp: BTreeSet<SocketAddr>,
+    pub(crate) bound_udp: BTreeSet<SocketAddr>,
 }
 
 /// What there is to say of a listener or a member.
@@ -71,6 +75,24 @@ impl Reports {
             seen.listeners.retain(|id, _| served.contains(id));
             seen.members.retain(|id, _| plan.pools.contains_key(id));
             seen.version != version || seen.listeners.len() + seen.members.len() != count
+        });
+    }
+
+    /// Notes the bound sockets. They are not in the node's record, so this triggers no write.
+    pub(crate) fn set_bound(&self, tcp: &BTreeSet<SocketAddr>, udp: &BTreeSet<SocketAddr>) {
+        self.0.send_if_modified(|seen| {
+            seen.bound_tcp.clone_from(tcp);
+            seen.bound_udp.clone_from(udp);
+            false
+        });
+    }
+
+    fn refresh_node_addresses(&self) {
+        let addresses = link::node_addresses();
+        self.0.send_if_modified(|seen| {
+            let is_new = seen.node_addresses != addresses;
+            seen.node_addresses = addresses;
+            is_new
         });
     }
 
@@ -166,6 +188,14 @@ impl Reports {
         store: &ServiceStore,
         context: &Context,
     ) {
+        self.refresh_node_addresses();
+        let reports = self.clone();
+        let shutdown = context.tasks.shutdown();
+        context.tasks.spawn("node addresses", async move {
+            while shutdown.run_until_cancelled(tokio::time::sleep(ADDRESS_POLL_INTERVAL)).await.is_some() {
+                reports.refresh_node_addresses();
+            }
+        });
         let record = move |seen: &Seen| MachineRecord {
             node: node.clone(),
             api_url: api_url.clone(),

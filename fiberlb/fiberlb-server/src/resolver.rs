@@ -4,9 +4,11 @@ use std::{
     collections::BTreeSet,
     io,
     net::{SocketAddr, ToSocketAddrs as _},
+    sync::LazyLock,
     time::Duration,
 };
 
+use photon_runtime::Budget;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use crate::metadata::networks::HostRecord;
@@ -15,14 +17,19 @@ const ADDRESSES_MAX: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// `getaddrinfo` cannot be cancelled, so this bounds the threads that slow name servers can hold.
 static THREADS: Semaphore = Semaphore::const_new(64);
+static PROJECT_THREADS: LazyLock<Budget> = LazyLock::new(Budget::default);
+const PROJECT_THREADS_MAX: usize = 16;
 
 /// The addresses of a host; the lowest ones if there are too many.
-pub(crate) async fn resolve(host: &HostRecord) -> io::Result<BTreeSet<SocketAddr>> {
+pub(crate) async fn resolve(project: &str, host: &HostRecord) -> io::Result<BTreeSet<SocketAddr>> {
     let query = (host.name.clone(), host.port);
+    let share = PROJECT_THREADS.try_acquire(project.to_owned(), PROJECT_THREADS_MAX);
+    let share = share.ok_or_else(|| io::Error::other("the project has too many lookups in progress"))?;
     let lookup = async {
         let permit = THREADS.acquire().await.map_err(io::Error::other)?;
         spawn_blocking(move || {
             let _permit = permit;
+            let _share = share;
             query.to_socket_addrs()
         })
         .await?

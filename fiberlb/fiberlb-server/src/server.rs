@@ -8,7 +8,8 @@ use fiberlb_proto::{
         address_pools_server::AddressPoolsServer, certificates_server::CertificatesServer,
         listeners_server::ListenersServer, load_balancers_server::LoadBalancersServer,
         machines_server::MachinesServer, members_server::MembersServer, policies_server::PoliciesServer,
-        pools_server::PoolsServer, projects_server::ProjectsServer, traffic_server::TrafficServer,
+        pools_server::PoolsServer, projects_server::ProjectsServer, sharing_server::SharingServer,
+        traffic_server::TrafficServer,
     },
 };
 use metadata_store::ConfigIssue;
@@ -17,6 +18,7 @@ use photon_registry::{About, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_folder},
+    feature_level::PROJECT_ISOLATION,
 };
 
 use crate::{
@@ -37,6 +39,7 @@ use crate::{
     kernel,
     machines::Machines,
     metadata::{NAMESPACE, ServiceStore, backends, keys},
+    node_access,
     plan::Plan,
     reconciler::Reconciler,
     reports::Reports,
@@ -89,9 +92,9 @@ impl Service for FiberLb {
         };
         let store = ServiceStore::default();
         let vault = Arc::new(Vault::read(config.sealing_keys_file.as_deref())?);
-        let node = config.node.as_ref();
-        let board = node.map(|node| balance(node, &config, &store, &vault, &context)).transpose()?;
         let cloud = Cloud::new(&config, &context)?;
+        let node = config.node.as_ref();
+        let board = node.map(|node| balance(node, &config, &store, &vault, &cloud, &context)).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
@@ -100,13 +103,17 @@ impl Service for FiberLb {
         photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let machines = Machines::follow(&store, verdicts);
-        let editor = Editor::new(store, config.reserved_ports).sealing_in(vault).in_cloud(cloud);
+        let editor = Editor::new(store, config.reserved_ports)
+            .sealing_in(vault)
+            .in_cloud(cloud)
+            .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION));
         if let Some((board, traffic)) = &board {
             stats::expose(board, &machines, &context);
             Reconciler {
                 node: traffic.node.clone(),
                 plans: traffic.plans.clone(),
                 editor: editor.clone(),
+                projects: projects.clone(),
                 machines: machines.clone(),
             }
             .start(&context);
@@ -138,6 +145,7 @@ fn balance(
     config: &Config,
     store: &ServiceStore,
     vault: &Arc<Vault>,
+    cloud: &Cloud,
     context: &Context,
 ) -> Result<(Scoreboard, NodeTraffic), StartError> {
     let (name, reports) = (node.machine()?, Reports::default());
@@ -156,6 +164,7 @@ fn balance(
     kernel::start(&name, kernel_plans, &reports, &board, context);
     let feed = feed.pass_on(&context.takeover);
     context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
+    node_access::start(&name, plans.clone(), &reports, cloud, context);
     stats::tell(&name, &board, store, context);
     reports.tell(
         (&name, config.registry.machine()),
@@ -208,5 +217,6 @@ fn grpc(api: Api, traffic: TrafficApi, message_bytes_max: usize) -> GrpcServer {
         .service(AddressPoolsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PoliciesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(SharingServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
 }

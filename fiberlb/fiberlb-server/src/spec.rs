@@ -93,7 +93,7 @@ impl Reach<'_> {
     }
 
     /// The address of a member, or where one is checked.
-    fn send(&self, field: &str, text: &str) -> Result<IpAddr, Invalid> {
+    pub(crate) fn send(&self, field: &str, text: &str) -> Result<IpAddr, Invalid> {
         let address = address(field, text)?;
         let is_machine = match address {
             IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),

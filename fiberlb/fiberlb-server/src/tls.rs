@@ -31,15 +31,16 @@ use rustls::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::{
+    challenges::is_ca,
+    cipher_policy::ciphers,
+    members::{MemberTls, PoolTls, explain},
+    verifiers::Anybody,
+};
 use self::{
     challenges::{Challenges, Resolver},
     sni::CertificateSelector,
     tickets::Tickets,
-};
-pub(crate) use self::{
-    cipher_policy::ciphers,
-    members::{MemberTls, PoolTls, explain},
-    verifiers::Anybody,
 };
 use crate::{
     certificates::{Facts, Unsealed, Vault, read_chain},
@@ -218,6 +219,11 @@ impl Certificates {
         next
     }
 
+    /// The names in a certificate that a listener uses.
+    pub(crate) fn subject_names(&self, id: Uuid) -> Vec<String> {
+        self.usable.get(&id).map(|certificate| certificate.dns_names.clone()).unwrap_or_default()
+    }
+
     fn trusted(&self, ca: Option<Uuid>, crl: Option<Uuid>) -> Trusted {
         let is_partial = ca.iter().chain(&crl).any(|id| !self.trusted.contains_key(id));
         let [ca, crl] = [ca, crl].map(|id| self.trusted.get(&id?).cloned());
@@ -277,6 +283,11 @@ impl Tls {
             answers,
             source: shown.clone(),
         })
+    }
+
+    /// The hosts whose TLS-ALPN-01 challenges the listener answers.
+    pub(crate) fn challenged_hosts(&self) -> impl Iterator<Item = &String> {
+        self.answers.iter().flat_map(|answers| answers.by_host.keys())
     }
 
     /// Whether clients are asked for certificates.

@@ -195,6 +195,7 @@ impl Crew {
             done.await?;
         }
         self.board.follow(plan);
+        self.reports.set_bound(&self.sockets.bound, &self.datagrams.bound);
         plan.unserved().for_each(|(listener, why)| self.reports.listener(listener, Some(why.to_owned())));
         self.reports.works_by(plan);
         Ok(())

@@ -50,6 +50,7 @@ impl OrderTask<'_> {
         acme: &AcmeRecord,
         listeners: BTreeSet<Uuid>,
     ) -> Result<Version, OrderError> {
+        Box::pin(self.editor.authorize_order(self.project, acme)).await?;
         let account = self.ca.account(self.editor, self.project).await?;
         let (mut order, record, key) = self.begin(&account, acme).await?;
         let kind = if acme.uses_dns() { ChallengeType::Dns01 } else { ChallengeType::TlsAlpn01 };

@@ -177,6 +177,7 @@ impl AcmeRecord {
         let (failures, failure) = if is_barred { (self.failures, self.failure) } else { (0, String::new()) };
         Self {
             hosts,
+            is_restricted: self.is_restricted,
             is_placeholder: self.is_placeholder,
             due_unix_ms: now_unix_ms.max(barred_until_unix_ms),
             barred_until_unix_ms,
@@ -227,7 +228,12 @@ impl AcmeRecord {
 
     /// The certificate is there, and is ordered next to renew it.
     pub(crate) fn issued(self, renewal_unix_ms: u64) -> Self {
-        Self { hosts: self.hosts, due_unix_ms: renewal_unix_ms, ..Self::default() }
+        Self {
+            hosts: self.hosts,
+            is_restricted: self.is_restricted,
+            due_unix_ms: renewal_unix_ms,
+            ..Self::default()
+        }
     }
 
     /// The order has come to nothing. `random` keeps those apart that have failed together.

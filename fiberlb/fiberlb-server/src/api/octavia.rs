@@ -40,6 +40,7 @@ use axum::{
     routing::{get, put},
 };
 use photon_projects::keystone::{Keystone, Offer};
+use photon_runtime::Budget;
 
 use super::Api;
 
@@ -60,12 +61,14 @@ const BASES: [&str; 4] = ["/load-balancer/v2.0", "/load-balancer/v2", "/v2.0", "
 pub(crate) struct Octavia {
     api: Api,
     keystone: Keystone,
+    /// The requests in progress, by project.
+    requests: Budget,
 }
 
 impl Octavia {
     pub(crate) fn new(api: &Api, keystone: Keystone) -> Self {
         let api = Api { editor: api.editor.sharing_names(), ..api.clone() };
-        Self { api, keystone }
+        Self { api, keystone, requests: Budget::default() }
     }
 
     /// All that is answered on the port.

@@ -4,6 +4,7 @@ use fiberlb_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project,
     projects_server::Projects,
 };
+use photon_records::MetadataKind;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -17,9 +18,21 @@ use crate::{
 };
 
 impl Api {
-    fn held(&self, project: String, held: &QuotaUsage) -> Response<Project> {
+    async fn held(&self, project: String, held: &QuotaUsage) -> Result<Response<Project>, Status> {
+        let [records, bytes] = self
+            .editor
+            .metadata
+            .quotas(self.editor.store(), &project, held)
+            .await
+            .map_err(EditError::from)?;
         let name = self.projects.name(&project);
-        Response::new(wire::project(project, name, held))
+        Ok(Response::new(Project {
+            metadata_records: records.used,
+            metadata_records_max: records.limit,
+            metadata_bytes: bytes.used,
+            metadata_bytes_max: bytes.limit,
+            ..wire::project(project, name, held)
+        }))
     }
 }
 
@@ -34,7 +47,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
         let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        Ok(self.held(project, &held))
+        self.held(project, &held).await
     }
 
     async fn limit_project(
@@ -49,6 +62,8 @@ impl Projects for Api {
             pools_max,
             members_max,
             certificates_max,
+            metadata_records_max,
+            metadata_bytes_max,
         } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
         let limits = [
@@ -58,8 +73,11 @@ impl Projects for Api {
             (Kind::Member, members_max),
             (Kind::Certificate, certificates_max),
         ];
-        let (held, _) = self.editor.edit(&project, &caller.author(), &LimitProject { limits }).await?;
-        Ok(self.held(project, &held))
+        let metadata_limits =
+            vec![(MetadataKind::Records, metadata_records_max), (MetadataKind::Bytes, metadata_bytes_max)];
+        let (held, _) =
+            self.editor.edit(&project, &caller.author(), &LimitProject { limits, metadata_limits }).await?;
+        self.held(project, &held).await
     }
 
     async fn close_project(

@@ -185,7 +185,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 45, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 48, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -193,7 +193,7 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
         assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListLoadBalancers" | "ListListeners" | "ListPools" | "ListCertificates" | "ListAddressPools"
-            | "GetProject" | "AwaitVersion" => Code::Ok,
+            | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" => Code::Ok,
             // They name nothing.
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
@@ -223,7 +223,9 @@ async fn what_belongs_to_another_project_is_not_there() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
-            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" => Code::PermissionDenied,
+            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "SetBudgets" => {
+                Code::PermissionDenied
+            }
             // They know no projects.
             "AwaitVersion" | "ListAddressPools" => continue,
             _ => Code::NotFound,

@@ -74,6 +74,9 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         allowed_cidrs: handling.allowed_cidrs.iter().map(ToString::to_string).collect(),
         access_log: handling.access_log,
         abort_on_close: handling.abort_on_close,
+        host_names: handling.host_names.clone(),
+        replace_forwarded_headers: handling.replaces_forwarded,
+        trusted_proxies: handling.trusted_proxies.iter().map(ToString::to_string).collect(),
         rewrite: rewrite(&handling.rewrite),
         client_request_limit: handling.client_requests_max,
         client_connection_limit: handling.client_connections_max,
@@ -284,6 +287,7 @@ pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Projec
         members_max,
         certificates,
         certificates_max,
+        ..v1::Project::default()
     }
 }
 

@@ -10,7 +10,7 @@ use fiberlb_balance::{Report, State};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
-    metrics::{MetricType, gauge::ConstGauge},
+    metrics::{MetricType, counter::Counter, gauge::ConstGauge},
 };
 use uuid::Uuid;
 
@@ -21,7 +21,10 @@ const STATES: [&str; 6] = ["unchecked", "up", "down", "ejected", "drained", "dis
 
 /// Clones are of the same census.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HealthMetrics(Arc<RwLock<BTreeMap<Uuid, [u32; STATES.len()]>>>);
+pub(crate) struct HealthMetrics {
+    pools: Arc<RwLock<BTreeMap<Uuid, [u32; STATES.len()]>>>,
+    pub(super) skipped: Counter,
+}
 
 fn index(state: State) -> usize {
     match state {
@@ -39,21 +42,28 @@ impl HealthMetrics {
     pub(super) fn count<'a>(&self, pool: Uuid, reports: impl Iterator<Item = Report<'a, Target>>) {
         let mut counts = [0; STATES.len()];
         reports.for_each(|report| counts[index(report.state)] += 1);
-        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(pool, counts);
+        self.pools.write().unwrap_or_else(PoisonError::into_inner).insert(pool, counts);
     }
 
     /// Forgets pools that are not in the plan.
     pub(super) fn retain(&self, plan: &Plan) {
-        let mut pools = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = self.pools.write().unwrap_or_else(PoisonError::into_inner);
         pools.retain(|id, _| plan.pools.contains_key(id));
     }
 }
 
 impl Collector for HealthMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let help = "Health checks skipped because their project had too many in progress";
+        self.skipped.encode(encoder.encode_descriptor(
+            "fiberlb_checks_skipped",
+            help,
+            None,
+            MetricType::Counter,
+        )?)?;
         let (name, help) = ("fiberlb_members", "Members by their state");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (pool, counts) in &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+        for (pool, counts) in &*self.pools.read().unwrap_or_else(PoisonError::into_inner) {
             let pool = pool.to_string();
             for (state, count) in STATES.iter().zip(counts).filter(|(_, count)| **count > 0) {
                 let labels = [("pool", pool.as_str()), ("state", *state)];

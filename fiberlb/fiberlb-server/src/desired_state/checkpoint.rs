@@ -6,7 +6,7 @@ use metadata_store::Version;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{DesiredPool, DesiredState, UnreadableRecords};
+use super::{DesiredPool, DesiredState, Isolation, UnreadableRecords};
 use crate::metadata::{
     addresses::AddressPools,
     records::{BalancerRecord, CertificateRecord, ListenerRecord},
@@ -25,6 +25,8 @@ struct Saved<B, L, P, C> {
     unread: UnreadableRecords,
     #[serde(default)]
     projects: BTreeMap<Uuid, String>,
+    #[serde(default)]
+    isolation: Isolation,
 }
 
 type Loaded = Saved<
@@ -35,16 +37,44 @@ type Loaded = Saved<
 >;
 
 pub(super) fn read(bytes: &[u8]) -> io::Result<DesiredState> {
-    let Loaded { version, balancers, listeners, pools, certificates, address_pools, unread, projects } =
-        serde_json::from_slice(bytes)?;
+    let Loaded {
+        version,
+        balancers,
+        listeners,
+        pools,
+        certificates,
+        address_pools,
+        unread,
+        projects,
+        isolation,
+    } = serde_json::from_slice(bytes)?;
     let pools = pools.into_iter().map(|(id, pool)| (id, Arc::new(pool))).collect();
     let certificates = certificates.into_iter().map(|(id, record)| (id, Arc::new(record))).collect();
-    Ok(DesiredState { version, balancers, listeners, pools, certificates, address_pools, unread, projects })
+    Ok(DesiredState {
+        version,
+        balancers,
+        listeners,
+        pools,
+        certificates,
+        address_pools,
+        unread,
+        projects,
+        isolation,
+    })
 }
 
 pub(super) fn write(wanted: &DesiredState) -> io::Result<Vec<u8>> {
-    let DesiredState { version, balancers, listeners, pools, certificates, address_pools, unread, projects } =
-        wanted;
+    let DesiredState {
+        version,
+        balancers,
+        listeners,
+        pools,
+        certificates,
+        address_pools,
+        unread,
+        projects,
+        isolation,
+    } = wanted;
     let pools: BTreeMap<_, _> = pools.iter().map(|(id, pool)| (id, &**pool)).collect();
     let certificates: BTreeMap<_, _> = certificates.iter().map(|(id, record)| (id, &**record)).collect();
     let saved = Saved {
@@ -56,6 +86,7 @@ pub(super) fn write(wanted: &DesiredState) -> io::Result<Vec<u8>> {
         address_pools: address_pools.clone(),
         unread: unread.clone(),
         projects: projects.clone(),
+        isolation: isolation.clone(),
     };
     Ok(serde_json::to_vec(&saved)?)
 }

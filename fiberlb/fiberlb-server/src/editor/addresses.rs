@@ -5,6 +5,7 @@ use std::{
     net::IpAddr,
 };
 
+use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec};
 use metadata_store::{MetadataStore as _, Page, StoreError, Version};
 use photon_records::{Change, read};
 use uuid::Uuid;
@@ -43,8 +44,9 @@ impl Transaction<'_, '_> {
         &mut self,
         balancer: Uuid,
         wanted: Option<IpAddr>,
-        pool: &str,
+        spec: &LoadBalancerSpec,
     ) -> Result<Option<IpAddr>, EditError> {
+        let pool = spec.address_pool.as_str();
         if wanted.is_none() && pool.is_empty() {
             return Ok(None);
         }
@@ -64,8 +66,13 @@ impl Transaction<'_, '_> {
                 }
                 Some((name, _)) => {
                     let key = keys::address(name, address);
-                    if read::<AddressRecord>(self.records.store(), &key).await?.is_some() {
-                        return Err(AddressError::Taken(address).into());
+                    if let Some((version, mut record)) = self.records.read::<AddressRecord>(&key).await? {
+                        if spec.listeners.is_empty() || !spec.listeners.iter().all(has_host_names) {
+                            return Err(AddressError::Taken(address).into());
+                        }
+                        record.others.insert(balancer, self.project.to_owned());
+                        self.records.replace(key, version, &record)?;
+                        return Ok(wanted);
                     }
                     (name, address)
                 }
@@ -76,6 +83,7 @@ impl Transaction<'_, '_> {
             }
         };
         self.records.keep(keys::ADDRESS_POOLS.to_owned(), version);
+        Box::pin(self.check_address_budget(&pools, address)).await?;
         self.records.create(keys::address(name, address), &AddressRecord::new(self.project, balancer))?;
         Ok(Some(address))
     }
@@ -96,6 +104,10 @@ impl Transaction<'_, '_> {
         }
         Ok(())
     }
+}
+
+fn has_host_names(listener: &ListenerSpec) -> bool {
+    listener.host_names.as_ref().is_some_and(|list| !list.names.is_empty())
 }
 
 async fn address_pools(store: &ServiceStore) -> Result<(Version, AddressPools), StoreError> {
@@ -259,7 +271,6 @@ impl Editor {
 mod tests {
     use std::{sync::Arc, time::Duration};
 
-    use fiberlb_proto::v1::LoadBalancerSpec;
     use metadata_store::EmbeddedStore;
     use tempfile::TempDir;
 

@@ -43,7 +43,7 @@ impl Change for CreateBalancer<'_> {
                 (
                     id,
                     BalancerRecord {
-                        address: transaction.reserve(id, record.address, &self.spec.address_pool).await?,
+                        address: transaction.reserve(id, record.address, self.spec).await?,
                         ..record
                     },
                 )
@@ -52,6 +52,9 @@ impl Change for CreateBalancer<'_> {
         record.stamp = transaction.stamp();
         record.dns_name =
             transaction.cloud.dns.check(self.spec.dns_name(), transaction.reach.is_operator).await?;
+        if !record.dns_name.is_empty() {
+            transaction.name_users.push((Kind::Balancer, id));
+        }
         transaction.held.gain(Kind::Balancer, 1)?;
         transaction.rename(Kind::Balancer, id, "", &record.name).await?;
         transaction.records.create(keys::object(Kind::Balancer, transaction.project, id), &record)?;
@@ -110,6 +113,7 @@ impl Change for UpdateBalancer<'_> {
         let mut record = BalancerRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != before.dns_name) {
             record.dns_name = transaction.cloud.dns.check(name, transaction.reach.is_operator).await?;
+            transaction.name_users.push((Kind::Balancer, self.id));
         }
         transaction.rename(Kind::Balancer, self.id, &before.name, &record.name).await?;
         transaction.records.replace(

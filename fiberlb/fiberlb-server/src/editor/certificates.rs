@@ -63,6 +63,7 @@ impl Change for UpdateCertificate<'_> {
             (record.chain, record.sealed_key) = (pair.pem(), transaction.vault.seal(self.id, &pair.key)?);
             // Who brings a certificate sees to the next one as well.
             record.acme = None;
+            transaction.name_users.push((Kind::Certificate, self.id));
         }
         transaction.rename(Kind::Certificate, self.id, &before.name, &record.name).await?;
         transaction.records.replace(

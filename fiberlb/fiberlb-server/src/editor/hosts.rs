@@ -101,7 +101,7 @@ impl Transaction<'_, '_> {
             self.sync_host(record, &SyncHost { pool, host, addresses: BTreeSet::new() }).await?;
         }
         for host in record.hosts.iter().filter(|host| !before.contains(host)) {
-            let addresses = resolver::resolve(host).await.map_err(|error| {
+            let addresses = resolver::resolve(self.project, host).await.map_err(|error| {
                 Invalid::new(
                     "add_hosts",
                     quoted(&host.name),

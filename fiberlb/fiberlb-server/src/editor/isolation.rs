@@ -45,10 +45,11 @@ impl Transaction<'_, '_> {
         }
         let pools: AddressPools = self.current(keys::ADDRESS_POOLS).await?.unwrap_or_default();
         let is_allowed = match pools.of(address) {
-            Some((pool, _)) => self
-                .current::<AddressRecord>(&keys::address(pool, address))
-                .await?
-                .is_some_and(|held| held.project == self.project),
+            Some((pool, _)) => {
+                self.current::<AddressRecord>(&keys::address(pool, address)).await?.is_some_and(|held| {
+                    held.project == self.project && held.others.values().all(|other| other == self.project)
+                })
+            }
             None if self.is_node(address).await? => false,
             None if self.cloud.has_networks() => {
                 let query = MemberQuery { address: address.to_string(), ..MemberQuery::default() };
@@ -89,6 +90,25 @@ impl Transaction<'_, '_> {
             )
             .into()),
         }
+    }
+
+    /// Restricts an operator's member when a project member redirects its health checks, which could otherwise reach any port of a node.
+    pub(super) async fn restrict_monitor(
+        &mut self,
+        address: SocketAddr,
+        before: &MemberRecord,
+        member: &mut MemberRecord,
+    ) -> Result<(), EditError> {
+        let target = member.checked_at(address);
+        let is_redirected = target != before.checked_at(address) && target != address;
+        if is_redirected && !self.reach.is_operator && !member.is_restricted && member.guest.is_none() {
+            for ip in BTreeSet::from([address.ip(), target.ip()]) {
+                self.reach.send("monitor_address", &ip.to_string())?;
+                self.ensure_reachable("monitor_address", ip).await?;
+            }
+            member.is_restricted = true;
+        }
+        Ok(())
     }
 
     /// Refuses a member that is a listener of its own pool. Longer loops end at the project's share of the connections.

@@ -60,6 +60,24 @@ pub(super) async fn keep_pool(
     Ok(())
 }
 
+impl Transaction<'_, '_> {
+    /// Refuses to enable settings that an older node would ignore.
+    pub(super) async fn require_features(
+        &self,
+        before: Option<&ListenerRecord>,
+        after: &ListenerRecord,
+    ) -> Result<(), EditError> {
+        let uses_features = |listener: &ListenerRecord| {
+            listener.handling.replaces_forwarded || !listener.handling.host_names.is_empty()
+        };
+        if uses_features(after) && !before.is_some_and(uses_features) {
+            Box::pin(self.editor.gate.require("a listener with host names or replaced forwarding headers"))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
 /// Changes a listener.
 #[derive(Debug)]
 pub(crate) struct UpdateListener<'a> {
@@ -85,6 +103,9 @@ impl Change for UpdateListener<'_> {
         if let Some(pool) = pool.filter(|_| pool != before.pool) {
             keep_pool(transaction, before.balancer, "default_pool", pool, before.protocol).await?;
         }
+        transaction.require_features(Some(&before), &record).await?;
+        transaction.track_listener(self.id, Some(&before), &record);
+        Box::pin(transaction.update_port(self.id, &before, &record)).await?;
         transaction.bind_pools(self.id, &before.pools(), &record.pools())?;
         transaction.rename(Kind::Listener, self.id, &before.name, &record.name).await?;
         transaction.records.replace(

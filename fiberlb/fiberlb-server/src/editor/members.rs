@@ -57,7 +57,9 @@ impl Change for UpdateMember<'_> {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
         let (version, before) = member(transaction, &self.seat, self.expected).await?;
         let stamp = transaction.restamp(&before.stamp);
-        let (_, record) = spec::member(self.spec, Some((self.seat.address, before)), transaction.reach)?;
+        let (address, mut record) =
+            spec::member(self.spec, Some((self.seat.address, before.clone())), transaction.reach)?;
+        transaction.restrict_monitor(address, &before, &mut record).await?;
         transaction.ensure_monitor_allowed(self.spec, &record).await?;
         let record = MemberRecord { stamp, ..record };
         let key = keys::member(transaction.project, self.seat.pool, self.seat.address);

@@ -88,6 +88,7 @@ pub(crate) struct NoteOrder {
 impl Change for NoteOrder {
     /// Whether the claim was still there. If not, nothing is changed.
     type Made = bool;
+    const IS_MAINTENANCE: bool = true;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let key = keys::object(Kind::Certificate, transaction.project, self.certificate);
@@ -151,12 +152,10 @@ impl ListenerRecord {
 impl Transaction<'_, '_> {
     /// FiberLB writes DNS-01 records with its own credentials, so the author must be allowed to edit the zones.
     async fn ensure_zones_editable(&self, hosts: &[String]) -> Result<(), Status> {
-        if !self.reach.is_operator {
-            return Err(Status::permission_denied(
-                "a wildcard certificate requires editing its DNS zone, so an operator must order it for the project",
-            ));
-        }
         for host in hosts {
+            if !self.reach.is_operator {
+                self.cloud.dns.check_dns01(self.project, host).await?;
+            }
             self.cloud.set_acme_challenge(host, "", false).await?;
         }
         Ok(())
@@ -165,7 +164,7 @@ impl Transaction<'_, '_> {
     /// The record with what is to come from a CA, if a specification has something of that kind. Until it comes, the certificate of before is
     /// shown, or a placeholder.
     pub(super) async fn ordered(
-        &self,
+        &mut self,
         id: Uuid,
         spec: &CertificateSpec,
         record: &CertificateRecord,
@@ -185,7 +184,11 @@ impl Transaction<'_, '_> {
         }
         let hosts = spec::hosts(&wanted.dns_names)?;
         let before = record.acme.clone().unwrap_or_default();
-        let acme = before.asked(hosts, unix_ms());
+        let mut acme = before.asked(hosts, unix_ms());
+        acme.is_restricted = acme.uses_dns() && !self.reach.is_operator;
+        self.name_users.push((Kind::Certificate, id));
+        self.orders.push(acme.hosts.clone());
+        Box::pin(self.charge_order()).await?;
         if acme.uses_dns() {
             Box::pin(self.ensure_zones_editable(&acme.hosts)).await?;
         }

@@ -244,6 +244,7 @@ impl Transaction<'_, '_> {
         listener: ListenerRecord,
     ) -> Result<(), EditError> {
         ensure_pools_fit(&listener.handling.policies)?;
+        self.track_listener(id, Some(before), &listener);
         self.bind_pools(id, &before.pools(), &listener.pools())?;
         let listener = ListenerRecord { stamp: self.restamp(&before.stamp), ..listener };
         Ok(self.records.replace(keys::object(Kind::Listener, self.project, id), version, &listener)?)

@@ -1,8 +1,13 @@
 //! Transactions for project quotas and for the first step of project deletion.
 
+use photon_records::MetadataKind;
+
 use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    metadata::keys::Kind,
+    metadata::{
+        keys::{self, Kind},
+        sharing::BudgetsRecord,
+    },
     quota::{DELETION_BLOCKERS, QuotaUsage},
 };
 
@@ -10,6 +15,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct LimitProject {
     pub(crate) limits: [(Kind, Option<u64>); 5],
+    pub(crate) metadata_limits: Vec<(MetadataKind, Option<u64>)>,
 }
 
 impl Change for LimitProject {
@@ -19,6 +25,11 @@ impl Change for LimitProject {
         for (kind, limit) in self.limits {
             if let Some(limit) = limit {
                 transaction.held.limit(kind, limit);
+            }
+        }
+        for &(kind, limit) in &self.metadata_limits {
+            if let Some(limit) = limit {
+                transaction.held.limit_metadata(kind, limit);
             }
         }
         Ok(transaction.held.clone())
@@ -33,6 +44,11 @@ impl Change for CloseProject {
     type Made = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        Ok(transaction.held.close(&DELETION_BLOCKERS)?)
+        transaction.held.close(&DELETION_BLOCKERS)?;
+        let key = keys::budgets(transaction.project);
+        if let Some((version, _)) = transaction.records.look::<BudgetsRecord>(&key).await? {
+            transaction.records.delete(key, version);
+        }
+        Ok(())
     }
 }

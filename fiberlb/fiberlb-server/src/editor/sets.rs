@@ -163,10 +163,11 @@ impl ReplaceMembers<'_> {
             transaction.records.keep(key, seen);
             return Ok(());
         };
-        let (_, record) = spec::member(spec, Some((address, before.clone())), transaction.reach)?;
+        let (_, mut record) = spec::member(spec, Some((address, before.clone())), transaction.reach)?;
         if record == before {
             return Ok(());
         }
+        transaction.restrict_monitor(address, &before, &mut record).await?;
         transaction.ensure_monitor_allowed(spec, &record).await?;
         let record = MemberRecord { stamp: transaction.restamp(&before.stamp), ..record };
         Ok(transaction.records.replace(key, version, &record)?)

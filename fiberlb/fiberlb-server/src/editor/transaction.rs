@@ -8,7 +8,7 @@ use std::{
 
 use fiberlb_proto::v1::{ListenerSpec, MemberSpec, PoolSpec};
 use metadata_store::{Entity, MetadataStore as _, Page, StoreError, Version};
-use photon_records::{CommitError, read};
+use photon_records::CommitError;
 use uuid::Uuid;
 
 use super::{
@@ -19,11 +19,12 @@ use crate::{
     cloud::Cloud,
     metadata::{
         keys::{self, Kind},
-        records::{ListenerRecord, MemberRecord, PoolRecord, PortRecord, Stamp},
+        records::{ListenerRecord, MemberRecord, PoolRecord, Stamp},
+        sharing::BudgetsRecord,
         tls::Needs,
     },
     quota::QuotaUsage,
-    spec::{self, Invalid, Reach},
+    spec::{self, Reach},
 };
 
 /// What one thing adds to a commit, at most: a listener with all its certificates, and pools that its policies choose.
@@ -34,6 +35,13 @@ const OPERATIONS_OF_ONE: usize = 15 + BY_HOST_MAX + POLICIES_MAX;
 pub(crate) struct Transaction<'a, 's> {
     pub(super) records: &'a mut photon_records::Transaction<'s>,
     pub(super) project: &'a str,
+    pub(super) editor: &'a Editor,
+    /// The resources whose host names this change may alter.
+    pub(super) name_users: Vec<(Kind, Uuid)>,
+    /// The host names of each certificate that this change orders.
+    pub(super) orders: Vec<Vec<String>>,
+    /// The budgets with their version, once this change has charged them.
+    pub(super) charged: Option<(Version, BudgetsRecord)>,
     author: &'a Author,
     /// The change comes by Octavia's API.
     pub(super) shares_names: bool,
@@ -81,6 +89,10 @@ impl<'a, 's> Transaction<'a, 's> {
             cloud: &editor.cloud,
             vip,
             nodes: None,
+            editor,
+            name_users: Vec::new(),
+            orders: Vec::new(),
+            charged: None,
             new_members: Vec::new(),
             held: before.1.clone(),
             before,
@@ -89,6 +101,9 @@ impl<'a, 's> Transaction<'a, 's> {
 
     /// Writes down what the project has after the change.
     pub(super) fn finish(self) -> Result<(), CommitError> {
+        if let Some((version, budgets)) = self.charged {
+            self.records.replace(keys::budgets(self.project), version, &budgets)?;
+        }
         if self.held == self.before.1 {
             return Ok(());
         }
@@ -176,30 +191,15 @@ impl<'a, 's> Transaction<'a, 's> {
         let id = Uuid::now_v7();
         self.held.gain(Kind::Listener, 1)?;
         self.rename(Kind::Listener, id, "", &record.name).await?;
-        self.take_port(address, &record, id).await?;
+        record.handling.checks_owners = true;
+        self.require_features(None, &record).await?;
+        self.track_listener(id, None, &record);
+        Box::pin(self.take_port(address, &record, id)).await?;
         self.records.create(keys::object(Kind::Listener, self.project, id), &record)?;
         self.show(id, None, record.certificates.as_ref()).await?;
         self.bind(balancer, Kind::Listener, id, true)?;
         self.bind_pools(id, &BTreeSet::new(), &record.pools())?;
         Ok((id, record))
-    }
-
-    async fn take_port(
-        &mut self,
-        address: Option<IpAddr>,
-        &ListenerRecord { protocol, port, .. }: &ListenerRecord,
-        listener: Uuid,
-    ) -> Result<(), EditError> {
-        let key = keys::port(address, protocol.transport(), port);
-        if self.records.writes(&key) {
-            return Err(Invalid::new("protocol_port", port, "a different port for each listener").into());
-        }
-        if let Some((_, PortRecord { project, listener })) = read(self.records.store(), &key).await? {
-            let listener = (project == self.project).then_some(listener);
-            return Err(EditError::PortTaken { port, address, listener });
-        }
-        let record = PortRecord { project: self.project.to_owned(), listener };
-        Ok(self.records.create(key, &record)?)
     }
 
     /// Takes a listener away that nothing needs; `address` is its load balancer's.
@@ -213,7 +213,7 @@ impl<'a, 's> Transaction<'a, 's> {
         self.held.lose(Kind::Listener, 1);
         self.rename(Kind::Listener, id, &record.name, "").await?;
         self.records.delete(keys::object(Kind::Listener, self.project, id), version);
-        self.records.delete_along(keys::port(address, record.protocol.transport(), record.port));
+        self.records.delete_along(self.port_key(address, &record, id));
         self.show(id, record.certificates.as_ref(), None).await?;
         self.bind(record.balancer, Kind::Listener, id, false)?;
         self.bind_pools(id, &record.pools(), &BTreeSet::new())

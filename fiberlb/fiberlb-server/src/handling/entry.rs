@@ -49,6 +49,11 @@ pub(crate) struct Guest {
 }
 
 impl Guest {
+    /// A connection that is already open, but whose requests are refused.
+    pub(crate) fn refused() -> Self {
+        Self { counted: None, is_surplus: true }
+    }
+
     /// One of many requests at the same time, which all count as the connection that they come by.
     pub(crate) fn beside(&self) -> Self {
         Self { counted: None, is_surplus: self.is_surplus }

@@ -55,6 +55,24 @@ impl LocalResponse {
         }
     }
 
+    pub(crate) fn misdirected() -> Self {
+        Self {
+            status: 421,
+            reason: "Misdirected Request",
+            header: String::new(),
+            text: "This host name is not served on this connection.\n",
+        }
+    }
+
+    pub(crate) fn ambiguous_path() -> Self {
+        Self {
+            status: 400,
+            reason: "Bad Request",
+            header: String::new(),
+            text: "The path contains a disguised \"..\" segment.\n",
+        }
+    }
+
     /// What it says to people.
     pub(crate) fn words(&self) -> &'static str {
         if self.text.is_empty() { self.reason } else { self.text }

@@ -15,7 +15,7 @@ use super::{
     view::{View, host_name},
 };
 use crate::metadata::handling::{
-    ActionRecord, Comparison, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
+    ActionRecord, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
 };
 
 /// What stands in URLs for the host that a client has asked for.
@@ -34,10 +34,16 @@ pub(crate) struct Policies {
 #[derive(Debug)]
 struct Policy {
     rules: Vec<Rule>,
-    /// The same for decoded paths, if the policy rejects by path.
-    decoded_rules: Option<Vec<Rule>>,
+    reject_rules: Option<RejectRules>,
     rewrite: Option<Arc<RewriteRecord>>,
     action: ActionRecord,
+}
+
+/// The rules of a policy that rejects by path, for the other readings of a path.
+#[derive(Debug)]
+struct RejectRules {
+    raw: Vec<Rule>,
+    decoded: Vec<Rule>,
 }
 
 /// Where a request goes that a policy matches.
@@ -108,13 +114,26 @@ impl Policies {
         headers: impl Iterator<Item = (&'a str, &'a [u8])>,
         identity: &'a Identity,
     ) -> Option<Way<'_>> {
-        let view = View::new(host, target, headers, &self.names, identity);
-        let readings = LazyCell::new(|| normalize::readings(view.path));
+        let normalized = normalize::normalized(target);
+        let raw = View::new(host, target, headers, &self.names, identity);
+        let raw_path = raw.path;
+        let view = View { path: normalized.split('?').next().unwrap_or_default(), ..raw };
+        let readings = LazyCell::new(|| {
+            let mut readings = normalize::readings(raw_path);
+            if view.path != raw_path {
+                readings.extend(normalize::readings(view.path));
+            }
+            readings
+        });
         let all_match = |rules: &[Rule], view: &View<'_>| rules.iter().all(|rule| rule.matches(view));
-        let any_reading =
-            |rules: &[Rule]| readings.iter().any(|path| all_match(rules, &View { path, ..view.clone() }));
+        let matches_path = |rules: &[Rule], path: &str| all_match(rules, &View { path, ..view.clone() });
+        let rejects = |rules: &RejectRules| {
+            !readings.is_empty()
+                && (matches_path(&rules.raw, raw_path)
+                    || readings.iter().any(|path| matches_path(&rules.decoded, path)))
+        };
         let matches = |policy: &&Policy| {
-            all_match(&policy.rules, &view) || policy.decoded_rules.as_deref().is_some_and(any_reading)
+            all_match(&policy.rules, &view) || policy.reject_rules.as_ref().is_some_and(rejects)
         };
         let policy = self.all.iter().find(matches)?;
         Some(match &policy.action {
@@ -136,14 +155,18 @@ impl Policy {
     fn compile(record: &PolicyRecord, names: &mut Names) -> Result<Self, String> {
         let enabled = || record.rules.iter().filter(|rule| rule.is_enabled);
         let is_of_path = |rule: &RuleRecord| matches!(rule.part, PartRecord::Path | PartRecord::FileType);
-        let decoded = |rule: &RuleRecord| match is_of_path(rule) && rule.comparison != Comparison::Regex {
-            true => Rule::new(&RuleRecord { value: normalize::decode(&rule.value), ..rule.clone() }, names),
-            false => Rule::new(rule, names),
+        let mut compile = |spelling: fn(&str) -> String| {
+            enabled().map(|rule| Rule::new(rule, names, spelling)).collect::<Result<Vec<_>, _>>()
         };
         let rejects_by_path = record.action == ActionRecord::Reject && enabled().any(is_of_path);
         Ok(Self {
-            decoded_rules: rejects_by_path.then(|| enabled().map(decoded).collect()).transpose()?,
-            rules: enabled().map(|rule| Rule::new(rule, names)).collect::<Result<_, _>>()?,
+            reject_rules: match rejects_by_path {
+                true => {
+                    Some(RejectRules { raw: compile(str::to_owned)?, decoded: compile(normalize::decode)? })
+                }
+                false => None,
+            },
+            rules: compile(|value| normalize::canonical_escapes(value).into_owned())?,
             rewrite: if let ActionRecord::Forward { rewrite, .. } = &record.action {
                 rewrite.shared()
             } else {

@@ -1,8 +1,8 @@
-//! Applies header rules and strips path prefixes. Pure. Only requests with a rewrite have their head copied.
+//! Header rules and path prefixes. Pure. `head` applies them to requests.
 
-use std::{io::IoSlice, net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
-use fiberlb_http::{Request, ResponseHead};
+use fiberlb_http::ResponseHead;
 
 use crate::metadata::handling::{
     ActionRecord, HandlingRecord, HeaderRuleRecord, PolicyRecord, RewriteRecord,
@@ -42,42 +42,6 @@ impl RewriteRecord {
         (*self != Self::default()).then(|| Arc::new(self.clone()))
     }
 
-    /// Rewrites `head`, which is what the member would otherwise get for `request`. `None`: it stays as it is.
-    pub(crate) fn request_head(
-        &self,
-        request: &Request<'_>,
-        client: IpAddr,
-        head: &[IoSlice<'_>],
-    ) -> Option<Vec<u8>> {
-        if self.request_headers.is_empty() && self.strip_path_prefix.is_empty() {
-            return None;
-        }
-        let mut original = Vec::with_capacity(head.iter().map(|slice| slice.len()).sum());
-        head.iter().for_each(|slice| original.extend_from_slice(slice));
-        let mut output = Vec::with_capacity(original.len() * 2);
-        let [slash, target] = self.stripped(request.target);
-        append(&mut output, [request.method, " ", slash, target]);
-        // From the version on, without the empty line.
-        let rest = &original[request.method.len() + 1 + request.target.len()..original.len() - 2];
-        for line in rest.split_inclusive(|byte| *byte == b'\n') {
-            let name = memchr::memchr(b':', line).map(|colon| &line[..colon]).unwrap_or_default();
-            if !self.request_headers.iter().any(|rule| is_same_header(name, &rule.name)) {
-                output.extend_from_slice(line);
-            }
-        }
-        for HeaderRuleRecord { name, value } in &self.request_headers {
-            let Some(value) = value else { continue };
-            let expanded = value.contains('{').then(|| {
-                value
-                    .replace("{client_ip}", &client.to_canonical().to_string())
-                    .replace("{host}", request.host)
-            });
-            append(&mut output, [name, ": ", expanded.as_ref().unwrap_or(value), "\r\n"]);
-        }
-        output.extend_from_slice(b"\r\n");
-        Some(output)
-    }
-
     /// Removes headers from a response, and appends their replacements to `added`.
     pub(crate) fn response_head(&self, response: &mut ResponseHead<'_>, added: &mut String) {
         for HeaderRuleRecord { name, value } in &self.response_headers {
@@ -88,16 +52,12 @@ impl RewriteRecord {
         }
     }
 
-    /// The target without the prefix, in two parts. Only whole segments are stripped.
-    fn stripped<'a>(&self, target: &'a str) -> [&'a str; 2] {
-        match target.strip_prefix(&self.strip_path_prefix) {
-            Some(rest) if rest.starts_with('/') => ["", rest],
-            Some(rest) if rest.is_empty() || rest.starts_with('?') => ["/", rest],
-            _ => ["", target],
+    /// The rest of a normalized target that starts with the prefix. Only whole segments are stripped.
+    pub(super) fn strip<'a>(&self, target: &'a str) -> Option<&'a str> {
+        if self.strip_path_prefix.is_empty() {
+            return None;
         }
+        let rest = target.strip_prefix(&*super::normalize::canonical_escapes(&self.strip_path_prefix))?;
+        (rest.is_empty() || rest.starts_with(['/', '?'])).then_some(rest)
     }
-}
-
-fn append(output: &mut Vec<u8>, parts: [&str; 4]) {
-    parts.iter().for_each(|part| output.extend_from_slice(part.as_bytes()));
 }

@@ -55,11 +55,15 @@ enum Test {
 }
 
 impl Rule {
-    /// Compiles a rule, and adds to `names` what it looks at.
+    /// Compiles a rule, and adds to `names` what it looks at. `spelling` converts a literal path to the form that it is compared with.
     ///
     /// # Errors
     /// What is wrong with its regular expression.
-    pub(super) fn new(record: &RuleRecord, names: &mut Names) -> Result<Self, String> {
+    pub(super) fn new(
+        record: &RuleRecord,
+        names: &mut Names,
+        spelling: fn(&str) -> String,
+    ) -> Result<Self, String> {
         let is_host = record.part == PartRecord::HostName;
         let part = match &record.part {
             PartRecord::HostName if record.comparison != Comparison::Regex && has_port(&record.value) => {
@@ -78,6 +82,7 @@ impl Rule {
         let value = match record.comparison {
             Comparison::EqualTo | Comparison::EndsWith if is_host => canonical_host(&record.value),
             _ if is_one_word => record.value.to_ascii_lowercase(),
+            _ if matches!(part, Part::Path | Part::FileType) => spelling(&record.value),
             _ => record.value.clone(),
         };
         let test = match record.comparison {

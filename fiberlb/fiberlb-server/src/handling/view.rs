@@ -71,7 +71,7 @@ pub(super) fn canonical_host(host: &str) -> String {
 }
 
 /// A host without its port.
-pub(super) fn host_name(host: &str) -> &str {
+pub(crate) fn host_name(host: &str) -> &str {
     // An address of IPv6 has colons of its own, in brackets.
     let end = host.rfind(']').map_or(0, |end| end + 1);
     host[end..].find(':').map_or(host, |colon| &host[..end + colon])

@@ -135,6 +135,9 @@ impl KernelReconciler {
             let made = match listener.kernel_path {
                 // Members answer to the load balancer's address, and so to any of the machines.
                 Some(KernelPath::Nat) if is_everywhere => Err("it has an anycast address"),
+                _ if listener.is_tcp && plan.routers.contains_key(at) => {
+                    Err("its port is routed by host name")
+                }
                 _ => made,
             };
             match (made, &listener.pool) {

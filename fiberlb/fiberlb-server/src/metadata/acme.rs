@@ -17,6 +17,9 @@ use super::handling::is_usual;
 pub(crate) struct AcmeRecord {
     /// The hosts that the certificate is to be for, in lower case.
     pub(crate) hosts: Vec<String>,
+    /// A project member asked for DNS-01, so each order checks that the project still controls the zones.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) is_restricted: bool,
     /// Nobody but us has signed the certificate that is shown, as none of the CA's was there yet.
     #[serde(skip_serializing_if = "is_usual")]
     pub(crate) is_placeholder: bool,
@@ -93,6 +96,7 @@ mod tests {
     fn orders_are_written_as_they_were_at_first() {
         let record = AcmeRecord {
             hosts: vec!["a.example".to_owned()],
+            is_restricted: false,
             is_placeholder: true,
             due_unix_ms: 1,
             barred_until_unix_ms: 2,

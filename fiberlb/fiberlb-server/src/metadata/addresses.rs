@@ -52,7 +52,7 @@ impl Entity for AddressPools {
 pub(crate) struct AddressRecord {
     pub(crate) project: String,
     pub(crate) balancer: Uuid,
-    /// Who has it as well, and in which project. Only addresses that were given by hand before there was the pool are shared.
+    /// Who has it as well, and in which project. Only operators can share an address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) others: BTreeMap<Uuid, String>,
 }

@@ -30,6 +30,16 @@ pub(crate) struct HandlingRecord {
     pub(crate) access_log: bool,
     #[serde(skip_serializing_if = "is_usual")]
     pub(crate) abort_on_close: bool,
+    /// The names that the listener serves on a shared port. Empty: it is the port's default listener.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) host_names: Vec<String>,
+    /// False for listeners from before host names had owners. They keep serving names that other projects only imply.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) checks_owners: bool,
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) replaces_forwarded: bool,
+    #[serde(skip_serializing_if = "is_usual")]
+    pub(crate) trusted_proxies: Vec<Cidr>,
 }
 
 /// Changes to forwarded requests and their responses.

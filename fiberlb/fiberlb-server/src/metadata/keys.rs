@@ -11,6 +11,11 @@
 //!                                                      listeners that send requests to a pool, or need a certificate,
 //!                                                      as pools do whose members speak TLS
 //! /fiberlb/ports/<address, or any>/<tcp|udp>/<port>    which listener has the port
+//! /fiberlb/shared-ports/<address, or any>/<port>/<project>/<id>  a listener with host names
+//! /fiberlb/host-names                                  rewritten by every change that may use a new host name
+//! /fiberlb/domain-grants                               the data plane's copy of the domain grants
+//! /fiberlb/blocked-members/<id>                        a member whose address PrismNET no longer accepts
+//! /fiberlb/budgets/<project>                           a project's budgets for shared resources
 //! /fiberlb/address-pools                               addresses that load balancers may get
 //! /fiberlb/addresses/<pool>/<address>                  which load balancer has one of them
 //! /fiberlb/aliases/<address>                           a load balancer in a subnet has the alias
@@ -26,6 +31,10 @@ use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/fiberlb/";
 pub(crate) const MACHINES: &str = "/fiberlb/machines/";
+pub(crate) const HOST_NAMES: &str = "/fiberlb/host-names";
+pub(crate) const DOMAIN_GRANTS: &str = "/fiberlb/domain-grants";
+pub(crate) const BLOCKED_MEMBERS: &str = "/fiberlb/blocked-members/";
+pub(crate) const BUDGETS: &str = "/fiberlb/budgets/";
 pub(crate) const STATS: &str = "/fiberlb/stats/";
 pub(crate) const ADDRESS_POOLS: &str = "/fiberlb/address-pools";
 
@@ -130,6 +139,20 @@ pub(crate) fn user(key: &str) -> (&str, &str) {
 pub(crate) fn port(address: Option<IpAddr>, transport: &str, port: u16) -> String {
     let address = address.map_or_else(|| "any".to_owned(), |address| address.to_string());
     format!("{PREFIX}ports/{address}/{transport}/{port}")
+}
+
+/// The prefix of the listeners that share a TCP port by host name.
+pub(crate) fn shared_port(address: Option<IpAddr>, port: u16) -> String {
+    let address = address.map_or_else(|| "any".to_owned(), |address| address.to_string());
+    format!("{PREFIX}shared-ports/{address}/{port}/")
+}
+
+pub(crate) fn budgets(project: &str) -> String {
+    format!("{BUDGETS}{project}")
+}
+
+pub(crate) fn blocked_member(id: Uuid) -> String {
+    format!("{BLOCKED_MEMBERS}{id}")
 }
 
 /// The prefix of the addresses of a pool that load balancers have.

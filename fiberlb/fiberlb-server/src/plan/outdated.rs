@@ -74,14 +74,18 @@ impl Pool {
     /// What is to be said of members that are not as they are wanted.
     pub(crate) fn outdated(&self) -> impl Iterator<Item = Report<'_, Target>> {
         let report = |member| Report { member, state: State::Down, is_in_turn: false, reason: OF_MEMBERS };
-        self.outdated.iter().map(report)
+        let blocked = self
+            .blocked
+            .iter()
+            .filter_map(move |(id, reason)| Some(Report { reason, ..report(self.members.member(*id)?) }));
+        self.outdated.iter().map(report).chain(blocked)
     }
 }
 
 impl Plan {
     /// Listeners that this program cannot serve at all, and why.
     pub(crate) fn unserved(&self) -> impl Iterator<Item = (Uuid, &str)> {
-        let listeners = self.listeners.values().chain(self.datagrams.values());
+        let listeners = self.all_listeners();
         let served: BTreeSet<Uuid> = match self.outdated.is_empty() {
             true => BTreeSet::new(),
             false => listeners.map(|listener| listener.id).collect(),

@@ -1,6 +1,7 @@
 //! One connection of a client: its requests, one after the other, and who answers each.
 
 mod close;
+mod hosts;
 mod login;
 mod routing;
 mod streams;
@@ -41,7 +42,7 @@ use super::{
 };
 use crate::{
     access_log::Recorder,
-    handling::{Guest, Identity},
+    handling::{Guest, HeadEdits, Identity, LocalResponse},
     metadata::{
         handling::{Passed, RewriteRecord},
         tls::CertificateHeader,
@@ -66,6 +67,8 @@ pub(crate) struct Client {
     address: SocketAddr,
     /// Where the client has connected to.
     server: SocketAddr,
+    /// The peer that named the client in a PROXY header.
+    proxy: Option<IpAddr>,
     forwarded: Forwarded,
     /// What is not in it, as the client says that itself.
     passed: Passed,
@@ -151,6 +154,7 @@ impl Client {
             alarm: Timer::new(Instant::now() + route.listener.client_data_timeout),
             address,
             server,
+            proxy: None,
             forwarded: Forwarded::new(address.ip(), Scheme::Http, inside.door().port),
             passed: Passed::default(),
             told: Vec::new(),
@@ -166,7 +170,8 @@ impl Client {
     }
 
     /// Serves the client until its connection ends.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self, proxy: Option<IpAddr>) {
+        self.proxy = proxy;
         self.inside.attend().await;
         let Some(mut client) = self.greet().await else { return };
         match client.is_http2().await {
@@ -213,7 +218,15 @@ impl Client {
             }
             self.heed_headers();
             let begun = match Request::read(self.line.input.bytes(), seen) {
-                Ok(Some(request)) => self.begin(&request),
+                Ok(Some(request)) if self.inside.door().serves(request.host) => self.begin(&request),
+                Ok(Some(request)) => match self.frontend_for(request.host) {
+                    Some(frontend) => {
+                        self.move_to(&frontend).map_err(|failure| self.give_up(None, &failure))?;
+                        self.inside.attend().await;
+                        continue;
+                    }
+                    None => self.misdirected(&request),
+                },
                 Ok(None) => {
                     seen = self.line.input.bytes().len();
                     let since = *since.get_or_insert_with(Instant::now);
@@ -248,14 +261,22 @@ impl Client {
         }
     }
 
+    /// Responds with 421. The request may be for another project, so it stays out of the access log.
+    fn misdirected(&self, request: &Request<'_>) -> Result<Trial, Failure> {
+        let upload = Upload::new(request, self.line.input.bytes()).map_err(Failure::of_request)?;
+        let reply = LocalReply::new(LocalResponse::misdirected(), upload, request);
+        Ok(Trial { told: Some(Box::new(reply)), ..Trial::new(self.inside.door().route(), request) })
+    }
+
     /// Decides who gets a request, and sends it if a connection is at hand.
     fn begin(&self, request: &Request<'_>) -> Result<Trial, Failure> {
         let buffer = self.line.input.bytes();
         let mut upload = Upload::new(request, buffer).map_err(Failure::of_request)?;
         let route = self.inside.door().route();
         route.counters.requests.add(1);
-        self.log.begin(&route, self.address, Some(request));
-        let (route, rewrite) = match self.way(request, &route) {
+        let client = route.listener.handling.client(self.address, request);
+        self.log.begin(&route, client, Some(request));
+        let (route, rewrite) = match self.way(request, client.ip(), &route) {
             Ok(way) => way,
             Err(notice) => {
                 let told = Some(Box::new(LocalReply::new(notice, upload, request)));
@@ -273,9 +294,7 @@ impl Client {
         self.log.member(member.target.address);
         let shared = || self.worker.at_hand(&member, self.address, trial.is_idempotent);
         if let Some(mut line) = self.login.take(&member).or_else(shared)
-            && upload
-                .begin(request, buffer, &self.forwarded, trial.rewrite_for(self.address), &mut line)
-                .is_ok()
+            && upload.begin(request, buffer, &self.forwarded, &self.head_edits(&trial), &mut line).is_ok()
         {
             trial.errand = Some(trial.given_to(member, line, upload, true));
         } else {
@@ -371,7 +390,7 @@ impl Client {
         let request = Request::read(buffer, 0).map_err(Failure::Refused)?.ok_or(Failure::ClientSlow)?;
         let mut upload = Upload::new(&request, buffer).map_err(Failure::of_request)?;
         upload
-            .begin(&request, buffer, &self.forwarded, trial.rewrite_for(self.address), &mut line)
+            .begin(&request, buffer, &self.forwarded, &self.head_edits(trial), &mut line)
             .map_err(Failure::of_connecting)?;
         Ok((line, upload))
     }
@@ -434,6 +453,16 @@ impl Client {
         Ok(())
     }
 
+    fn head_edits<'a>(&self, trial: &'a Trial) -> HeadEdits<'a> {
+        HeadEdits {
+            handling: &trial.route.listener.handling,
+            rewrite: trial.rewrite.as_deref(),
+            peer: self.address,
+            is_tls: self.secured_for.is_some(),
+            port: self.inside.door().port,
+        }
+    }
+
     fn blame(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
         if failure.is_members() {
             self.worker.blame(route, member, failure);
@@ -489,10 +518,6 @@ impl Trial {
             tried: Vec::new(),
             lost: None,
         }
-    }
-
-    fn rewrite_for(&self, client: SocketAddr) -> Option<(&RewriteRecord, IpAddr)> {
-        Some((self.rewrite.as_deref()?, client.ip()))
     }
 
     /// The request at a member to which it was written.

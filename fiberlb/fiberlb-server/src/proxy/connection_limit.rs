@@ -1,6 +1,7 @@
 //! Connection limits of listeners and of the process, across workers.
 //!
-//! Who finds no room waits in the kernel, but for one connection at each worker, which waits there.
+//! Who finds no room waits in the kernel, but for one connection at each worker, which waits there. On a shared port, and beyond a
+//! project's budget, connections are dropped and counted instead.
 
 use std::{
     pin::pin,
@@ -12,7 +13,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::frontend::Frontend;
+use super::{Failure, Frontend, Route};
 use crate::plan::Listener;
 
 #[derive(Debug, Default)]
@@ -78,7 +79,27 @@ impl ProcessLimit {
     /// How many clients the project of a listener may have; 0: any number. Each takes a second file for its member, so with a quarter of the places
     /// a project leaves more than half of all files to the others.
     pub(crate) fn share(&self, listener: &Listener) -> u32 {
-        if listener.tenant.is_alone { 0 } else { self.places.div_ceil(4) }
+        let default = if listener.tenant.is_alone { 0 } else { self.places.div_ceil(4) };
+        listener.tenant.connections_max.unwrap_or(default)
+    }
+
+    /// Charges a connection to the listener's project, or counts its refusal.
+    pub(crate) fn charge_project(&self, route: &Route) -> Option<ConnectionPermit> {
+        let permit = route.listener.tenant.room.try_enter(self.share(&route.listener));
+        if permit.is_none() {
+            route.counters.failed(&Failure::ProjectBudget);
+        }
+        permit
+    }
+
+    /// Charges a connection on a shared port to a listener and its project, or counts its refusal.
+    pub(super) fn charge_shared(&self, frontend: &Frontend) -> Option<[ConnectionPermit; 2]> {
+        let route = frontend.route();
+        let Some(permit) = route.room.try_enter(frontend.places()) else {
+            route.counters.failed(&Failure::ConnectionLimit);
+            return None;
+        };
+        Some([permit, self.charge_project(&route)?])
     }
 
     /// Waits until there is room for one more client of a listener.

@@ -14,11 +14,21 @@ use super::{
 };
 use crate::{
     handling::Guest,
+    plan::Listener,
     proxy_protocol::{self, Ends},
 };
 
 /// Until a proxy has told who its client is.
 const HEADER_TIME: Duration = Duration::from_secs(10);
+
+/// Applies a listener's access rules to a new connection. The client behind a PROXY header is checked later.
+pub(crate) fn screen(listener: &Listener, stream: &TcpStream, peer: SocketAddr) -> Option<Guest> {
+    let tenant = &listener.tenant;
+    if tenant.has_foreign() && stream.local_addr().is_ok_and(|own| tenant.is_foreign(own.ip())) {
+        return None;
+    }
+    if listener.is_proxy(peer.ip()) { Some(Guest::default()) } else { listener.handling.enter(peer.ip()) }
+}
 
 /// Serves whoever has connected from `address`, until the connection ends.
 pub(crate) async fn receive(
@@ -46,7 +56,7 @@ pub(crate) async fn receive(
     } else {
         // Its requests go by newer rules, once there are any.
         drop(route);
-        Client::new(stream, ends, inside, guest, places, worker).run().await;
+        Client::new(stream, ends, inside, guest, places, worker).run(is_told.then_some(address.ip())).await;
     }
 }
 

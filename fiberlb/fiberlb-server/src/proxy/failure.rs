@@ -31,11 +31,15 @@ pub(crate) enum Failure {
     Handshake(#[source] io::Error),
     #[error("invalid PROXY protocol header")]
     Introduction(#[source] io::Error),
+    #[error("the project has reached its connection budget")]
+    ProjectBudget,
+    #[error("the listener has reached its connection limit")]
+    ConnectionLimit,
 }
 
 impl Failure {
     /// What each is called in metrics, by [`index`](Self::index).
-    pub(crate) const NAMES: [&str; 12] = [
+    pub(crate) const NAMES: [&str; 14] = [
         "request_refused",
         "client_timeout",
         "client_gone",
@@ -48,6 +52,8 @@ impl Failure {
         "no_room",
         "client_handshake",
         "proxy_header",
+        "project_budget",
+        "connection_limit",
     ];
 
     pub(crate) fn index(&self) -> usize {
@@ -64,6 +70,8 @@ impl Failure {
             Self::NoRoom(_) => 9,
             Self::Handshake(_) => 10,
             Self::Introduction(_) => 11,
+            Self::ProjectBudget => 12,
+            Self::ConnectionLimit => 13,
         }
     }
 
@@ -120,7 +128,9 @@ impl Failure {
             Self::Refused(refusal) => refusal.reply,
             Self::ClientSlow => Reply::RequestTimeout,
             Self::ClientGone(_) | Self::Handshake(_) | Self::Introduction(_) => return None,
-            Self::NoMember | Self::NoRoom(_) => Reply::Unavailable,
+            Self::NoMember | Self::NoRoom(_) | Self::ProjectBudget | Self::ConnectionLimit => {
+                Reply::Unavailable
+            }
             Self::NoConnection(_) | Self::MemberGone(_) | Self::AnswerRefused(_) => Reply::BadGateway,
             Self::ConnectionSlow | Self::MemberSlow => Reply::GatewayTimeout,
         })

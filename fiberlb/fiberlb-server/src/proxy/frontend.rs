@@ -24,7 +24,7 @@ use super::{connection_limit::ConnectionLimit, counters::Counters, retries::Retr
 use crate::{
     access_log::LogBuffer,
     persistence::{Persistence, Session},
-    plan::{Listener, Target},
+    plan::{HostRouter, Listener, Target},
 };
 
 /// What becomes of requests.
@@ -48,6 +48,8 @@ pub(crate) struct Frontend {
     /// What clients connect to.
     pub(crate) port: u16,
     route: RefCell<Rc<Route>>,
+    /// `None`: the listener gets all requests of its port.
+    pub(super) router: RefCell<Option<Arc<HostRouter>>>,
     /// Since when it is closed, and how long idle connections may stay; `None`: it is open.
     closed: Cell<Option<(Instant, Duration)>>,
     /// To be woken when the door closes, or members fail.
@@ -127,6 +129,7 @@ impl Frontend {
         Rc::new(Self {
             port,
             route: RefCell::new(route),
+            router: RefCell::default(),
             closed: Cell::default(),
             inside: RefCell::default(),
             down: RefCell::default(),
@@ -144,6 +147,29 @@ impl Frontend {
     pub(crate) fn change(&self, route: Rc<Route>) {
         let before = self.route.replace(route);
         before.room.look();
+    }
+
+    pub(crate) fn set_router(&self, router: Option<Arc<HostRouter>>) {
+        self.router.replace(router);
+        // The accept loop may be waiting at the listener's limit.
+        self.route().room.look();
+    }
+
+    /// Whether the port's connections must be inspected to find their listener.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.router.borrow().as_ref().is_some_and(|router| router.inspects)
+    }
+
+    /// Whether this listener serves a request with this `Host`.
+    pub(super) fn serves(&self, host: &str) -> bool {
+        let router = self.router.borrow();
+        let Some(router) = router.as_ref() else { return true };
+        let listener = &self.route.borrow().listener;
+        // HTTP/1.0 needs no `Host`.
+        if host.is_empty() {
+            return !listener.is_placeholder();
+        }
+        router.select(host) == Some(listener.id)
     }
 
     /// Lets nobody in any more. Who is idle may stay for so long.

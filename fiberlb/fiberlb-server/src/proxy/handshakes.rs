@@ -18,7 +18,7 @@ use tokio::{sync::Notify, time::timeout};
 use super::{buffer::BufferPool, transport::Transport};
 
 /// From the connection to the end of the handshake.
-const GREETING_TIME: Duration = Duration::from_secs(10);
+pub(super) const GREETING_TIME: Duration = Duration::from_secs(10);
 /// Each has some 20 KiB.
 const GREETINGS_MAX: usize = 2_048;
 
@@ -54,6 +54,16 @@ impl Handshakes {
             () = greeting.given_up.notified() => return Err(io::ErrorKind::TimedOut.into()),
         }
         Ok(line)
+    }
+
+    /// Counts the inspection of a new connection as a handshake. Returns `None` if newer ones displace it.
+    pub(super) async fn limit<T>(&self, inspection: impl Future<Output = T>) -> Option<T> {
+        let guard = self.begin();
+        tokio::select! {
+            biased;
+            output = inspection => Some(output),
+            () = guard.given_up.notified() => None,
+        }
     }
 
     fn begin(&self) -> HandshakeGuard<'_> {

@@ -22,6 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 pub(crate) use self::batch::Batch;
 use self::{address::Path, flow::Flow, table::Table};
@@ -49,10 +50,21 @@ struct Flows {
 /// A flow for as long as it is in the table.
 struct Kept {
     flow: Rc<Flow>,
+    /// The member must stay off the nodes, also after it has left its pool.
+    is_restricted: bool,
     /// At the listener, and in the process.
     _places: [ConnectionPermit; 3],
     _guest: Guest,
     _answers: AbortOnDropHandle<()>,
+}
+
+impl Kept {
+    fn is_blocked(&self, route: &Route) -> bool {
+        let tenant = &route.listener.tenant;
+        let member = &self.flow.member;
+        tenant.blocked.contains_key(&Uuid::from_u128(member.id))
+            || (self.is_restricted && tenant.is_off_limits(member.target.address.ip()))
+    }
 }
 
 impl table::Used for Kept {
@@ -160,7 +172,13 @@ impl Flows {
 
     /// The flow that a datagram belongs to, which may be a new one. There is none if nobody can take it.
     fn flow(&mut self, path: Path, route: &Rc<Route>) -> Option<Rc<Flow>> {
-        let before = self.table.get(&path).map(|kept| Rc::clone(&kept.flow));
+        let before = match self.table.get(&path) {
+            Some(kept) if kept.is_blocked(route) => {
+                self.table.remove(&path);
+                None
+            }
+            kept => kept.map(|kept| Rc::clone(&kept.flow)),
+        };
         let is_well = |flow: &Rc<Flow>| !flow.is_over.get() && !flow.member.is_down();
         if let Some(flow) = before.as_ref().filter(|flow| is_well(flow)) {
             flow.used.set(Instant::now());
@@ -210,7 +228,9 @@ impl Flows {
         let answers =
             Rc::clone(&flow).answer(Rc::clone(&self.socket), Rc::clone(route), Rc::clone(&self.worker));
         let answers = AbortOnDropHandle::new(spawn_local(answers));
-        let kept = Kept { flow: Rc::clone(&flow), _places: places, _guest: guest, _answers: answers };
+        let is_restricted = route.listener.pool.as_ref().is_some_and(|pool| pool.is_restricted(address));
+        let kept =
+            Kept { is_restricted, flow: Rc::clone(&flow), _places: places, _guest: guest, _answers: answers };
         self.table.put(path, kept, self.patience());
         Some(flow)
     }
@@ -224,7 +244,7 @@ impl Flows {
         let enter = || {
             Some([
                 route.room.try_enter(self.door.places())?,
-                route.listener.tenant.room.try_enter(self.worker.house.share(&route.listener))?,
+                self.worker.house.charge_project(route)?,
                 self.worker.house.try_enter()?,
             ])
         };

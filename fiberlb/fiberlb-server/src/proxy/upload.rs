@@ -2,12 +2,12 @@
 //!
 //! What was passed on stays in the client's buffer for as long as there is room and no answer. So it can be sent again, to another member.
 
-use std::{io, net::IpAddr};
+use std::io;
 
 use fiberlb_http::{Body, Fault, Forwarded, Framing, Request, Slices};
 
 use super::{buffer::Buffer, transport::Transport};
-use crate::metadata::handling::RewriteRecord;
+use crate::handling::HeadEdits;
 
 #[derive(Debug)]
 pub(super) struct Upload {
@@ -45,14 +45,12 @@ impl Upload {
         request: &Request<'_>,
         buffer: &[u8],
         forwarded: &Forwarded,
-        rewrite: Option<(&RewriteRecord, IpAddr)>,
+        edits: &HeadEdits<'_>,
         member: &mut Transport,
     ) -> io::Result<()> {
         let rewritten;
         let mut pieces = request.for_member(forwarded);
-        if let Some(head) =
-            rewrite.and_then(|(rewrite, client)| rewrite.request_head(request, client, &pieces))
-        {
+        if let Some(head) = edits.apply(request, &pieces) {
             (rewritten, pieces) = (head, Slices::default());
             pieces.push(&rewritten);
         }

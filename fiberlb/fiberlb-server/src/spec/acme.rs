@@ -25,7 +25,7 @@ pub(crate) fn hosts(wanted: &[String]) -> Result<Vec<String>, Invalid> {
     }
     let mut hosts = Vec::with_capacity(wanted.len());
     for name in wanted {
-        let host = host(name)?;
+        let host = host(FIELD, name)?;
         if !hosts.contains(&host) {
             hosts.push(host);
         }
@@ -33,8 +33,8 @@ pub(crate) fn hosts(wanted: &[String]) -> Result<Vec<String>, Invalid> {
     Ok(hosts)
 }
 
-fn host(name: &str) -> Result<String, Invalid> {
-    let refuse = |accepted: &str| Err(Invalid::new(FIELD, quoted(name), accepted));
+pub(super) fn host(field: &str, name: &str) -> Result<String, Invalid> {
+    let refuse = |accepted: &str| Err(Invalid::new(field, quoted(name), accepted));
     let host = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     if !host.is_ascii() {
         return refuse("internationalized names in their ASCII form (xn--…)");

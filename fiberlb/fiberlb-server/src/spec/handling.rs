@@ -14,6 +14,7 @@ use crate::{
 };
 
 const CIDRS_MAX: usize = 250;
+const HOST_NAMES_MAX: usize = 100;
 /// More than that nobody sends, and nobody could measure.
 const REQUESTS: RangeInclusive<u32> = 0..=1_000_000;
 
@@ -34,7 +35,24 @@ pub(super) fn handling(
         None => before.allowed_cidrs,
     };
     let requests_max = spec.client_request_limit.unwrap_or(before.client_requests_max);
+    let replaces_forwarded = spec.replace_forwarded_headers.unwrap_or(before.replaces_forwarded);
+    let trusted_proxies = match &spec.trusted_proxies {
+        Some(list) => cidrs("trusted_proxies", &list.cidrs)?,
+        None if replaces_forwarded => before.trusted_proxies,
+        None => Vec::new(),
+    };
+    if !replaces_forwarded && !trusted_proxies.is_empty() {
+        let accepted = "no value, unless the listener replaces forwarding headers";
+        return Err(Invalid::new("trusted_proxies", "a list", accepted));
+    }
     Ok(HandlingRecord {
+        host_names: match &spec.host_names {
+            Some(list) => host_names(&list.names, protocol)?,
+            None => before.host_names,
+        },
+        checks_owners: before.checks_owners,
+        replaces_forwarded,
+        trusted_proxies,
         passed: match &spec.insert_headers {
             Some(wanted) if protocol.has_requests() => passed(wanted, before.passed),
             _ => before.passed,
@@ -49,6 +67,33 @@ pub(super) fn handling(
     })
 }
 
+fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String>, Invalid> {
+    const FIELD: &str = "host_names";
+    let is_web = matches!(protocol, ListenerProtocol::Http | ListenerProtocol::TerminatedHttps);
+    if !is_web && !names.is_empty() {
+        return Err(Invalid::new(FIELD, "a list", "no value, except on HTTP and TERMINATED_HTTPS listeners"));
+    }
+    if names.len() > HOST_NAMES_MAX {
+        let found = format!("a list of {}", names.len());
+        return Err(Invalid::new(FIELD, found, format!("at most {HOST_NAMES_MAX}")));
+    }
+    let mut hosts = Vec::new();
+    for name in names {
+        let host = super::acme::host(FIELD, name)?;
+        if host.strip_prefix("*.").is_some_and(|domain| !domain.contains('.')) {
+            return Err(Invalid::new(
+                FIELD,
+                quoted(name),
+                "a wildcard below a domain, such as *.shop.example",
+            ));
+        }
+        if !hosts.contains(&host) {
+            hosts.push(host);
+        }
+    }
+    Ok(hosts)
+}
+
 /// Refuses what nobody can do who does not read requests.
 fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
     let inserts = |headers: &InsertHeaders| {
@@ -60,6 +105,7 @@ fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
         ("policies", !spec.policies.is_empty()),
         ("rewrite", spec.rewrite.is_some()),
         ("abort_on_close", spec.abort_on_close()),
+        ("replace_forwarded_headers", spec.replace_forwarded_headers()),
     ] {
         if is_wanted {
             let accepted = "no value, except on HTTP and TERMINATED_HTTPS listeners";

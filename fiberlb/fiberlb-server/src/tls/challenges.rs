@@ -28,7 +28,7 @@ pub(super) const PROTOCOL: &[u8] = b"acme-tls/1";
 /// The answers about the hosts of one certificate.
 #[derive(Debug)]
 pub(super) struct Challenges {
-    by_host: BTreeMap<String, Arc<CertifiedKey>>,
+    pub(super) by_host: BTreeMap<String, Arc<CertifiedKey>>,
     /// What they were made of.
     digests: BTreeMap<String, String>,
     listeners: BTreeSet<Uuid>,
@@ -94,7 +94,7 @@ impl ResolvesServerCert for Resolver {
 }
 
 /// Whoever offers another protocol as well gets that, and its certificate.
-fn is_ca<'a>(mut offered: impl Iterator<Item = &'a [u8]>) -> bool {
+pub(crate) fn is_ca<'a>(mut offered: impl Iterator<Item = &'a [u8]>) -> bool {
     offered.next() == Some(PROTOCOL) && offered.next().is_none()
 }
 

@@ -1,13 +1,6 @@
 //! Lets clients in at a door.
 
-use std::{
-    future::poll_fn,
-    io,
-    net::{IpAddr, SocketAddr},
-    rc::Rc,
-    task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, io, net::SocketAddr, rc::Rc, task::Poll, time::Duration};
 
 use socket2::SockRef;
 use tokio::{
@@ -16,11 +9,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
-    handling::Guest,
-    plan::Listener,
-    proxy::{ConnectionGuard, Frontend, WorkerContext, receive},
-};
+use crate::proxy::{ConnectionGuard, Frontend, WorkerContext, receive, route_connection, screen};
 
 /// Clients that are let in before those that are inside have their turn.
 const BURST: u32 = 32;
@@ -45,19 +34,7 @@ pub(super) async fn admit(
     {
         match accepted {
             Ok((stream, address)) => {
-                let route = door.route();
-                let tenant = &route.listener.tenant;
-                if tenant.has_foreign() && stream.local_addr().is_ok_and(|own| tenant.is_foreign(own.ip())) {
-                    continue;
-                }
-                let Some(guest) = knock(&route.listener, address.ip()) else { continue };
-                let share = || if door.is_closed() { 0 } else { worker.house.share(&door.route().listener) };
-                let places = [
-                    route.room.enter(|| door.places()).await,
-                    tenant.room.enter(share).await,
-                    worker.house.enter(&door).await,
-                ];
-                drop(spawn_local(receive(stream, address, door.enter(), guest, places, Rc::clone(&worker))));
+                hand_over(stream, address, &door, &worker).await;
                 pause = PAUSE_MIN;
                 admitted = admitted.wrapping_add(1);
                 if admitted.is_multiple_of(BURST) {
@@ -81,9 +58,24 @@ fn is_over(door: &Frontend, last_call: &mut Option<Instant>) -> bool {
     door.is_closed() && Instant::now() >= *last_call.get_or_insert_with(|| Instant::now() + LAST_CALL)
 }
 
-/// Whether somebody may come in. A proxy may: who its client is, and whether that one may, turns out inside.
-fn knock(listener: &Listener, address: IpAddr) -> Option<Guest> {
-    if listener.is_proxy(address) { Some(Guest::default()) } else { listener.handling.enter(address) }
+/// Starts the task of an accepted connection. On a shared port, no listener's limit may delay the accept loop.
+async fn hand_over(stream: TcpStream, address: SocketAddr, door: &Rc<Frontend>, worker: &Rc<WorkerContext>) {
+    let mut admission = None;
+    if !door.is_shared() {
+        let route = door.route();
+        let Some(guest) = screen(&route.listener, &stream, address) else { return };
+        let permit = route.room.enter(|| if door.is_shared() { 0 } else { door.places() }).await;
+        admission = Some((guest, permit));
+    }
+    let process_permit = worker.house.enter(door).await;
+    // The port may have become shared during the wait.
+    let Some((guest, listener_permit)) = admission.filter(|_| !door.is_shared()) else {
+        drop(spawn_local(route_connection(stream, address, door.enter(), process_permit, Rc::clone(worker))));
+        return;
+    };
+    let Some(project_permit) = worker.house.charge_project(&door.route()) else { return };
+    let permits = [listener_permit, project_permit, process_permit];
+    drop(spawn_local(receive(stream, address, door.enter(), guest, permits, Rc::clone(worker))));
 }
 
 /// The next client; `None` if the door has closed and nobody waits.

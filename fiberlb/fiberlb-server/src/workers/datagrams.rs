@@ -29,7 +29,7 @@ const WAITING_BYTES: usize = 4 << 20;
 #[derive(Debug)]
 pub(super) struct UdpSockets {
     workers: usize,
-    bound: BTreeSet<SocketAddr>,
+    pub(super) bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
     probe: PortProbe,
     errors: ListenerErrors,

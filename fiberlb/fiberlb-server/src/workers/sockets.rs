@@ -27,7 +27,7 @@ const BACKLOG: i32 = 4_096;
 #[derive(Debug)]
 pub(super) struct Sockets {
     workers: usize,
-    bound: BTreeSet<SocketAddr>,
+    pub(super) bound: BTreeSet<SocketAddr>,
     missing: BTreeSet<SocketAddr>,
     probe: PortProbe,
     errors: ListenerErrors,
@@ -72,9 +72,10 @@ impl Sockets {
         }
         self.missing.retain(|address| plan.listeners.contains_key(address));
         let mut new: Vec<Vec<Bound>> = (0..self.workers).map(|_| Vec::new()).collect();
-        for (address, listener) in &plan.listeners {
+        for address in plan.listeners.keys() {
+            let listeners = plan.listeners_at(*address);
             if self.bound.contains(address) {
-                self.errors.tell(listener, plan, reports);
+                listeners.for_each(|listener| self.errors.tell(listener, plan, reports));
                 continue;
             }
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
@@ -84,14 +85,18 @@ impl Sockets {
                     }
                     self.bound.insert(*address);
                     self.missing.remove(address);
-                    reports.listener(listener.id, None);
-                    self.errors.tell(listener, plan, reports);
+                    for listener in listeners {
+                        reports.listener(listener.id, None);
+                        self.errors.tell(listener, plan, reports);
+                    }
                 }
                 Err(error) => {
                     if self.missing.insert(*address) {
-                        tracing::warn!(listener = %listener.id, %address, %error, "could not bind a listener");
+                        tracing::warn!(%address, %error, "could not bind a listener");
                     }
-                    tell_unbound(listener.id, *address, &error, reports);
+                    for listener in listeners {
+                        tell_unbound(listener.id, *address, &error, reports);
+                    }
                 }
             }
         }

@@ -51,6 +51,8 @@ pub(super) struct Worker {
     worker: Rc<WorkerContext>,
     routes: Routes,
     doors: BTreeMap<SocketAddr, Rc<Frontend>>,
+    /// The frontends of listeners with host names. They get their connections from the port's entry in `doors`.
+    sites: BTreeMap<(SocketAddr, Uuid), Rc<Frontend>>,
     /// Those for datagrams.
     hatches: BTreeMap<SocketAddr, Rc<Frontend>>,
     /// Doors in which somebody is still inside.
@@ -95,7 +97,7 @@ impl Worker {
             log_buffers: HashMap::new(),
         };
         let (doors, hatches) = (BTreeMap::new(), BTreeMap::new());
-        Self { worker, routes, doors, hatches, closed: Vec::new(), downs }
+        Self { worker, routes, doors, sites: BTreeMap::new(), hatches, closed: Vec::new(), downs }
     }
 
     /// Serves until it is told to end, or nobody tells it anything any more.
@@ -125,7 +127,11 @@ impl Worker {
         // Without anybody who checks them, members stay as they are.
         if self.downs.has_changed().unwrap_or_default() {
             self.downs.mark_unchanged();
-            self.doors.values().chain(&self.closed).for_each(|door| door.look_at_members());
+            self.doors
+                .values()
+                .chain(self.sites.values())
+                .chain(&self.closed)
+                .for_each(|door| door.look_at_members());
         }
         self.routes.log_buffers.retain(|_, buffer| {
             buffer.flush();
@@ -141,8 +147,22 @@ impl Worker {
                 tracing::error!(%address, %error, "one worker cannot listen; the others do");
             }
         }
-        let Self { worker, routes, doors, closed, .. } = self;
+        let Self { worker, routes, doors, sites, closed, .. } = self;
         doors.retain(|address, door| keep(door, plan.listeners.get(address), worker, routes, closed));
+        sites.retain(|key, frontend| keep(frontend, plan.sites.get(key), worker, routes, closed));
+        for (key, listener) in &plan.sites {
+            sites.entry(*key).or_insert_with(|| Frontend::new(key.0.port(), routes.route(listener)));
+        }
+        let mut routed = HashMap::new();
+        let site_frontends = sites.iter().map(|((address, _), frontend)| (address, frontend));
+        for (address, frontend) in doors.iter().chain(site_frontends) {
+            let router = plan.routers.get(address);
+            frontend.set_router(router.cloned());
+            if router.is_some() {
+                routed.insert(frontend.route().listener.id, Rc::clone(frontend));
+            }
+        }
+        worker.frontends.replace(routed);
         routes.turns.retain(|pool, _| plan.pools.contains_key(pool));
     }
 
@@ -163,7 +183,7 @@ impl Worker {
     /// Ends when all clients have got their answers, or their time is over, or nobody waits for it.
     async fn end(mut self, until: Instant, mut orders: mpsc::Receiver<Order>) {
         let idle_time = IDLE_TIME.min(until.saturating_duration_since(Instant::now()) / 2);
-        let doors = || self.doors.values().chain(self.hatches.values());
+        let doors = || self.doors.values().chain(self.sites.values()).chain(self.hatches.values());
         doors().for_each(|door| self.worker.close(door, idle_time));
         let draining: Vec<_> = doors().chain(&self.closed).cloned().collect();
         let ticks = async {

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 use metadata_store::Version;
@@ -48,8 +49,9 @@ impl Advertised {
 /// What listens at an address.
 fn ports(plan: &Plan, address: IpAddr) -> impl Iterator<Item = &Listener> {
     let all = SocketAddr::new(address, 0)..=SocketAddr::new(address, u16::MAX);
-    let listeners = plan.listeners.range(all.clone()).chain(plan.datagrams.range(all));
-    listeners.map(|(_, listener)| &**listener)
+    let tcp = plan.listeners.range(all.clone()).flat_map(|(address, _)| plan.listeners_at(*address));
+    let udp = plan.datagrams.range(all).map(|(_, listener)| listener);
+    tcp.chain(udp).map(Arc::as_ref)
 }
 
 #[cfg(test)]

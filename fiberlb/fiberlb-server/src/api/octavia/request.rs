@@ -1,32 +1,55 @@
 //! The request context: the caller and their rights.
 
-use std::ops::Deref;
+use std::{ops::Deref, sync::Arc};
 
-use axum::{extract::FromRequestParts, http::request::Parts};
+use axum::{
+    extract::FromRequestParts,
+    http::{StatusCode, request::Parts},
+};
+use photon_projects::openstack;
 pub(super) use photon_projects::openstack::Answer;
-use photon_projects::{keystone::Refusal, openstack};
-use photon_runtime::Action;
+use photon_runtime::{Action, BudgetPermit, Principal};
 
 use super::{Octavia, fault::Fault};
 use crate::api::Caller;
 
+/// Concurrent requests that project members share. The rest of the port's capacity stays free for operators.
+const MEMBER_REQUESTS_MAX: usize = 1_024;
+
 /// A request of somebody who has logged in.
 #[derive(Debug)]
-pub(super) struct RequestContext(openstack::RequestContext);
+pub(super) struct RequestContext {
+    inner: openstack::RequestContext,
+    _permit: Option<BudgetPermit<String>>,
+}
 
 impl Deref for RequestContext {
     type Target = openstack::RequestContext;
 
     fn deref(&self) -> &openstack::RequestContext {
-        &self.0
+        &self.inner
     }
 }
 
 impl FromRequestParts<Octavia> for RequestContext {
-    type Rejection = Refusal;
+    type Rejection = Fault;
 
-    async fn from_request_parts(parts: &mut Parts, octavia: &Octavia) -> Result<Self, Refusal> {
-        openstack::RequestContext::read(parts, &octavia.keystone).await.map(Self)
+    async fn from_request_parts(parts: &mut Parts, octavia: &Octavia) -> Result<Self, Fault> {
+        let inner =
+            openstack::RequestContext::read(parts, &octavia.keystone).await.map_err(Fault::Unknown)?;
+        let busy = || {
+            Fault::Told(
+                StatusCode::TOO_MANY_REQUESTS,
+                "The project has too many requests in progress.".to_owned(),
+            )
+        };
+        let permit = match inner.request(()).extensions().get::<Arc<Principal>>().map(Arc::as_ref) {
+            Some(Principal::Member { project, .. }) => Some(
+                octavia.requests.try_acquire_share(project.clone(), MEMBER_REQUESTS_MAX).ok_or_else(busy)?,
+            ),
+            _ => None,
+        };
+        Ok(Self { inner, _permit: permit })
     }
 }
 

@@ -209,3 +209,19 @@ fn first_policy_all_of_whose_rules_match_decides() {
         assert_eq!(found, expected, "seed {seed}: {path} in {rules:?}");
     }
 }
+
+#[test]
+fn routes_and_rejections_use_the_normalized_path() {
+    let policies = policies(&[
+        to_pool(vec![rule(Path, StartsWith, "/api/")]),
+        policy(ActionRecord::Reject, vec![rule(Path, StartsWith, "/api/private")]),
+    ]);
+    for (target, expected) in [
+        ("/api/../private", None),
+        ("/api/%2e%2e/private", None),
+        ("/x/../%61pi/a", Some(Way::Pool(POOL))),
+        ("/a%2fb/../api/%2fprivate", Some(Way::Notice(LocalResponse::forbidden()))),
+    ] {
+        assert_eq!(policies.way("a", target, [].into_iter(), &NOBODY), expected, "{target}");
+    }
+}

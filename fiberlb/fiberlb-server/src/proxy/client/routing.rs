@@ -1,6 +1,6 @@
 //! Routes requests by policy, and adds forwarding headers.
 
-use std::{rc::Rc, sync::Arc};
+use std::{net::IpAddr, rc::Rc, sync::Arc};
 
 use fiberlb_http::{Request, Scheme, Version};
 use rand::seq::IndexedRandom as _;
@@ -48,9 +48,10 @@ impl Client {
     pub(super) fn way(
         &self,
         request: &Request<'_>,
+        client: IpAddr,
         route: &Rc<Route>,
     ) -> Result<(Rc<Route>, Option<Arc<RewriteRecord>>), LocalResponse> {
-        let (handling, client) = (&route.listener.handling, self.address.ip());
+        let handling = &route.listener.handling;
         if let Some(entry) = &handling.entry {
             // The rules may have changed since it has connected.
             if !entry.allows(client) {
@@ -60,11 +61,13 @@ impl Client {
                 return Err(LocalResponse::too_many());
             }
         }
-        let Some(policies) = &handling.policies else {
-            return Ok((Rc::clone(route), handling.rewrite.clone()));
-        };
         let identity = self.identity.as_deref().unwrap_or(&NOBODY);
-        match policies.way(request.host, request.target, request.headers(), identity) {
+        let policies = handling.policies.as_ref();
+        match policies
+            .and_then(|policies| policies.way(request.host, request.target, request.headers(), identity))
+        {
+            Some(Way::Notice(notice)) => Err(notice),
+            _ if handling.is_ambiguous(request.target) => Err(LocalResponse::ambiguous_path()),
             None => Ok((Rc::clone(route), handling.rewrite.clone())),
             Some(Way::Pool(pool)) => {
                 Ok((Rc::clone(route.others.get(&pool).unwrap_or(route)), handling.rewrite.clone()))
@@ -72,7 +75,6 @@ impl Client {
             Some(Way::Split(pools, rewrite)) => {
                 Ok((Rc::clone(self.split(request, route, pools).unwrap_or(route)), rewrite))
             }
-            Some(Way::Notice(notice)) => Err(notice),
         }
     }
 

@@ -2,10 +2,16 @@
 //!
 //! When the door closes, the client is told so at once (GOAWAY), and requests that are under way go on to their end.
 
-use std::{future::poll_fn, net::SocketAddr, rc::Rc, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    net::{IpAddr, SocketAddr},
+    rc::Rc,
+    task::Poll,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use fiberlb_http::{Fault, Forwarded};
+use fiberlb_http::Forwarded;
 use h2::{
     Reason, RecvStream,
     server::{Connection, SendResponse},
@@ -40,6 +46,7 @@ type Accepted = (Request<RecvStream>, SendResponse<Bytes>);
 struct Origin {
     address: SocketAddr,
     server: SocketAddr,
+    proxy: Option<IpAddr>,
     forwarded: Forwarded,
     passed: Passed,
     told: Vec<CertificateHeader>,
@@ -94,6 +101,7 @@ impl Client {
             alarm,
             address,
             server,
+            proxy,
             forwarded,
             passed,
             told,
@@ -126,6 +134,7 @@ impl Client {
         let origin = Origin {
             address,
             server,
+            proxy,
             forwarded,
             passed,
             told,
@@ -145,20 +154,23 @@ impl Client {
             let (served, fault) = Served::new(request, respond, &trailers);
             let mut client = origin.client(Transport::translated(served, &origin.worker.buffers));
             let busy = Rc::clone(&origin.busy);
+            let listener = &origin.inside.door().route().listener;
+            let permit = listener.tenant.streams.try_enter(origin.worker.house.share(listener));
             drop(spawn_local(async move {
                 client.inside.attend().await;
                 match fault {
+                    None if permit.is_none() => client.refuse(Failure::ProjectBudget).await,
                     None => client.serve_all().await,
-                    Some(fault) => client.refuse(fault).await,
+                    Some(fault) => client.refuse(Failure::of_request(fault)).await,
                 }
                 drop(busy);
             }));
         }
     }
 
-    /// Answers a request that cannot be read.
-    async fn refuse(mut self, fault: Fault) {
-        let next = self.give_up(None, &Failure::of_request(fault));
+    /// Answers a request that cannot be served.
+    async fn refuse(mut self, failure: Failure) {
+        let next = self.give_up(None, &failure);
         self.leave(next).await;
     }
 }
@@ -176,6 +188,7 @@ impl Origin {
             alarm: Timer::new(Instant::now() + patience(&self.inside)),
             address: self.address,
             server: self.server,
+            proxy: self.proxy,
             forwarded: self.forwarded.clone(),
             passed: self.passed,
             told: self.told.clone(),

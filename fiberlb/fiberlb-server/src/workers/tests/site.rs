@@ -222,6 +222,27 @@ impl Site {
         id
     }
 
+    /// Adds a listener of a project for `PROJECT.example` on the same port.
+    pub(super) fn share(&mut self, project: &str, member: &Member, certificate: Option<Uuid>) {
+        let balancer = Uuid::now_v7();
+        let pool = self.add_pool(&[member]);
+        let mut listener = examples::listener(balancer, self.address.port(), Some(pool));
+        listener.handling.host_names = vec![format!("{project}.example")];
+        listener.certificates =
+            certificate.map(|default| ShownRecord { default, by_host: Vec::new(), tls: Default::default() });
+        let record = BalancerRecord { address: Some(self.address.ip()), ..examples::balancer() };
+        self.edit(|state| {
+            state.balancers.insert(balancer, record);
+            state.projects.insert(balancer, project.to_owned());
+            state.listeners.insert(Uuid::now_v7(), listener);
+        });
+    }
+
+    pub(super) fn edit(&mut self, change: impl FnOnce(&mut DesiredState)) {
+        change(&mut self.wanted);
+        self.follow();
+    }
+
     /// Deletes the listener.
     pub(super) fn close(&mut self) {
         self.wanted.listeners.clear();
@@ -304,6 +325,12 @@ impl Member {
     /// Where it listens, for a test that does not speak HTTP/1.1.
     pub(super) fn into_listener(self) -> TcpListener {
         self.listener
+    }
+
+    /// The same member, as if a project's editor had added it.
+    pub(super) fn restricted(mut self) -> Self {
+        self.record.is_restricted = true;
+        self
     }
 
     /// The same member with another weight.

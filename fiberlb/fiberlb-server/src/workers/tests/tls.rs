@@ -25,7 +25,7 @@ const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 type Client = StreamOwned<ClientConnection, TcpStream>;
 
 /// Clients that believe this certificate, and remember their sessions.
-fn clients(certificate: &str, version: &'static SupportedProtocolVersion) -> Arc<ClientConfig> {
+pub(super) fn clients(certificate: &str, version: &'static SupportedProtocolVersion) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(read_chain(certificate).remove(0)).unwrap();
     let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
@@ -33,7 +33,7 @@ fn clients(certificate: &str, version: &'static SupportedProtocolVersion) -> Arc
     Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-fn connect(site: &Site, config: &Arc<ClientConfig>) -> Client {
+pub(super) fn connect(site: &Site, config: &Arc<ClientConfig>) -> Client {
     let stream = TcpStream::connect(site.address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let session = ClientConnection::new(Arc::clone(config), HOST.try_into().unwrap()).unwrap();
@@ -41,7 +41,7 @@ fn connect(site: &Site, config: &Arc<ClientConfig>) -> Client {
 }
 
 #[track_caller]
-fn expect(client: &mut Client, data: &[u8]) {
+pub(super) fn expect(client: &mut Client, data: &[u8]) {
     let mut arrived = vec![0; data.len()];
     client.read_exact(&mut arrived).unwrap();
     assert!(arrived == data, "{}", String::from_utf8_lossy(&arrived[..arrived.len().min(2_000)]));

@@ -1,0 +1,185 @@
+//! Refuses changes that use another project's host name.
+//!
+//! The check runs once, after a change is decided. Every checked change rewrites one shared record, so two projects cannot take a name
+//! concurrently.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use metadata_store::StoreError;
+use photon_projects::DomainGrants;
+use tonic::Code;
+use uuid::Uuid;
+
+use super::{EditError, Editor, Stored, transaction::Transaction};
+use crate::{
+    certificates::Facts,
+    desired_state::DesiredState,
+    host_names::{Conflict, HostNames, routed_hosts},
+    metadata::{
+        acme::AcmeRecord,
+        keys::{self, Kind},
+        records::{ListenerRecord, UseRecord},
+    },
+};
+
+fn collect(state: &DesiredState) -> HostNames {
+    let subject_names = |id| state.certificates.get(&id).map(|record| Facts::read(&record.chain).dns_names);
+    HostNames::collect(state, &|id| subject_names(id).unwrap_or_default())
+}
+
+fn refusal(name: &str, conflict: Conflict) -> EditError {
+    let message =
+        format!("the host name {name} {conflict}; an operator can assign it with `photon dns domain grant`");
+    EditError::Service(Code::AlreadyExists, message)
+}
+
+impl Editor {
+    pub(crate) async fn grants(&self) -> Result<DomainGrants, StoreError> {
+        match &self.projects {
+            Some(projects) => projects.current_domains().await,
+            None => Ok(DomainGrants::default()),
+        }
+    }
+
+    /// Reads the resources that can use host names, of one project or of all.
+    async fn name_users(&self, project: Option<&str>) -> Result<DesiredState, StoreError> {
+        let mut state = DesiredState::default();
+        for balancer in self.all(&keys::all(Kind::Balancer, project), Stored::read).await? {
+            state.projects.insert(balancer.id, balancer.project);
+            state.balancers.insert(balancer.id, balancer.record);
+        }
+        for listener in self.all(&keys::all(Kind::Listener, project), Stored::read).await? {
+            state.listeners.insert(listener.id, listener.record);
+        }
+        for certificate in self.all(&keys::all(Kind::Certificate, project), Stored::read).await? {
+            state.projects.insert(certificate.id, certificate.project);
+            state.certificates.insert(certificate.id, Arc::new(certificate.record));
+        }
+        Ok(state)
+    }
+
+    /// The names that one project or all projects use.
+    pub(crate) async fn host_names(&self, project: Option<&str>) -> Result<HostNames, StoreError> {
+        let mut state = self.name_users(project).await?;
+        state.isolation.grants = self.grants().await?;
+        Ok(collect(&state))
+    }
+
+    /// Checks names against the grants and against FlashDNS's zones.
+    async fn claim_hosts(&self, project: &str, mut names: Vec<String>) -> Result<(), EditError> {
+        let grants = self.grants().await?;
+        if let Some(name) = names.iter().find(|name| grants.conflict(project, name).is_some()) {
+            return Err(refusal(name, Conflict::Granted));
+        }
+        names.retain(|name| grants.owner(name).is_none());
+        if !names.is_empty() {
+            self.cloud.dns.claim_hosts(project, &names).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops orders and renewals for names that the operator has given to another project.
+    pub(crate) async fn authorize_order(&self, project: &str, acme: &AcmeRecord) -> Result<(), EditError> {
+        self.claim_hosts(project, acme.hosts.clone()).await?;
+        if acme.is_restricted {
+            for host in &acme.hosts {
+                self.cloud.dns.check_dns01(project, host).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Transaction<'_, '_> {
+    /// Schedules the check for a listener whose names may have changed.
+    pub(super) fn track_listener(
+        &mut self,
+        id: Uuid,
+        before: Option<&ListenerRecord>,
+        after: &ListenerRecord,
+    ) {
+        let sources = |listener: &ListenerRecord| {
+            let certificates: Vec<Uuid> =
+                listener.certificates.iter().flat_map(|shown| shown.all()).collect();
+            (listener.handling.host_names.clone(), certificates, routed_hosts(listener))
+        };
+        if before.map(sources).unwrap_or_default() != sources(after) {
+            self.name_users.push((Kind::Listener, id));
+            self.name_users.push((Kind::Balancer, after.balancer));
+            let certificates = after.certificates.iter().flat_map(|shown| shown.all());
+            self.name_users.extend(certificates.map(|id| (Kind::Certificate, id)));
+        }
+    }
+
+    pub(super) async fn check_host_names(&mut self) -> Result<(), EditError> {
+        if self.name_users.is_empty() {
+            return Ok(());
+        }
+        let lock = self.records.read::<UseRecord>(keys::HOST_NAMES).await?;
+        let version = lock.map(|(version, _)| version).unwrap_or_default();
+        self.records.replace(keys::HOST_NAMES.to_owned(), version, &UseRecord {})?;
+
+        let mut state = self.editor.name_users(Some(self.project)).await?;
+        let before = collect(&state);
+        self.apply_writes(&mut state)?;
+        ensure_unambiguous(&state)?;
+        let after = collect(&state);
+        if after.count() > before.count() {
+            self.check_name_budget(after.count()).await?;
+        }
+        let mut added: BTreeSet<String> = self.orders.concat().into_iter().collect();
+        for (name, name_use) in after.uses() {
+            if !before.contains(name, name_use) {
+                added.insert(name.to_owned());
+            }
+        }
+        if added.is_empty() {
+            return Ok(());
+        }
+        let all = self.editor.host_names(None).await?;
+        for name in &added {
+            if let Some(conflict) = all.conflict(self.project, name) {
+                return Err(refusal(name, conflict));
+            }
+        }
+        self.editor.claim_hosts(self.project, added.into_iter().collect()).await
+    }
+
+    fn apply_writes(&self, state: &mut DesiredState) -> Result<(), StoreError> {
+        for &(kind, id) in &self.name_users {
+            let key = keys::object(kind, self.project, id);
+            state.projects.insert(id, self.project.to_owned());
+            match kind {
+                Kind::Balancer => {
+                    state.balancers.extend(self.records.written(&key)?.map(|record| (id, record)))
+                }
+                Kind::Listener => {
+                    state.listeners.extend(self.records.written(&key)?.map(|record| (id, record)))
+                }
+                Kind::Certificate => state
+                    .certificates
+                    .extend(self.records.written(&key)?.map(|record| (id, Arc::new(record)))),
+                Kind::Pool | Kind::Member => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Refuses two listeners of one project with the same name on the same address and port.
+fn ensure_unambiguous(state: &DesiredState) -> Result<(), EditError> {
+    let mut served = BTreeSet::new();
+    for listener in state.listeners.values() {
+        let Some(balancer) = state.balancers.get(&listener.balancer) else { continue };
+        for name in &listener.handling.host_names {
+            if !served.insert((balancer.address, listener.port, name)) {
+                let message = format!("the project already serves {name} on port {}", listener.port);
+                return Err(EditError::Service(Code::AlreadyExists, message));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

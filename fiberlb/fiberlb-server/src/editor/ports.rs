@@ -1,0 +1,99 @@
+//! Port allocation. A port has at most one default listener, and any number of listeners with host names.
+//!
+//! On ports 80 and 443 these may belong to different projects, so no project can occupy them. On other ports, a default listener excludes
+//! other projects.
+
+use std::net::IpAddr;
+
+use metadata_store::Version;
+use uuid::Uuid;
+
+use super::{EditError, transaction::Transaction};
+use crate::{
+    metadata::{
+        keys::{self, Kind},
+        records::{BalancerRecord, ListenerProtocol, ListenerRecord, PortRecord},
+    },
+    plan::{HTTP_PORT, HTTPS_PORT, VXLAN_PORT, is_web_port},
+    spec::Invalid,
+};
+
+impl Transaction<'_, '_> {
+    pub(super) fn port_key(&self, address: Option<IpAddr>, listener: &ListenerRecord, id: Uuid) -> String {
+        if listener.handling.host_names.is_empty() {
+            return keys::port(address, listener.protocol.transport(), listener.port);
+        }
+        format!("{}{}/{id}", keys::shared_port(address, listener.port), self.project)
+    }
+
+    pub(super) async fn take_port(
+        &mut self,
+        address: Option<IpAddr>,
+        listener: &ListenerRecord,
+        id: Uuid,
+    ) -> Result<(), EditError> {
+        let port = listener.port;
+        let key = keys::port(address, listener.protocol.transport(), port);
+        let holder = self.records.look::<PortRecord>(&key).await?;
+        let foreign = EditError::PortTaken { port, address, listener: None };
+        if !listener.handling.host_names.is_empty() {
+            ensure_standard_protocol(listener)?;
+            if !is_web_port(port) && holder.as_ref().is_some_and(|(_, holder)| holder.project != self.project)
+            {
+                return Err(foreign);
+            }
+            if !self.records.keeps(&key) {
+                self.records.keep(key, holder.map_or(Version::ABSENT, |(version, _)| version));
+            }
+        } else if self.records.writes(&key) {
+            return Err(Invalid::new("protocol_port", port, "a different port for each listener").into());
+        } else if let Some((_, holder)) = holder {
+            let listener = (holder.project == self.project).then_some(holder.listener);
+            return Err(EditError::PortTaken { port, address, listener });
+        } else if listener.protocol == ListenerProtocol::Udp {
+            if port == VXLAN_PORT && !self.reach.is_operator {
+                return Err(
+                    Invalid::new("protocol_port", port, "a port that the nodes' tunnels do not use").into()
+                );
+            }
+        } else if !is_web_port(port) {
+            let prefix = keys::shared_port(address, port);
+            let own = format!("{prefix}{}/", self.project);
+            let sharers = self.records.keys_under(&prefix).await?;
+            if sharers.iter().any(|key| !key.starts_with(&own)) {
+                return Err(foreign);
+            }
+            if sharers.is_empty() {
+                self.records.keep_empty(prefix);
+            }
+        }
+        let record = PortRecord { project: self.project.to_owned(), listener: id };
+        Ok(self.records.create(self.port_key(address, listener, id), &record)?)
+    }
+
+    /// Reallocates the port of a listener that gets its first host name or loses its last.
+    pub(super) async fn update_port(
+        &mut self,
+        id: Uuid,
+        before: &ListenerRecord,
+        after: &ListenerRecord,
+    ) -> Result<(), EditError> {
+        if before.handling.host_names.is_empty() == after.handling.host_names.is_empty() {
+            return Ok(());
+        }
+        let (_, balancer) = self.object::<BalancerRecord>(Kind::Balancer, after.balancer).await?;
+        self.take_port(balancer.address, after, id).await?;
+        self.records.delete_along(self.port_key(balancer.address, before, id));
+        Ok(())
+    }
+}
+
+fn ensure_standard_protocol(listener: &ListenerRecord) -> Result<(), Invalid> {
+    match (listener.port, listener.protocol) {
+        (HTTP_PORT, ListenerProtocol::TerminatedHttps) | (HTTPS_PORT, ListenerProtocol::Http) => {
+            let accepted = "80 for HTTP, 443 for HTTPS, or another port, for a listener with host names";
+            Err(Invalid::new("protocol_port", listener.port, accepted))
+        }
+        _ => Ok(()),
+    }
+}

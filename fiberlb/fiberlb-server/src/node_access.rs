@@ -1,0 +1,87 @@
+//! Reports this node's bound ports to PrismNET, which opens them to guests, and the subnets that members use, which it then keeps.
+
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+
+use metadata_store::Version;
+use photon_runtime::Context;
+use prismnet_proto::v1::{BoundListener, ReportBalancersRequest, node_access_client::NodeAccessClient};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use tonic::Code;
+
+use crate::{
+    cloud::Cloud,
+    plan::Plan,
+    reports::{Reports, Seen},
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Repairs PrismNET's record after a restore.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
+const TCP: u32 = 6;
+const UDP: u32 = 17;
+
+pub(crate) fn start(
+    node: &str,
+    plans: watch::Receiver<Arc<Plan>>,
+    reports: &Reports,
+    cloud: &Cloud,
+    context: &Context,
+) {
+    let Some(mut client) = cloud.networks.clone().map(NodeAccessClient::new) else { return };
+    let node = node.to_owned();
+    let mut status = reports.subscribe();
+    let publish = async move {
+        let mut published = None;
+        let mut published_at = Instant::now();
+        loop {
+            _ = timeout(RETRY_INTERVAL, status.changed()).await;
+            let plan = Arc::clone(&plans.borrow());
+            if status.borrow().version() == Version::ABSENT {
+                continue;
+            }
+            let report = report(&node, &plan, &status.borrow());
+            if published.as_ref() == Some(&report) && published_at.elapsed() < RESYNC_INTERVAL {
+                continue;
+            }
+            let request = ReportBalancersRequest { version: plan.version.0, ..report.clone() };
+            match client.report_balancers(request).await {
+                Err(error) if error.code() != Code::Unimplemented => {
+                    tracing::debug!(error = error.message(), "could not report the listeners to PrismNET");
+                    published = None;
+                    sleep(RETRY_INTERVAL).await;
+                }
+                _ => {
+                    published = Some(report);
+                    published_at = Instant::now();
+                }
+            }
+        }
+    };
+    let draining = context.shutdown.draining();
+    context.tasks.spawn("node access", async move {
+        draining.run_until_cancelled(publish).await;
+    });
+}
+
+fn report(node: &str, plan: &Plan, status: &Seen) -> ReportBalancersRequest {
+    let listener = |address: &SocketAddr, protocol| BoundListener {
+        address: if address.ip().is_unspecified() { String::new() } else { address.ip().to_string() },
+        protocol,
+        port: address.port().into(),
+    };
+    let tcp = status.bound_tcp.iter().map(|address| listener(address, TCP));
+    let udp = status.bound_udp.iter().map(|address| listener(address, UDP));
+    let members = plan.source.pools.values().flat_map(|pool| pool.members.values());
+    let guests = members.filter_map(|member| member.guest).filter(|guest| guest.port.is_none());
+    let subnets: BTreeSet<_> = guests.map(|guest| guest.subnet).collect();
+    ReportBalancersRequest {
+        node: node.to_owned(),
+        version: 0,
+        addresses: status.node_addresses.iter().map(ToString::to_string).collect(),
+        listeners: tcp.chain(udp).collect(),
+        subnet_ids: subnets.iter().map(ToString::to_string).collect(),
+    }
+}

@@ -1,0 +1,161 @@
+//! Exchanges isolation state with the other services: domain grants, host names in use, and PrismNET's verdict on members.
+//!
+//! Results are stored as records, so nodes keep enforcing them while those services are down.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use metadata_store::{Commit, MetadataStore as _, Version, Write, encode};
+use photon_addresses::dns::Hosts;
+use photon_runtime::{BoxError, Condition, Context, errors::chain};
+use prismnet_proto::v1::MemberQuery;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::{INTERVAL, PAUSE_FACTOR, Reconciler};
+use crate::{
+    desired_state::DesiredState,
+    metadata::{
+        keys,
+        sharing::{BlockRecord, GrantsRecord},
+    },
+    plan::Plan,
+};
+
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+const WRITES_MAX: usize = 500;
+
+impl Reconciler {
+    pub(super) fn start_isolation(&self, context: &Context) {
+        let reconciler = self.clone();
+        self.editor.cloud.dns.spawn_hosts(context, move || reconciler.clone().hosts_in_use());
+        let reconciler = self.clone();
+        let condition = context.health.notice("host names");
+        let draining = context.shutdown.draining();
+        context.tasks.spawn("isolation", async move {
+            let loops =
+                futures::future::join(reconciler.follow_grants(&condition), reconciler.recheck_members());
+            draining.run_until_cancelled(Box::pin(loops)).await;
+        });
+    }
+
+    /// The plan, if this is the first living node.
+    async fn leading_plan(&self) -> Option<Arc<Plan>> {
+        let living = self.machines.living().await.ok()?;
+        let plan = Arc::clone(&self.plans.borrow());
+        (plan.version > Version::ABSENT && living.keys().next() == Some(&self.node)).then_some(plan)
+    }
+
+    async fn hosts_in_use(self) -> Option<Hosts> {
+        let plan = self.leading_plan().await?;
+        let mut hosts = Hosts::new();
+        for (name, name_use) in plan.host_names.uses() {
+            hosts.entry(name_use.project.clone()).or_default().insert(name.to_owned());
+        }
+        Some(hosts)
+    }
+
+    async fn follow_grants(&self, condition: &Condition) {
+        let mut reported = Version::ABSENT;
+        loop {
+            sleep(INTERVAL).await;
+            let plan = Arc::clone(&self.plans.borrow());
+            if plan.version != reported {
+                reported = plan.version;
+                report_conflicts(&plan, condition);
+            }
+            if self.projects.domains().is_some_and(|grants| grants != plan.source.isolation.grants)
+                && let Err(error) = self.copy_grants().await
+            {
+                tracing::warn!(error = %chain(error.as_ref()), "could not copy the domain grants");
+            }
+        }
+    }
+
+    /// Any node may do this. It reads the grants from the store, so a stale cache cannot undo a change.
+    async fn copy_grants(&self) -> Result<(), BoxError> {
+        let stored = photon_records::read::<GrantsRecord>(self.editor.store(), keys::DOMAIN_GRANTS).await?;
+        let grants = self.editor.grants().await?;
+        if stored.unwrap_or_default().1.grants == grants {
+            return Ok(());
+        }
+        let value = encode(&GrantsRecord { grants })?;
+        self.write(&[Write::Put { key: keys::DOMAIN_GRANTS.to_owned(), value }]).await
+    }
+
+    async fn recheck_members(&self) {
+        while self.editor.cloud.has_networks() {
+            let started = Instant::now();
+            if let Some(plan) = self.leading_plan().await
+                && let Err(error) = self.update_blocks(&plan.source).await
+            {
+                tracing::warn!(error = %chain(error.as_ref()), "could not store the blocked members");
+            }
+            sleep(RECHECK_INTERVAL.max(started.elapsed() * PAUSE_FACTOR)).await;
+        }
+    }
+
+    async fn update_blocks(&self, state: &DesiredState) -> Result<(), BoxError> {
+        let stored = &state.isolation.blocked_members;
+        let mut blocked = BTreeMap::new();
+        for (project, members) in member_queries(state) {
+            let (ids, queries): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+            let Ok(results) = self.editor.cloud.resolve(project, &queries).await else {
+                // Without a response, the project's members stay as they are.
+                blocked.extend(ids.iter().filter_map(|id| Some((*id, stored.get(id)?.clone()))));
+                continue;
+            };
+            for (id, result) in ids.into_iter().zip(results).filter(|(_, result)| !result.error.is_empty()) {
+                blocked.insert(id, BlockRecord { project: project.to_owned(), reason: result.error });
+            }
+        }
+        let mut writes = Vec::new();
+        for id in stored.keys().filter(|id| !blocked.contains_key(id)) {
+            writes.push(Write::Delete { key: keys::blocked_member(*id) });
+        }
+        for (id, block) in blocked.iter().filter(|(id, block)| stored.get(id) != Some(block)) {
+            writes.push(Write::Put { key: keys::blocked_member(*id), value: encode(block)? });
+        }
+        self.write(&writes).await
+    }
+
+    async fn write(&self, writes: &[Write]) -> Result<(), BoxError> {
+        for batch in writes.chunks(WRITES_MAX) {
+            self.editor.store().commit(Commit { writes: batch.to_vec(), ..Commit::default() }).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The member and monitor addresses that PrismNET must still accept, by project.
+fn member_queries(state: &DesiredState) -> BTreeMap<&str, Vec<(Uuid, MemberQuery)>> {
+    let mut queries = BTreeMap::<_, Vec<_>>::new();
+    for pool in state.pools.values() {
+        let Some(record) = &pool.record else { continue };
+        for (address, member) in &pool.members {
+            // A member that follows a port is moved or removed with it.
+            let follows_port = member.guest.is_some_and(|guest| guest.port.is_some());
+            let own = (!follows_port).then(|| address.ip());
+            for ip in own.into_iter().chain(member.monitor_address) {
+                let subnet = match member.guest {
+                    Some(guest) => guest.subnet.to_string(),
+                    None if member.is_restricted && state.address_pools.of(ip).is_none() => String::new(),
+                    None => continue,
+                };
+                let query = MemberQuery { subnet, address: ip.to_string(), ..MemberQuery::default() };
+                queries.entry(state.project_of(record.balancer)).or_default().push((member.id, query));
+            }
+        }
+    }
+    queries
+}
+
+fn report_conflicts(plan: &Plan, condition: &Condition) {
+    let names = &plan.host_names;
+    match names.uses().find(|(name, name_use)| names.conflict(&name_use.project, name).is_some()) {
+        Some((name, _)) => condition.warn(
+            format!("a project uses another project's host name, such as {name}; delete that resource or grant it the name"),
+            "photon lb names --conflicts",
+        ),
+        None => condition.ok(),
+    }
+}
