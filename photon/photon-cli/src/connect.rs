@@ -13,15 +13,17 @@ use fiberlb_proto::v1::{
     self as fiberlb, address_pools_client::AddressPoolsClient, certificates_client::CertificatesClient,
     listeners_client::ListenersClient, load_balancers_client::LoadBalancersClient,
     machines_client::MachinesClient, members_client::MembersClient, policies_client::PoliciesClient,
-    pools_client::PoolsClient,
+    pools_client::PoolsClient, sharing_client::SharingClient,
 };
 use flaredb_client::RdbClient;
 use flashdns_proto::v1::{
-    record_sets_client::RecordSetsClient, zone_settings_client::ZoneSettingsClient, zones_client::ZonesClient,
+    project_zones_client::ProjectZonesClient, record_sets_client::RecordSetsClient,
+    zone_settings_client::ZoneSettingsClient, zones_client::ZonesClient,
 };
 use lightningstor_proto::v1::{
-    access_keys_client::AccessKeysClient, buckets_client::BucketsClient, disks_client::DisksClient,
-    doctor_client::DoctorClient, projects_client::ProjectsClient,
+    access_keys_client::AccessKeysClient, buckets_client::BucketsClient, budgets_client::BudgetsClient,
+    disks_client::DisksClient, doctor_client::DoctorClient, projects_client::ProjectsClient,
+    sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
 };
 use photon_runtime::{
     ClientTls,
@@ -68,6 +70,14 @@ pub(crate) struct LightningStor {
 pub(crate) struct FiberLb {
     pub(crate) caller: Caller,
     timeout: Duration,
+}
+
+/// The response of a call, or `None` if the server is too old to have it.
+pub(crate) fn if_supported<T>(result: Result<tonic::Response<T>, Status>) -> Result<Option<T>, Status> {
+    match result {
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
+        result => Ok(Some(result?.into_inner())),
+    }
 }
 
 impl Credentials {
@@ -143,15 +153,24 @@ impl FlashDns {
     /// # Errors
     /// When there is no such context, it has no FlashDNS, or its files cannot be used.
     pub(crate) fn connect(context: Option<&str>, timeout_s: u64) -> Result<Self> {
-        let context = context::load(context)?;
+        Self::of(&context::load(context)?, timeout_s)
+    }
+
+    /// Like [`Self::connect`], for a loaded context.
+    pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = named(context.flashdns_endpoint.as_deref(), "FlashDNS", "--flashdns-endpoint")?;
-        let caller = failover::caller(&context, endpoint)?;
+        let caller = failover::caller(context, endpoint)?;
         Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
     }
 
     /// Calls on zones.
     pub(crate) fn zones(&self) -> ZonesClient<Caller> {
         ZonesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on the zones and quotas of projects.
+    pub(crate) fn project_zones(&self) -> ProjectZonesClient<Caller> {
+        ProjectZonesClient::new(self.caller.clone())
     }
 
     /// Calls on TSIG keys, secondaries and DNSSEC.
@@ -213,6 +232,21 @@ impl LightningStor {
     /// Calls on what projects have and may have.
     pub(crate) fn projects(&self) -> ProjectsClient<Caller> {
         ProjectsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on the budgets of projects.
+    pub(crate) fn budgets(&self) -> BudgetsClient<Caller> {
+        BudgetsClient::new(self.caller.clone())
+    }
+
+    /// Calls for temporary S3 credentials.
+    pub(crate) fn sessions(&self) -> SessionsClient<Caller> {
+        SessionsClient::new(self.caller.clone())
+    }
+
+    /// Calls on the system project.
+    pub(crate) fn system_storage(&self) -> SystemStorageClient<Caller> {
+        SystemStorageClient::new(self.caller.clone())
     }
 
     /// Calls that examine the data.
@@ -294,6 +328,11 @@ impl FiberLb {
     pub(crate) fn projects(&self) -> fiberlb::projects_client::ProjectsClient<Caller> {
         let projects = fiberlb::projects_client::ProjectsClient::new(self.caller.clone());
         projects.max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on host names and budgets.
+    pub(crate) fn sharing(&self) -> SharingClient<Caller> {
+        SharingClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// A request with the deadline of this command.

@@ -32,6 +32,8 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     let processes = processes?;
     let mut findings: Vec<_> = Quorum::of(&processes, &context).and_then(rules::quorum).into_iter().collect();
     findings.extend(processes.iter().filter_map(rules::process));
+    findings.extend(rules::reported(&processes));
+    findings.extend(rules::feature_levels(&processes));
     findings.extend(of_nodes);
     findings.extend(probe_overlay(&Credentials::read(&context)?, &processes, timeout).await);
     findings.sort_by_key(|finding| finding.level);

@@ -34,10 +34,10 @@ pub(crate) enum Verb {
         /// Project name or ID. Default: your project; for operators, `default`.
         project: Option<String>,
     },
-    /// Set a project's quotas; see `photon project show`. Existing resources over quota are kept.
+    /// Set a project's quotas and budgets; see `photon project show`. Existing resources over quota are kept.
     Limit(Box<limits::Limit>),
-    /// Delete a project and its tokens. It must have no buckets, access keys, load balancers, networks, routers, floating IPs, instances,
-    /// volumes or images.
+    /// Delete a project with its tokens and domain grants. It must have no buckets, access keys, load balancers, networks, routers, floating IPs, instances,
+    /// volumes, images, instance backups or DNS zones.
     Delete {
         /// Project name or ID.
         project: String,

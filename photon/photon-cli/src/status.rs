@@ -7,6 +7,7 @@ mod machines;
 mod probe;
 mod quorum;
 mod report;
+pub(crate) mod warnings;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,12 +46,14 @@ pub(crate) struct ProcessRow {
     health: Health,
     version: String,
     commit: Option<String>,
-    feature_level: Option<u32>,
+    pub(crate) feature_level: Option<u32>,
     /// FlareDB and ChainFire: log entries applied.
     applied: Option<u64>,
     /// FlareDB and ChainFire: committed log entries, by the furthest node, that are not applied here.
     lag: Option<u64>,
     pub(crate) why: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<warnings::Warning>,
     /// How often it has ended by itself, if that is known here.
     #[serde(skip_serializing_if = "Option::is_none")]
     ends: Option<u32>,
@@ -133,6 +136,11 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
     output.rows(&rows)?;
     if let Some(quorum) = Quorum::of(&rows, &context).filter(|_| output == Output::Table) {
         remark(&quorum.to_string());
+    }
+    if output == Output::Table {
+        for (warning, subject) in warnings::distinct(&rows) {
+            remark(&format!("warning: {subject}: {}; fix: {}", warning.problem, warning.fix));
+        }
     }
     match rows.iter().filter(|row| row.health != Health::Ready).count() {
         0 => Ok(()),
@@ -292,6 +300,22 @@ mod tests {
         let answer = Answer { report: report::Report::parse(report), ..node(1, "leader", 40) };
         let cells = answer.row(Kind::FlareDb, "https://db1:1", None).cells();
         assert_eq!(cells[4..7], ["0.2.0", "82387d1d", "1"]);
+    }
+
+    #[test]
+    fn warning_of_several_processes_is_listed_once() {
+        let report = br#"{"service": "flaredb", "node": "1", "version": "0.2.0", "draining": false,
+            "conditions": {"capacity": {"ok": true, "reason": "warning: nearly full; fix: delete"}}}"#;
+        let answer = Answer { report: report::Report::parse(report), ..node(1, "leader", 40) };
+        let rows = ["https://db1:1", "https://db2:1"].map(|url| answer.row(Kind::FlareDb, url, None));
+        assert_eq!(rows[0].why, "");
+        let listed: Vec<_> = warnings::distinct(&rows)
+            .iter()
+            .map(|(warning, subject)| {
+                format!("{subject}|{}|{}|{}", warning.check, warning.problem, warning.fix)
+            })
+            .collect();
+        assert_eq!(listed, ["flaredb|capacity|nearly full|delete"]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     output::Row,
-    status::{ProcessRow, Quorum},
+    status::{ProcessRow, Quorum, warnings},
 };
 
 const DAY_S: u64 = 24 * 3_600;
@@ -29,7 +29,7 @@ pub(super) enum Level {
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
     pub(super) level: Level,
-    check: &'static str,
+    check: String,
     subject: String,
     found: String,
     fix: String,
@@ -41,7 +41,7 @@ impl Row for Finding {
     fn cells(&self) -> Vec<String> {
         vec![
             format!("{:?}", self.level).to_lowercase(),
-            self.check.to_owned(),
+            self.check.clone(),
             self.subject.clone(),
             self.found.clone(),
             self.fix.clone(),
@@ -58,10 +58,10 @@ pub(super) struct NodeFacts {
     pub(super) found: Inspection,
 }
 
-fn finding(is_error: bool, check: &'static str, subject: &str, found: String, fix: &str) -> Finding {
+fn finding(is_error: bool, check: &str, subject: &str, found: String, fix: &str) -> Finding {
     Finding {
         level: if is_error { Level::Error } else { Level::Warning },
-        check,
+        check: check.to_owned(),
         subject: subject.to_owned(),
         found,
         fix: fix.to_owned(),
@@ -99,6 +99,27 @@ pub(super) fn process(row: &ProcessRow) -> Option<Finding> {
         _ => ("process", format!("start its node if that is down; there: photon logs {}", row.service())),
     };
     Some(finding(!row.is_ready(), check, &row.name(), row.why.clone(), &fix))
+}
+
+/// The warnings that the processes report themselves.
+pub(super) fn reported(rows: &[ProcessRow]) -> impl Iterator<Item = Finding> {
+    warnings::distinct(rows).into_iter().map(|(warning, subject)| {
+        finding(false, &warning.check, &subject, warning.problem.clone(), &warning.fix)
+    })
+}
+
+pub(super) fn feature_levels(rows: &[ProcessRow]) -> Option<Finding> {
+    let newest = rows.iter().filter_map(|row| row.feature_level).max()?;
+    let outdated = rows.iter().find(|row| row.feature_level.is_some_and(|level| level < newest))?;
+    let found =
+        format!("it is below feature level {newest}, so it lacks the newer features and restrictions");
+    Some(finding(
+        false,
+        "version",
+        &outdated.name(),
+        found,
+        "upgrade each node with a lower LEVEL in: photon status",
+    ))
 }
 
 pub(super) fn nodes(all: &[NodeFacts]) -> Vec<Finding> {
@@ -171,7 +192,8 @@ pub(super) fn overlay(all: &[ProbeOverlayResponse]) -> impl Iterator<Item = Find
             .map(|from| from.node.as_str())
             .collect();
         let fix =
-            "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net machine list";
+            "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net machine list; \
+             with encryption: photon net encryption show";
         (!silent.is_empty()).then(|| {
             finding(true, "overlay", &to.node, format!("it gets no VXLAN from {}", silent.join(", ")), fix)
         })

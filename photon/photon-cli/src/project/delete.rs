@@ -6,6 +6,7 @@
 use anyhow::{Context as _, Result};
 use fiberlb_proto::v1 as fiberlb;
 use flaredb_client::Error;
+use flashdns_proto::v1 as flashdns;
 use lightningstor_proto::v1 as lightningstor;
 use photon_projects::EditError;
 use photon_runtime::operator::{Alone, confirm};
@@ -14,13 +15,14 @@ use prismnet_proto::v1 as prismnet;
 
 use super::{database, open};
 use crate::{
-    connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
+    connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet, if_supported},
     context::Context,
     outcome::report,
 };
 
 /// Who may have something of a project; `None`: the cloud has no such service.
 struct Services {
+    dns: Option<FlashDns>,
     storage: Option<LightningStor>,
     balancing: Option<FiberLb>,
     networking: Option<PrismNet>,
@@ -37,7 +39,10 @@ impl Services {
             context.prismnet_endpoint.is_some() || keeps_records("prismnet", context, timeout_s).await?;
         let has_computing =
             context.plasmavmc_endpoint.is_some() || keeps_records("plasmavmc", context, timeout_s).await?;
+        let has_dns =
+            context.flashdns_endpoint.is_some() || keeps_records("flashdns", context, timeout_s).await?;
         Ok(Self {
+            dns: has_dns.then(|| FlashDns::of(context, timeout_s)).transpose()?,
             storage: has_storage.then(|| LightningStor::of(context, timeout_s)).transpose()?,
             balancing: has_balancing.then(|| FiberLb::of(context, timeout_s)).transpose()?,
             networking: has_networking.then(|| PrismNet::of(context, timeout_s)).transpose()?,
@@ -63,6 +68,10 @@ impl Services {
         if let Some(networking) = &self.networking {
             let request = prismnet::CloseProjectRequest { id: id.to_owned(), is_trial };
             networking.projects().close_project(networking.request(request)).await?;
+        }
+        if let Some(dns) = &self.dns {
+            let request = flashdns::CloseProjectRequest { project_id: id.to_owned(), dry_run: is_trial };
+            if_supported(dns.project_zones().close_project(dns.request(request)).await)?;
         }
         Ok(())
     }

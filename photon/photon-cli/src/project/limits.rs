@@ -1,6 +1,8 @@
 //! `photon project show` and `photon project limit`: how much a project has, and may have. Each service counts what is its own.
 
+mod budgets;
 mod machines;
+mod metadata;
 mod networks;
 
 use anyhow::{Context as _, Result};
@@ -12,10 +14,10 @@ use prismnet_proto::v1 as prismnet;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use self::{machines::OfMachines, networks::OfNetworks};
+use self::{budgets::Budgets, machines::OfMachines, metadata::MetadataLimits, networks::OfNetworks};
 use crate::storage::parse_size;
 use crate::{
-    connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
+    connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
     context::Context,
     output::{Output, Row, line, remark},
 };
@@ -57,6 +59,10 @@ pub(crate) struct Limit {
     of_networks: OfNetworks,
     #[command(flatten)]
     of_machines: OfMachines,
+    #[command(flatten)]
+    budgets: Budgets,
+    #[command(flatten)]
+    metadata: MetadataLimits,
 }
 
 /// What a project has of a kind, and may have.
@@ -64,8 +70,10 @@ pub(crate) struct Limit {
 struct StockRow {
     project: String,
     kind: String,
-    count: u64,
-    most: u64,
+    /// `None`: the limit has no cloud-wide usage.
+    count: Option<u64>,
+    /// `None`: a share that depends on the capacity.
+    most: Option<u64>,
 }
 
 fn unlimited_or<E>(text: &str, parse: fn(&str) -> Result<u64, E>) -> Result<u64, E> {
@@ -76,7 +84,13 @@ impl Row for StockRow {
     const COLUMNS: &'static [&'static str] = &["PROJECT", "WHAT", "HAS", "MAY HAVE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.project.clone(), self.kind.clone(), self.count.to_string(), self.most.to_string()]
+        let count = self.count.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        let limit = match self.most {
+            None => "default share".to_owned(),
+            Some(u64::MAX) => "unlimited".to_owned(),
+            Some(limit) => limit.to_string(),
+        };
+        vec![self.project.clone(), self.kind.clone(), count, limit]
     }
 }
 
@@ -87,20 +101,23 @@ struct Shown {
     name: String,
     is_closed: bool,
     stocks: Vec<StockRow>,
+    /// Granted domain suffixes.
+    domains: Vec<String>,
 }
 
 impl Shown {
     /// What one service says.
     fn add(&mut self, id: String, name: String, is_closed: bool, stocks: &[(&str, u64, u64)]) {
-        let row = |(kind, count, most): &(&str, u64, u64)| StockRow {
-            project: name.clone(),
-            kind: (*kind).to_owned(),
-            count: *count,
-            most: *most,
-        };
-        self.stocks.extend(stocks.iter().map(row));
+        self.id = id;
+        self.name = name;
         self.is_closed |= is_closed;
-        (self.id, self.name) = (id, name);
+        for (kind, count, most) in stocks {
+            self.push(kind, Some(*count), Some(*most));
+        }
+    }
+
+    fn push(&mut self, kind: &str, count: Option<u64>, most: Option<u64>) {
+        self.stocks.push(StockRow { project: self.name.clone(), kind: kind.to_owned(), count, most });
     }
 
     fn add_storage(&mut self, project: lightningstor::Project) {
@@ -123,16 +140,32 @@ impl Shown {
             ("certificates", project.certificates, project.certificates_max),
         ];
         self.add(project.id, project.name, project.is_closed, &stocks);
+        // An older server reports neither limit.
+        if project.metadata_records_max > 0 || project.metadata_bytes_max > 0 {
+            self.add_metadata(
+                "lb",
+                "metadata_records",
+                project.metadata_records,
+                project.metadata_records_max,
+            );
+            self.add_metadata("lb", "metadata_bytes", project.metadata_bytes, project.metadata_bytes_max);
+        }
     }
 
     fn add_networks(&mut self, project: prismnet::Project) {
         let stocks = networks::stocks(&project);
         self.add(project.id, project.name, project.is_closed, &stocks);
+        for quota in project.budgets {
+            self.add_metadata("net", &quota.resource, quota.used, quota.limit);
+        }
     }
 
     fn add_machines(&mut self, project: plasmavmc::Project) {
         let stocks = machines::stocks(&project);
         self.add(project.id, project.name, project.is_closed, &stocks);
+        for stock in project.stocks {
+            self.add_metadata("vm", &stock.resource, stock.used, stock.limit);
+        }
     }
 
     /// One object: `buckets` and `buckets_max`, and so on.
@@ -141,6 +174,7 @@ impl Shown {
         fields.insert("id".to_owned(), self.id.clone().into());
         fields.insert("name".to_owned(), self.name.clone().into());
         fields.insert("is_closed".to_owned(), self.is_closed.into());
+        fields.insert("domains".to_owned(), self.domains.clone().into());
         for StockRow { kind, count, most, .. } in &self.stocks {
             let field = kind.to_ascii_lowercase().replace(' ', "_");
             fields.insert(format!("{field}_max"), (*most).into());
@@ -155,21 +189,29 @@ impl Shown {
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, output: Output) -> Result<()> {
-    let (mut shown, failed) = (Shown::default(), "the project cannot be shown");
+    let mut shown = Shown { name: project.to_owned(), ..Shown::default() };
+    let failed = "the project cannot be shown";
     // Who has none of them is told how to get the first one.
-    let others = [&context.fiberlb_endpoint, &context.prismnet_endpoint, &context.plasmavmc_endpoint];
+    let others = [
+        &context.flashdns_endpoint,
+        &context.fiberlb_endpoint,
+        &context.prismnet_endpoint,
+        &context.plasmavmc_endpoint,
+    ];
     let has_others = others.into_iter().any(Option::is_some);
     if context.lightningstor_endpoint.is_some() || !has_others {
         let storage = LightningStor::of(context, timeout_s)?;
         let request = lightningstor::GetProjectRequest { project: project.to_owned() };
         let found = storage.projects().get_project(storage.request(request)).await;
         shown.add_storage(found.context(failed)?.into_inner().project.unwrap_or_default());
+        shown.add_storage_budgets(&storage, project).await.context(failed)?;
     }
     if context.fiberlb_endpoint.is_some() {
         let balancing = FiberLb::of(context, timeout_s)?;
         let request = fiberlb::GetProjectRequest { project: project.to_owned() };
         let found = balancing.projects().get_project(balancing.request(request)).await;
         shown.add_balancing(found.context(failed)?.into_inner());
+        shown.add_balancing_budgets(&balancing, project).await.context(failed)?;
     }
     if context.prismnet_endpoint.is_some() {
         let networks = PrismNet::of(context, timeout_s)?;
@@ -183,9 +225,15 @@ pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, outpu
         let found = machines.projects().get_project(machines.request(request)).await;
         shown.add_machines(found.context(failed)?.into_inner());
     }
+    if context.flashdns_endpoint.is_some() {
+        shown.add_dns_budgets(&FlashDns::of(context, timeout_s)?, project).await.context(failed)?;
+    }
     match output {
         Output::Json => line(&serde_json::to_string_pretty(&shown.json())?)?,
         Output::Table => output.rows(&shown.stocks)?,
+    }
+    if output == Output::Table && !shown.domains.is_empty() {
+        remark(&format!("Domains: {}", shown.domains.join(", ")));
     }
     if shown.is_closed {
         remark(&format!("It is being deleted; to finish that: photon project delete {}", shown.name));
@@ -211,6 +259,8 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         certificates,
         of_networks,
         of_machines,
+        budgets,
+        metadata,
     } = limit;
     let failed = || format!("the limits of project {project} were not changed");
     if buckets.or(access_keys).or(bytes_max).or(objects_max).is_some() {
@@ -233,6 +283,7 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
             pools_max: pools,
             members_max: members,
             certificates_max: certificates,
+            ..Default::default()
         };
         balancing.projects().limit_project(balancing.request(request)).await.with_context(failed)?;
     }
@@ -248,12 +299,26 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         let request = plasmavmc::LimitProjectRequest { project: project.clone(), limits };
         machines.projects().limit_project(machines.request(request)).await.with_context(failed)?;
     }
+    let incomplete = || format!("not all limits of project {project} were changed");
+    Box::pin(budgets.set(&project, context, timeout_s)).await.with_context(incomplete)?;
+    Box::pin(metadata.set(&project, context, timeout_s)).await.with_context(incomplete)?;
     show(&project, context, timeout_s, output).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn budgets_show_their_service_and_special_limits() {
+        let mut shown = Shown::default();
+        shown.add_metadata("net", "port", 1, 2);
+        shown.add_metadata("net", "metadata_bytes", 7, u64::MAX);
+        shown.push("lb connections", None, None);
+        assert_eq!(shown.stocks[0].cells()[1..], ["net metadata bytes", "7", "unlimited"]);
+        assert_eq!(shown.stocks[1].cells()[1..], ["lb connections", "-", "default share"]);
+        assert_eq!(shown.json()["net_metadata_bytes"], 7);
+    }
 
     #[test]
     fn all_services_count_into_one_object() {

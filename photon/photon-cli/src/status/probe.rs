@@ -151,6 +151,7 @@ impl Answer {
             applied,
             lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
             why: self.why(),
+            warnings: self.report.as_ref().map(Report::warnings).unwrap_or_default(),
             ends: None,
             node: None,
         }

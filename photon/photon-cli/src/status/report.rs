@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use photon_runtime::health;
 use serde::Deserialize;
+
+use super::warnings::Warning;
 
 /// The part of the report that is shown.
 #[derive(Debug, Default, Deserialize)]
@@ -25,6 +28,12 @@ struct Condition {
     reason: Option<String>,
 }
 
+impl Condition {
+    fn warning(&self) -> Option<health::Warning<'_>> {
+        health::Warning::parse(self.reason.as_deref()?)
+    }
+}
+
 impl Report {
     /// Reads a report; one of an older or newer version that cannot be read is none.
     pub(super) fn parse(json: &[u8]) -> Option<Self> {
@@ -34,7 +43,19 @@ impl Report {
     /// The conditions that are not met, with their reasons; of a process that meets all, what else there is to know.
     pub(super) fn why(&self) -> String {
         let unmet = self.words(|condition| !condition.ok);
-        if unmet.is_empty() { self.words(|condition| condition.reason.is_some()) } else { unmet }
+        if unmet.is_empty() {
+            self.words(|condition| condition.reason.is_some() && condition.warning().is_none())
+        } else {
+            unmet
+        }
+    }
+
+    pub(super) fn warnings(&self) -> Vec<Warning> {
+        let warnings = self.conditions.iter().filter_map(|(name, condition)| {
+            let health::Warning { problem, fix, .. } = condition.warning()?;
+            Some(Warning { check: name.clone(), problem: problem.to_owned(), fix: fix.to_owned() })
+        });
+        warnings.collect()
     }
 
     fn words(&self, wanted: impl Fn(&Condition) -> bool) -> String {

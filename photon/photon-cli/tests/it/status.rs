@@ -60,7 +60,7 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
             "health": "not_ready",
             "version": "VERSION",
             "commit": null,
-            "feature_level": 1,
+            "feature_level": 2,
             "applied": null,
             "lag": null,
             "why": "metadata: no answer for 31 s"
