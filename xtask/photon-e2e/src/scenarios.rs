@@ -18,6 +18,7 @@ mod gateway;
 mod guide;
 mod installation;
 pub(crate) mod instances;
+mod isolation;
 mod joining;
 mod kills;
 mod leaders;

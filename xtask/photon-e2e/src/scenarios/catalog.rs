@@ -8,6 +8,19 @@ use xtask::selection::{Service, Tier};
 use super::Scenario;
 use crate::cloud::Backend;
 
+/// A row `isolation::NAME` names a script, and any other row a function.
+macro_rules! start {
+    (isolation, $name:ident, $needs:literal) => {
+        |run| {
+            let path = concat!("isolation/", stringify!($name), ".sh");
+            Box::pin(crate::scenarios::isolation::run(run, path, $needs))
+        }
+    };
+    ($module:ident, $name:ident, $needs:literal) => {
+        |run| Box::pin(crate::scenarios::$module::$name(run))
+    };
+}
+
 macro_rules! scenarios {
     ($($tier:ident $backend:ident $usual_s:literal $module:ident :: $name:ident $needs:literal $($flag:ident)*,)+) => {
         &[$(Scenario {
@@ -18,7 +31,7 @@ macro_rules! scenarios {
             needs: $needs,
             is_timed: false,
             is_exclusive: false,
-            start: |run| Box::pin(crate::scenarios::$module::$name(run)),
+            start: start!($module, $name, $needs),
         }$(.$flag())*),+]
     };
 }

@@ -71,6 +71,7 @@ tenant() {
     [[ $1 == default ]] || photon project create "$1"
     (umask 077 && photon token create "$1" --project "$1" --role editor > "$1.token")
     as "$1" context set remote --ca n1/pki/ca.crt --token-file "$1.token" --fiberlb-endpoint https://192.168.1.10:7203 \
+        --flashdns-endpoint https://192.168.1.10:7201 --lightningstor-endpoint https://192.168.1.10:7202 \
         --prismnet-endpoint https://192.168.1.10:7204 --plasmavmc-endpoint https://192.168.1.10:7205
     eventually as "$1" net list
     eventually as "$1" lb list
