@@ -7,6 +7,7 @@
 mod dashes;
 pub(crate) mod display;
 mod dnssec;
+mod domain;
 mod import;
 mod key;
 mod key_file;
@@ -42,6 +43,9 @@ pub(crate) enum Verb {
     /// Sign zones and roll their keys.
     #[command(subcommand)]
     Dnssec(dnssec::Verb),
+    /// Grant domains to projects.
+    #[command(subcommand)]
+    Domain(domain::Command),
 }
 
 /// Carries out a verb on zones or records.
@@ -49,13 +53,14 @@ pub(crate) enum Verb {
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
 pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let client = FlashDns::connect(context, timeout_s)?;
+    let client = || FlashDns::connect(context, timeout_s);
     match verb {
-        Verb::Zone(verb) => zone::run(verb, client, output, Duration::from_secs(timeout_s)).await,
-        Verb::Record(verb) => record::run(verb, client, output).await,
-        Verb::Key(verb) => key::run(verb, client, output).await,
-        Verb::Secondary(verb) => secondary::run(verb, client, output).await,
-        Verb::Dnssec(verb) => dnssec::run(verb, client, output).await,
+        Verb::Zone(verb) => zone::run(verb, client()?, output, Duration::from_secs(timeout_s)).await,
+        Verb::Record(verb) => record::run(verb, client()?, output).await,
+        Verb::Domain(command) => domain::run(command, context, output, timeout_s).await,
+        Verb::Key(verb) => key::run(verb, client()?, output).await,
+        Verb::Secondary(verb) => secondary::run(verb, client()?, output).await,
+        Verb::Dnssec(verb) => dnssec::run(verb, client()?, output).await,
     }
 }
 

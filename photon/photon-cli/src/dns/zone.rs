@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use flashdns_proto::v1;
 use serde::Serialize;
 
@@ -25,6 +25,9 @@ pub(crate) enum Verb {
     Create {
         /// Zone name.
         zone: String,
+        /// Project that owns the zone. Default: a member's own, and none for an operator.
+        #[arg(long, value_name = "NAME")]
+        project: Option<String>,
         /// Name server for the zone. Repeatable. Default: ns1 in the zone.
         #[arg(long = "name-server", value_name = "NAME")]
         name_servers: Vec<String>,
@@ -35,7 +38,24 @@ pub(crate) enum Verb {
         comment: String,
     },
     /// List zones.
-    List,
+    List {
+        /// Only the zones of this project.
+        #[arg(long, value_name = "NAME")]
+        project: Option<String>,
+    },
+    /// Give a zone to a project, whose editors then manage it. Revokes a former project's TSIG keys.
+    Assign {
+        /// Zone name.
+        zone: String,
+        /// Project name or ID.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        project: String,
+    },
+    /// Take a zone from its project, and revoke the project's TSIG keys. The zone keeps serving.
+    Unassign {
+        /// Zone name.
+        zone: String,
+    },
     /// Show a zone and whether it is served.
     Show {
         /// Zone name.
@@ -141,6 +161,9 @@ struct ZoneRow {
     record_sets: u64,
     version: u64,
     served: bool,
+    /// Absent for a zone of the operator.
+    project_id: Option<String>,
+    project_name: Option<String>,
     /// What is wrong with it, served or not.
     problems: Vec<String>,
 }
@@ -151,6 +174,8 @@ impl From<v1::Zone> for ZoneRow {
         Self {
             served: !failed().any(|condition| condition.r#type == SERVED),
             problems: failed().map(|condition| condition.message.clone()).collect(),
+            project_id: Some(zone.project_id).filter(|id| !id.is_empty()),
+            project_name: Some(zone.project_name).filter(|name| !name.is_empty()),
             name: zone.name,
             serial: zone.serial,
             record_sets: zone.record_sets,
@@ -161,7 +186,7 @@ impl From<v1::Zone> for ZoneRow {
 
 impl Row for ZoneRow {
     const COLUMNS: &'static [&'static str] =
-        &["ZONE", "SERIAL", "RECORD SETS", "VERSION", "SERVED", "PROBLEMS"];
+        &["ZONE", "SERIAL", "RECORD SETS", "VERSION", "SERVED", "PROJECT", "PROBLEMS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -170,6 +195,7 @@ impl Row for ZoneRow {
             self.record_sets.to_string(),
             self.version.to_string(),
             if self.served { "yes" } else { "no" }.to_owned(),
+            self.project_name.clone().unwrap_or_default(),
             self.problems.join("; "),
         ]
     }
@@ -231,7 +257,7 @@ impl Row for ChangeRow {
 /// The call's status, under a sentence that says what did not happen.
 pub(super) async fn run(verb: Verb, client: FlashDns, output: Output, timeout: Duration) -> Result<()> {
     match verb {
-        Verb::Create { zone, name_servers, soa, comment } => {
+        Verb::Create { zone, project, name_servers, soa, comment } => {
             let request = v1::CreateZoneRequest {
                 name: absolute(&zone),
                 soa_times: Some(soa.times()),
@@ -239,10 +265,18 @@ pub(super) async fn run(verb: Verb, client: FlashDns, output: Output, timeout: D
                 name_servers: name_servers.iter().map(|name| whole(name)).collect(),
                 comment,
             };
-            let created = client.zones().create_zone(client.request(request)).await;
+            let created = match project {
+                None => client.zones().create_zone(client.request(request)).await,
+                Some(project) => {
+                    let request = v1::CreateProjectZoneRequest { project, zone: Some(request) };
+                    client.project_zones().create_project_zone(client.request(request)).await
+                }
+            };
             show(created.with_context(|| format!("zone {zone} was not created"))?, output)
         }
-        Verb::List => list(&client, output).await,
+        Verb::List { project } => list(&client, project, output).await,
+        Verb::Assign { zone, project } => assign(&client, &zone, project, output).await,
+        Verb::Unassign { zone } => assign(&client, &zone, String::new(), output).await,
         Verb::Show { zone } => show_one(&client, &zone, output).await,
         Verb::Update { zone, soa, if_version, comment } => {
             update(&client, &zone, soa, if_version, comment, output).await
@@ -277,14 +311,28 @@ async fn show_one(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
     show(get(client, zone).await?, output)
 }
 
-async fn list(client: &FlashDns, output: Output) -> Result<()> {
+async fn assign(client: &FlashDns, zone: &str, project: String, output: Output) -> Result<()> {
+    let request = v1::AssignZoneRequest { name: absolute(zone), project };
+    let assigned = client.project_zones().assign_zone(client.request(request)).await;
+    show(assigned.with_context(|| format!("the owner of zone {zone} was not changed"))?, output)
+}
+
+async fn list(client: &FlashDns, project: Option<String>, output: Output) -> Result<()> {
+    if let Some(project) = project.clone() {
+        // An unknown project is an error, not an empty list.
+        let request = client.request(v1::GetQuotaRequest { project });
+        client.project_zones().get_quota(request).await.context("could not list zones")?;
+    }
+    let is_selected = |zone: &v1::Zone| {
+        project.as_ref().is_none_or(|project| [&zone.project_id, &zone.project_name].contains(&project))
+    };
     let (mut rows, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = v1::ListZonesRequest { page_size: PAGE_ROWS, page_token };
         let page =
             client.zones().list_zones(client.request(request)).await.context("could not list zones")?;
         let page = page.into_inner();
-        rows.extend(page.zones.into_iter().map(ZoneRow::from));
+        rows.extend(page.zones.into_iter().filter(is_selected).map(ZoneRow::from));
         if page.next_page_token.is_empty() {
             return Ok(output.rows(&rows)?);
         }

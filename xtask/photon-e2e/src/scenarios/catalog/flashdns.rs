@@ -14,6 +14,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded    5 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
     Gate Flaredb    10 public_dns::knot_and_bind_follow_a_changing_zone "root ip jq python3 dig nsupdate knotd named named-compilezone nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 public_dns::nsupdate_and_certbot_stay_within_their_keys "root ip curl openssl dig nsupdate named certbot pebble nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb    25 isolation::projects_manage_their_own_zones "root ip jq dig nsupdate openssl socat nft",
     Full Flaredb   110 public_dns::unbound_validates_through_rollovers_and_an_outage "root ip jq dig nsupdate unbound",
     Full Flaredb    32 edits::every_change_is_answered_within_100_ms_of_the_command "dig" timed,
     Full Embedded    2 typed::import_outlasts_the_time_out "dig",
