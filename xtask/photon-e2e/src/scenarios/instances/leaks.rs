@@ -68,7 +68,7 @@ pub(super) async fn ensure_nothing_is_known(cloud: &Cloud, api: &Api) -> Result<
             machine.name
         );
     }
-    let key: Key = serde_json::from_slice(&fs::read(cloud.layout.pki().join("images-key.json"))?)?;
+    let key: Key = serde_json::from_slice(&fs::read(cloud.ca().with_file_name("images-key.json"))?)?;
     let listing = key.ask(key.connect().await?, &Asked::new("GET", "/plasmavmc")).await?;
     let objects = String::from_utf8_lossy(&listing.data);
     ensure!(listing.status == 200 && !objects.contains("<Key>"), "objects are left: {objects}");
