@@ -4,9 +4,11 @@
 //! told by `photon net show` and `photon net port show`, in their own words. `photon net why` says what stops packets, `photon net trace` what
 //! the program really does with one, and `photon net flows` what has become of others.
 
+mod access;
 mod address_group;
 mod convert;
 mod defaults;
+mod encryption;
 mod floating_ip;
 mod flows;
 mod graph;
@@ -171,6 +173,9 @@ enum Verb {
     Connect(tunnel::Connect),
     /// Show whether projects get a default network. Operators can change that.
     Defaults(defaults::Options),
+    /// Control guests' access to the nodes and their other networks. Operators only.
+    #[command(subcommand, after_help = access::EXAMPLES)]
+    Access(access::Command),
     /// Manage security groups and their rules.
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupVerb),
@@ -183,6 +188,9 @@ enum Verb {
     /// Manage floating IPs (external addresses that can move between ports).
     #[command(subcommand, after_help = FLOATING_IP_EXAMPLES)]
     FloatingIp(floating_ip::FloatingIpVerb),
+    /// Encrypt guest traffic between nodes with WireGuard. Operators only.
+    #[command(subcommand, after_help = encryption::EXAMPLES)]
+    Encryption(encryption::Command),
     /// List network nodes, or remove a lost one.
     #[command(subcommand, after_help = MACHINE_EXAMPLES)]
     Machine(machine::MachineVerb),
@@ -205,6 +213,7 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
         Verb::Why(asked) => why::run(asked, &session, || FiberLb::connect(context, timeout_s)).await,
         Verb::Connect(wanted) => tunnel::run(wanted, &session).await,
         Verb::Defaults(wanted) => defaults::run(wanted, &session).await,
+        Verb::Access(command) => access::run(command, &session).await,
         Verb::Trace(wanted) => trace::run(wanted, &session).await,
         Verb::Flows(wanted) => flows::run(wanted, &session).await,
         Verb::Graph(wanted) => graph::run(wanted, &session).await,
@@ -218,6 +227,7 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
         Verb::AddressGroup(verb) => address_group::run(verb, &session).await,
         Verb::Router(verb) => router::run(verb, &session).await,
         Verb::FloatingIp(verb) => floating_ip::run(verb, &session).await,
+        Verb::Encryption(command) => encryption::run(command, &session).await,
         Verb::Machine(verb) => machine::run(verb, &session).await,
     }
 }

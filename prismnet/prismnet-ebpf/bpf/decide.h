@@ -2,6 +2,7 @@
 /* Decides by the tables where a packet goes, and whether the rules of its ports allow that. */
 #pragma once
 
+#include "access.h"
 #include "deliver.h"
 #include "errors.h"
 #include "flows.h"
@@ -188,6 +189,8 @@ static __noinline enum reason ask(struct __sk_buff *ctx, struct packet *packet, 
 	struct flow *flow = flow_of(packet);
 	if (!may_pass(packet, port, key, flow, is_sent))
 		return is_sent ? REFUSED_OUT : REFUSED_IN;
+	if (!flow && !within_budget(packet, FLOW_TABLE))
+		return TOO_MANY_FLOWS;
 	if (packet->is_trial) {
 		__u32 interface = key->interface;
 		const __u32 *used = bpf_map_lookup_elem(&usage, &interface);
@@ -204,6 +207,14 @@ static __noinline enum reason ask(struct __sk_buff *ctx, struct packet *packet, 
 	}
 	/* None begins with an answer to a ping. */
 	return (is_icmp(packet) && !is_ping(packet)) || begin_flow(packet, is_sent, !port->is_unrecorded) ? PASSES : TOO_MANY_FLOWS;
+}
+
+/* Whether a flow has a port of the shared address already, or its project may take another one. */
+static __noinline bool may_translate(struct packet *packet, const struct flow *flow, const struct way *way)
+{
+	if (flow && flow->way.shared_in == way->shared_in && is_same(&flow->way.from, &way->from))
+		return true;
+	return within_budget(packet, way->shared_in == NAT_NETWORK ? HOST_TABLE : FLOW_TABLE);
 }
 
 /* Whether the network's services answer a packet. */
@@ -289,6 +300,8 @@ static __noinline int decide(struct __sk_buff *ctx, struct packet *packet, struc
 	if (packet->is_lost)
 		return drop(ctx, LOST_FRAGMENT);
 	note_step(packet, RECEIVER, way->network, way);
+	if (!may_access(packet, port, way))
+		return drop(ctx, REFUSED_OUT);
 
 	enum reason reason = ask(ctx, packet, port, true);
 	if (reason != PASSES)
@@ -297,13 +310,13 @@ static __noinline int decide(struct __sk_buff *ctx, struct packet *packet, struc
 	struct flow *flow = flow_of(packet);
 	if ((flow || packet->is_trial) && way->shared_in) {
 		way->port = flow ? flow->way.port : 0;
-		if (!take_port(packet, way))
+		if (!may_translate(packet, flow, way) || !take_port(packet, way))
 			return drop(ctx, TOO_MANY_FLOWS);
 	} else if (packet->content == ERROR && way->shared_in) {
 		way->port = quoted_nat_port(ctx, packet);
 	}
 	way->is_translated = is_translated(packet, way);
-	if (!flow || packet->is_trial || way->is_next_hop)
+	if (!flow || packet->is_trial || way->is_next_hop || way->is_reply_only)
 		return UNDECIDED;
 	flow->way = *way;
 	flow->mac = mac;

@@ -8,12 +8,13 @@
  */
 #pragma once
 
+#include "budgets.h"
 #include "maps.h"
 #include "packet.h"
 #include "records.h"
 
 /* What is here for longer is looked after at times, lest it outlive its port. */
-#define TICKS_MAX 600
+#define TICKS_MAX 10
 /* In place of an interface: flows of an external network, as `outside.h` has them. */
 #define OF_NETWORK 0x80000000
 
@@ -85,8 +86,9 @@ static __always_inline void wait(struct flow *flow, __u32 ticks)
 	bpf_timer_start(&flow->timer, (__u64)(ticks < TICKS_MAX ? ticks : TICKS_MAX) << TICK_BITS, 0);
 }
 
-static __always_inline void end_flow(const struct flow_key *key)
+static __always_inline void end_flow(const struct flow_key *key, const struct flow *flow)
 {
+	charge(&flow->account, flow->charges, -1);
 	__u32 interface = key->interface;
 	if (bpf_map_delete_elem(&flows, key))
 		return;
@@ -109,12 +111,13 @@ static int look_after(void *map, struct flow_key *key, struct flow *flow)
 	(void)map;
 	__u32 interface = key->interface, silence = ticks() - flow->tick;
 	const __u32 *used = bpf_map_lookup_elem(&usage, &interface);
-	__u32 limit = patience(flow, key->protocol, used ? *used : 0);
+	const struct account *account = bpf_map_lookup_elem(&accounts, &flow->account);
+	__u32 limit = patience(flow, key->protocol, account && account->is_busy ? FLOWS_MAX : used ? *used : 0);
 	if (interface & OF_NETWORK ? is_needed(key, flow) : silence < limit && bpf_map_lookup_elem(&ports, &interface))
 		wait(flow, interface & OF_NETWORK ? limit : limit - silence);
 	else {
 		tell(key, flow, ENDED);
-		end_flow(key);
+		end_flow(key, flow);
 	}
 	return 0;
 }
@@ -138,8 +141,9 @@ static __always_inline bool insert(const struct flow_key *key, const struct flow
 	if (!flow || !is_first)
 		return flow;
 	count_flow(used, 1);
+	charge(&flow->account, flow->charges, 1);
 	if (bpf_timer_init(&flow->timer, &flows, CLOCK_MONOTONIC) || bpf_timer_set_callback(&flow->timer, look_after)) {
-		end_flow(key);
+		end_flow(key, flow);
 		return false;
 	}
 	/* From where an external network's flows begin, there is no stack left for it. */
@@ -157,7 +161,9 @@ static __noinline bool begin_flow(const struct packet *packet, bool is_sent, boo
 		.began = packet->tick,
 		.tick = packet->tick,
 		.service = packet->service,
-		.seen = is_sent ? BEGAN_HERE : 0,
+		.seen = is_sent ? BEGAN_HERE : packet->is_from_uplink * FROM_UPLINK,
+		.charges = packet->charges,
+		.account = packet->account,
 		.is_recorded = is_recorded,
 		.began_ns = bpf_ktime_get_ns(),
 		.sent = is_sent ? one : none,

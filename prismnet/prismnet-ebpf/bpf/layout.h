@@ -37,6 +37,7 @@
 #define MACHINES_MAX (1 << 14)
 #define BLOCKS_MAX (1 << 10)
 #define UPLINKS_MAX (1 << 10)
+#define CLOSED_MAX (1 << 20)
 
 /* Numbers that no project's network has, as `prismnet_fabric::reserved` explains them. */
 #define NAT_NETWORK 4094
@@ -157,6 +158,43 @@ struct port {
 	__u8 zero;
 };
 
+enum port_kind { GUEST_PORT, HOST_PORT, VIP_PORT };
+
+/* The limits of a port and of its project. `src/isolation.rs` writes it. */
+struct policy {
+	/* The set of rules that open closed destinations. */
+	struct number exceptions;
+	__u32 account;
+	__u32 kind;
+	__u32 flows_max;
+	/* Entries in the host's connection table: for the project, and for all projects together. */
+	__u32 host_flows_max, host_flows_shared;
+	__u32 service_packets_per_s;
+	/* 0: unlimited. */
+	__u32 bandwidth_mbps;
+};
+
+enum charge { FLOW_TABLE = 1, HOST_TABLE = 2 };
+
+/* A project's usage on this node. */
+struct account {
+	__s64 flows, host_flows;
+	__u64 service_packets;
+	__u64 flow_drops, host_flow_drops, service_drops, bandwidth_drops;
+	/* The state of the rate limit for service packets. */
+	__u64 service_due_ns;
+	/* More than half of a budget is in use, so idle flows expire sooner. */
+	__u64 is_busy;
+};
+
+/* The state of a port's bandwidth limit. */
+struct meter {
+	__u64 sent_due_ns, received_due_ns;
+};
+
+/* In place of a network in the keys of `closed`. */
+enum scope { EVERY_PATH, THROUGH_NODE };
+
 /* A flow as a port sees it, whichever way a packet goes. */
 struct flow_key {
 	struct address local, remote;
@@ -189,7 +227,8 @@ struct way {
 	__u8 is_translated;
 	/* The sender has chosen the receiver as its next hop. */
 	__u8 is_next_hop;
-	__u8 zero;
+	/* The destination is closed, so the way is not cached and each packet must be a reply. */
+	__u8 is_reply_only;
 	/* The external network in which `from` is the address of other ports, too; 0: it is nobody else's. */
 	__u32 shared_in;
 };
@@ -205,6 +244,8 @@ enum flow_seen {
 	RESET = 16,
 	/* Whoever began it has gone on after that. So his address is his own, and not invented for a flood of connections. */
 	CONFIRMED = 32,
+	/* Its first packet arrived at an uplink of this node, so no guest has forged it. */
+	FROM_UPLINK = 64,
 };
 
 struct traffic {
@@ -226,7 +267,10 @@ struct flow {
 	__be16 service;
 	__u8 seen;
 	__u8 is_recorded;
-	__u8 zero[6];
+	/* A mask of `enum charge`, and the account that pays. Flows of older programs have zeros here. */
+	__u8 charges;
+	__u8 zero;
+	__u32 account;
 	/* When it began, since the machine did. */
 	__u64 began_ns;
 	/* What the port has sent and got. */

@@ -28,6 +28,20 @@ ROWS(floats, BPF_MAP_TYPE_HASH, ROUTES_MAX, struct float_key, struct address);
 ROWS(uplinks, BPF_MAP_TYPE_HASH, UPLINKS_MAX, __u32, struct uplink);
 ROWS(sources, BPF_MAP_TYPE_LPM_TRIE, ROUTES_MAX, struct source_key, __u8);
 ROWS(ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct port);
+ROWS(policies, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct policy);
+ROWS(closed, BPF_MAP_TYPE_LPM_TRIE, CLOSED_MAX, struct route_key, __u8);
+
+/* The process creates and deletes these rows, and the program updates them. */
+ROWS(accounts, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct account);
+ROWS(meters, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct meter);
+
+/* The sum of `host_flows` over all accounts. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __s64);
+} host_total SEC(".maps");
 
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

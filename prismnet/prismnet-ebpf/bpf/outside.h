@@ -11,7 +11,9 @@
 #include "routes.h"
 
 /* Ports that a flow is offered. */
-#define PORTS_TRIED 20
+#define PORTS_TRIED 24
+/* The last ones are never low ports, of which one project can take all. */
+#define LOW_PORTS_TRIED 18
 /* Those below are only for who sends from them. */
 #define FIRST_PORT 1024
 /* Their blocks, but for the one with port 0. */
@@ -47,7 +49,7 @@ static __noinline bool take_port(const struct packet *packet, struct way *way)
 {
 	const struct flow_key *own = &packet->key;
 	struct flow_key key = *own;
-	struct flow first = {.tick = packet->tick};
+	struct flow first = {.tick = packet->tick, .charges = packet->charges, .account = packet->account};
 	bool has_ports = is_icmp(packet) || own->protocol == IPPROTO_TCP || own->protocol == IPPROTO_UDP;
 	turn(&key, OF_NETWORK | way->shared_in);
 	key.remote = way->from;
@@ -68,7 +70,8 @@ static __noinline bool take_port(const struct packet *packet, struct way *way)
 		}
 		if (!has_ports)
 			return false;
-		key.remote_port = bpf_ntohs(own->local_port) < FIRST_PORT && !is_icmp(packet) ? low_port(attempt) : any_port();
+		bool is_low = attempt < LOW_PORTS_TRIED && bpf_ntohs(own->local_port) < FIRST_PORT && !is_icmp(packet);
+		key.remote_port = is_low ? low_port(attempt) : any_port();
 		if (!key.remote_port)
 			return false;
 	}

@@ -94,6 +94,10 @@ struct packet {
 	bool may_fragment;
 	/* It has been through the slow path. */
 	bool is_reinjected;
+	bool is_from_uplink;
+	/* For the flow that the packet is about to create; see `within_budget`. */
+	__u8 charges;
+	__u32 account;
 };
 
 struct extension {

@@ -23,7 +23,7 @@ static __always_inline int give(struct __sk_buff *ctx, struct packet *packet, co
 		if (reason != PASSES)
 			return drop(ctx, reason);
 	}
-	return deliver(ctx, way);
+	return within_bandwidth(ctx, way->interface, false) ? deliver(ctx, way) : ignore(ctx);
 }
 
 /* Whether a packet is larger than a network takes. Of one that is cut later, each part counts. */
@@ -137,6 +137,8 @@ int prismnet_guest(struct __sk_buff *ctx)
 	__u32 interface = ctx->ingress_ifindex;
 	if (!settings)
 		return drop(ctx, FAILED);
+	if (!within_bandwidth(ctx, interface, true))
+		return ignore(ctx);
 	/* The kernel takes a tag out of the frame, which then looks as if it had none. */
 	if (ctx->vlan_present)
 		return drop(ctx, TAGGED);
@@ -286,6 +288,7 @@ static __always_inline int let_in(struct __sk_buff *ctx, const struct settings *
 		return drop(ctx, SPOOFED_ADDRESS);
 	if (packet->is_lost)
 		return drop(ctx, LOST_FRAGMENT);
+	packet->is_from_uplink = true;
 	way->is_routed = way->network != network;
 	way->is_translated = is_translated(packet, way);
 	return go(ctx, packet, way, settings);

@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "budgets.h"
 #include "deliver.h"
 #include "neighbors.h"
 #include "rewrite.h"
@@ -39,6 +40,9 @@ static __noinline int serve(struct __sk_buff *ctx, const struct packet *packet, 
 	bool is_ipv6 = packet->is_ipv6;
 	struct asker_key key = asker_of(interface, packet, packet->key.local_port);
 	struct address from = guest_address(interface, is_ipv6), to = services_address(is_ipv6);
+	/* An established TCP connection has a queue of its own. */
+	if ((packet->key.protocol != IPPROTO_TCP || packet->tcp_flags & SYN) && !within_service_rate(ctx))
+		return ignore(ctx);
 	const struct address *known = bpf_map_lookup_elem(&askers, &key);
 	if (!packet->is_trial && (!known || !is_same(known, &packet->key.local)))
 		bpf_map_update_elem(&askers, &key, &packet->key.local, BPF_ANY);
@@ -84,6 +88,8 @@ static __always_inline int give_answer(struct __sk_buff *ctx, const struct packe
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	if (!port)
 		return drop(ctx, NO_RECEIVER);
+	if (!within_bandwidth(ctx, interface, false))
+		return ignore(ctx);
 	answer_addresses(packet, port, interface, &from, &to);
 	struct mac mac = port->mac;
 	const struct mac own = network_mac();

@@ -2,6 +2,7 @@
 /* Rare frames that the program cannot finish go to the process (`slow_path` in `prismnet-server`), over the link of the network's services. */
 #pragma once
 
+#include "budgets.h"
 #include "deliver.h"
 
 /* IEEE 802, local experimental EtherType 2. */
@@ -24,7 +25,9 @@ static __noinline bool punt(struct __sk_buff *ctx, enum task task, __u16 mtu)
 	__u32 first = 0;
 	const struct settings *own = bpf_map_lookup_elem(&settings, &first);
 	struct punt head = {0, task, bpf_htons(mtu), bpf_htonl(ctx->ingress_ifindex), 0, bpf_htons(SLOW_PATH)};
-	if (!own || !own->services || ctx->ifindex != ctx->ingress_ifindex || ctx->gso_size || bpf_skb_change_head(ctx, ETH_HLEN, 0))
+	if (!own || !own->services || ctx->ifindex != ctx->ingress_ifindex || ctx->gso_size)
+		return false;
+	if (!within_service_rate(ctx) || bpf_skb_change_head(ctx, ETH_HLEN, 0))
 		return false;
 	bpf_skb_store_bytes(ctx, 0, &head, ETH_HLEN, 0);
 	bpf_redirect(own->services, 0);

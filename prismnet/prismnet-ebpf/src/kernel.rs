@@ -18,6 +18,7 @@ use prismnet_fabric::{
 use crate::{
     Error, Hook, Inspector, Records, TestRun,
     hooks::Hooks,
+    isolation::{Account, FlowTable, Isolation, IsolationMaps},
     layout::{FLOW_FORMAT, FORMAT},
     tables::{NAMES, OWN_NAMES, Tables, take},
     test_run::{Steps, Way},
@@ -28,6 +29,7 @@ use crate::{
 pub struct Kernel {
     program: Ebpf,
     tables: Tables,
+    isolation: IsolationMaps,
     hooks: Hooks,
     steps: Steps,
     /// Where its files are.
@@ -57,9 +59,10 @@ impl Kernel {
         }
         let mut program = load(&mut loader)?;
         let tables = Tables::of(&mut program)?;
+        let isolation = IsolationMaps::new(&mut program)?;
         let steps = take(&mut program, "steps")?;
         let hooks = Hooks::new(&mut program, folder.join(HOOKS))?;
-        Ok(Self { program, tables, hooks, steps: Steps(steps), folder: folder.to_owned() })
+        Ok(Self { program, tables, isolation, hooks, steps: Steps(steps), folder: folder.to_owned() })
     }
 
     /// Makes the tables what all parts say. A part that is the same `Arc` as before costs nothing. Returns how many rows have changed.
@@ -68,6 +71,25 @@ impl Kernel {
     /// A table cannot be written; it may be full. The next call compares all that there is.
     pub fn apply(&mut self, parts: &BTreeMap<Part, Arc<Rows>>) -> Result<usize, Error> {
         self.tables.apply(parts)
+    }
+
+    /// Writes the closed destinations and the ports' limits. Call it before [`Self::apply`], so that no port is without them.
+    pub fn isolate(&mut self, isolation: &Isolation) -> Result<(), Error> {
+        let changed = self.isolation.apply(isolation);
+        if !matches!(changed, Ok(false)) {
+            self.tables.next_epoch()?;
+        }
+        changed.map(drop)
+    }
+
+    /// Returns the projects' usage by account number.
+    pub fn accounts(&self) -> Result<BTreeMap<u32, Account>, Error> {
+        self.isolation.accounts()
+    }
+
+    /// Opens the flow table for another thread.
+    pub fn flow_table(&self) -> Result<FlowTable, Error> {
+        FlowTable::open(&self.folder.join(flows_folder()))
     }
 
     /// Puts right what somebody else has changed in the tables; returns how many rows that were. It reads all of them. The next call of
@@ -87,6 +109,7 @@ impl Kernel {
     /// A table is not where it should be.
     pub fn look(&mut self) -> Result<Option<Inspector>, Error> {
         self.hooks.doubt();
+        self.isolation.invalidate();
         self.tables.look(&self.folder.join(rows_folder()))
     }
 

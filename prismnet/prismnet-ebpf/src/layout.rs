@@ -33,7 +33,7 @@ pub(crate) fn octets(address: IpAddr) -> Octets {
 }
 
 /// A network's address, and how many of its bits count.
-fn prefix(network: IpNet) -> (u32, Octets) {
+pub(crate) fn prefix(network: IpNet) -> (u32, Octets) {
     let before = if network.addr().is_ipv4() { MAPPED_BITS } else { 0 };
     (before + u32::from(network.prefix_len()), octets(network.network()))
 }
@@ -50,7 +50,7 @@ fn direction(direction: Direction) -> u8 {
 }
 
 /// Puts parts behind each other. What is left at the end is zero.
-fn joined<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
+pub(crate) fn joined<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
     let mut joined = [0; BYTES];
     let bytes = parts.iter().copied().flatten();
     joined.iter_mut().zip(bytes).for_each(|(place, byte)| *place = *byte);

@@ -16,6 +16,7 @@
 mod error;
 mod hooks;
 mod inspect;
+mod isolation;
 mod kernel;
 mod layout;
 mod merge;
@@ -31,8 +32,10 @@ pub use self::{
     error::Error,
     hooks::Hook,
     inspect::Inspector,
+    isolation::{Account, FlowTable, Isolation, PortKind, PortPolicy},
     kernel::Kernel,
     records::{Event, Record, Records, Traffic},
+    tables::table_usage,
     test_run::{Decision, Disposition, Step, TestRun},
 };
 

@@ -18,9 +18,24 @@ use crate::{
     table::{Coded, Kept, Table},
 };
 
-/// Those that the program writes itself, but for the first one, which both write.
-pub(crate) const OWN_NAMES: [&str; 10] =
-    ["settings", "flows", "usage", "total", "fragments", "askers", "dropped", "records", "lost", "refusals"];
+/// Those that the program writes itself, its settings, and the maps of `isolation`.
+pub(crate) const OWN_NAMES: [&str; 15] = [
+    "settings",
+    "flows",
+    "usage",
+    "total",
+    "fragments",
+    "askers",
+    "dropped",
+    "records",
+    "lost",
+    "refusals",
+    "policies",
+    "closed",
+    "accounts",
+    "meters",
+    "host_total",
+];
 /// Those that rows are written to.
 pub(crate) const NAMES: [&str; 12] = [
     "services",
@@ -36,6 +51,20 @@ pub(crate) const NAMES: [&str; 12] = [
     "sources",
     "ports",
 ];
+
+/// For each table that projects can fill: the entries that `rows` need, and its capacity in `bpf/layout.h`.
+pub fn table_usage(rows: &Rows) -> [(usize, usize); 8] {
+    [
+        (rows.services.len(), 1 << 20),
+        (rows.remotes.len(), 1 << 20),
+        (rows.peers.len(), 1 << 18),
+        (rows.routes.len(), 1 << 18),
+        (rows.endpoints.len(), 1 << 18),
+        (rows.sources.len(), 1 << 18),
+        (rows.networks.len(), 1 << 14),
+        (rows.ports.len(), 1 << 14),
+    ]
+}
 
 type Parts = BTreeMap<Part, Arc<Rows>>;
 
@@ -199,6 +228,14 @@ impl Tables {
         let settings = layout::settings(epoch.wrapping_add(1).max(1), wanted);
         self.settings.set(0, settings, 0).map_err(|error| failed("settings", error))?;
         Ok(interfaces != wanted)
+    }
+
+    /// Invalidates the decisions that are cached in flows.
+    pub(crate) fn next_epoch(&mut self) -> Result<(), Error> {
+        let before = self.settings.get(&0, 0).map_err(|error| failed("settings", error))?;
+        let (epoch, interfaces) = layout::read_settings(&before);
+        let settings = layout::settings(epoch.wrapping_add(1).max(1), interfaces);
+        self.settings.set(0, settings, 0).map_err(|error| failed("settings", error))
     }
 
     /// How many records nobody has read in time.

@@ -2,6 +2,7 @@
 
 mod agreement;
 mod frames;
+mod isolation;
 mod lasting;
 mod machine;
 mod records;

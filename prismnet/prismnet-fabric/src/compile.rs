@@ -22,11 +22,21 @@ impl Fabric {
     /// Ports come and go without changing them. A prefix has all that wider ones allow, so a narrow one costs as many services as all rules that
     /// cover it.
     pub fn set_rows(&self, set: &BTreeSet<Uuid>, sets: &BTreeSet<BTreeSet<Uuid>>) -> Rows {
+        self.bounded_set_rows(set, sets, usize::MAX).unwrap_or_default()
+    }
+
+    /// Like [`Self::set_rows`], but returns `None` as soon as the rules expand to more than `entries_max` entries.
+    pub fn bounded_set_rows(
+        &self,
+        set: &BTreeSet<Uuid>,
+        sets: &BTreeSet<BTreeSet<Uuid>>,
+        entries_max: usize,
+    ) -> Option<Rows> {
         let groups = set.iter().filter_map(|id| self.groups.get(id));
         let rules = groups.flat_map(|group| &group.rules).collect();
-        let mut lists = Lists::new(set_number(Some(set)), rules);
+        let mut lists = Lists::new(set_number(Some(set)), rules, entries_max);
         let (remotes, peers) = (lists.remotes(), lists.peers(sets));
-        Rows { services: lists.services(), remotes, peers, ..Rows::default() }
+        lists.is_complete().then(|| Rows { services: lists.services(), remotes, peers, ..Rows::default() })
     }
 
     /// All that a machine knows of a network: its own rows, and those of its ports.

@@ -24,6 +24,8 @@ pub(crate) struct Lists<'a> {
     lists: Vec<List>,
     /// What a list and more rules give together. Ten thousand addresses for which the same rules count have one list, which is made once.
     unions: HashMap<(usize, Vec<usize>), usize>,
+    /// How many more entries may be computed; `None` after the limit was exceeded.
+    remaining: Option<usize>,
 }
 
 /// Rules that count for the same others, by their places in [`Lists::rules`].
@@ -34,10 +36,15 @@ struct List {
 }
 
 impl<'a> Lists<'a> {
-    pub(crate) fn new(set: SetNumber, mut rules: Vec<&'a Rule>) -> Self {
+    pub(crate) fn new(set: SetNumber, mut rules: Vec<&'a Rule>, entries_max: usize) -> Self {
         rules.sort_by_key(|rule| rule.id);
         let nothing = List { number: 0, rules: Vec::new() };
-        Self { set, rules, lists: vec![nothing], unions: HashMap::new() }
+        Self { set, rules, lists: vec![nothing], unions: HashMap::new(), remaining: Some(entries_max) }
+    }
+
+    /// Whether the lists are within their limit. If not, they are incomplete.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.remaining.is_some()
     }
 
     /// Who may do something by address.
@@ -114,6 +121,9 @@ impl<'a> Lists<'a> {
 
     /// The list that allows what another one and more rules allow.
     fn union(&mut self, list: usize, more: Vec<usize>) -> usize {
+        if !self.is_complete() {
+            return NOTHING;
+        }
         let parts = (list, more);
         if let Some(union) = self.unions.get(&parts) {
             return *union;
@@ -122,6 +132,8 @@ impl<'a> Lists<'a> {
         let mut rules = [before.as_slice(), &parts.1].concat();
         rules.sort_unstable();
         rules.dedup();
+        let entries = rules.iter().map(|index| spans(&self.rules[*index].ports).count()).sum();
+        self.remaining = self.remaining.and_then(|remaining| remaining.checked_sub(entries));
         let union = if rules.len() == before.len() { list } else { self.lists.len() };
         if union != list {
             self.lists.push(List { number: self.number(&rules), rules });

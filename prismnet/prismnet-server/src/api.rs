@@ -1,6 +1,7 @@
 //! The control API: thin shells over [`crate::editor`], [`crate::status`] and [`crate::why`]. A request is let in, what it names is found, and
 //! it is carried out; no rule stands here.
 
+mod access;
 mod address_groups;
 mod explanations;
 mod failure;
@@ -52,6 +53,8 @@ pub(crate) struct Api {
     /// What has become of packets there.
     pub(crate) witness: Option<Witness>,
     pub(crate) peers: Peers,
+    /// Open once all nodes enforce node access and budgets.
+    pub(crate) isolation: photon_runtime::feature_level::FeatureGate,
     pub(crate) dns: photon_addresses::dns::Publisher,
     pub(crate) tunnels: std::sync::Arc<tunnels::Tunnels>,
 }

@@ -17,7 +17,7 @@ use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::records::Records;
+pub(crate) use self::records::{Records, Shared};
 use crate::metadata::{
     keys::{self, Place},
     records::{
@@ -25,6 +25,7 @@ use crate::metadata::{
         RulesRecord, SubnetRecord,
     },
 };
+use crate::{access::AccessState, budget::Budgets};
 
 /// What is wanted. A clone is cheap, as it shares the records.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -38,13 +39,17 @@ pub(crate) struct DesiredState {
     pub(crate) address_groups: Records<AddressGroupRecord>,
     /// By their networks.
     pub(crate) ports: BTreeMap<Uuid, Records<PortRecord>>,
-    /// Whose the ports are.
+    /// The projects of ports, networks and security groups.
     #[serde(default)]
     pub(crate) projects: Records<String>,
     /// By their security groups, all of which are here. Several rules are in a record.
     pub(crate) rules: BTreeMap<Uuid, Records<RulesRecord>>,
     /// Where machines get packets, by their names.
     pub(crate) hosts: BTreeMap<String, IpAddr>,
+    #[serde(default)]
+    pub(crate) access: Shared<AccessState>,
+    #[serde(default)]
+    pub(crate) budgets: Shared<Budgets>,
     /// In which networks ports are.
     #[serde(skip)]
     places: BTreeMap<Uuid, Uuid>,
@@ -81,9 +86,13 @@ impl DesiredState {
             Place::Router(id) => self.routers.put(id, read(key, value)?),
             Place::FloatingIp(id) => self.floating_ips.put(id, read(key, value)?),
             Place::Host(name) => {
-                let HostRecord { address, .. } = decode(key, value)?;
-                self.hosts.insert(name, address);
+                let host: HostRecord = decode(key, value)?;
+                self.hosts.insert(name.clone(), host.address);
+                self.access.edit().hosts.insert(name, host);
             }
+            Place::Access => self.access.edit().policy = decode(key, value)?,
+            Place::Balancers(node) => drop(self.access.edit().balancers.insert(node, decode(key, value)?)),
+            Place::Budgets(project) => drop(self.budgets.edit().insert(project, decode(key, value)?)),
         }
         Ok(())
     }
@@ -126,10 +135,14 @@ impl DesiredState {
             Place::Router(id) => keep(&mut self.routers, &before.routers, id),
             Place::FloatingIp(id) => keep(&mut self.floating_ips, &before.floating_ips, id),
             Place::Host(name) => {
-                if let Some(address) = before.hosts.get(&name) {
-                    self.hosts.insert(name, *address);
-                }
+                keep_named(&mut self.hosts, &before.hosts, &name);
+                keep_named(&mut self.access.edit().hosts, &before.access.hosts, &name);
             }
+            Place::Access => self.access.edit().policy = before.access.policy.clone(),
+            Place::Balancers(node) => {
+                keep_named(&mut self.access.edit().balancers, &before.access.balancers, &node)
+            }
+            Place::Budgets(project) => keep_named(self.budgets.edit(), &before.budgets, &project),
         }
     }
 }
@@ -142,6 +155,10 @@ fn keep<T>(records: &mut Records<T>, before: &Records<T>, id: Uuid) {
     if let Some(record) = before.get(&id) {
         records.put(id, Arc::clone(record));
     }
+}
+
+fn keep_named<T: Clone>(records: &mut BTreeMap<String, T>, before: &BTreeMap<String, T>, name: &str) {
+    records.extend(before.get(name).map(|record| (name.to_owned(), record.clone())));
 }
 
 impl photon_records::DesiredState for DesiredState {
@@ -159,7 +176,7 @@ impl photon_records::DesiredState for DesiredState {
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
         let Some(place) = keys::place(key) else { return false };
-        if let Place::Port(id) = place
+        if let Place::Port(id) | Place::Network(id) | Place::Group(id) = place
             && !self.projects.contains_key(&id)
         {
             self.projects.put(id, Arc::new(keys::project_of(key).to_owned()));
@@ -180,13 +197,13 @@ impl photon_records::DesiredState for DesiredState {
     fn remove(&mut self, key: &str) -> bool {
         let Some(place) = keys::place(key) else { return false };
         self.unread.remove(key);
+        if let Place::Port(id) | Place::Network(id) | Place::Group(id) = place {
+            self.projects.remove(id);
+        }
         match place {
             Place::Network(id) => self.networks.remove(id),
             Place::Subnet(id) => self.subnets.remove(id),
-            Place::Port(id) => {
-                self.remove_port(id);
-                self.projects.remove(id);
-            }
+            Place::Port(id) => self.remove_port(id),
             Place::Group(id) => drop(self.rules.remove(&id)),
             Place::Rules(group, id) => {
                 // The group may be gone already, with all of its rules.
@@ -199,7 +216,11 @@ impl photon_records::DesiredState for DesiredState {
             Place::FloatingIp(id) => self.floating_ips.remove(id),
             Place::Host(name) => {
                 self.hosts.remove(&name);
+                self.access.edit().hosts.remove(&name);
             }
+            Place::Access => self.access.edit().policy = Default::default(),
+            Place::Balancers(node) => drop(self.access.edit().balancers.remove(&node)),
+            Place::Budgets(project) => drop(self.budgets.edit().remove(&project)),
         }
         true
     }

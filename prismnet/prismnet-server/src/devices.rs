@@ -8,9 +8,11 @@
 mod activate;
 mod addressing;
 mod configure;
+pub(crate) mod conntrack;
 mod create;
 mod deletion_queue;
 mod error;
+mod forwarding;
 mod host;
 mod links;
 mod monitor;
@@ -18,6 +20,7 @@ mod namespace;
 mod nat;
 mod netlink;
 pub(crate) mod probe;
+mod routes;
 mod service_namespace;
 mod steps;
 mod tap;
@@ -34,7 +37,7 @@ pub(crate) use self::{
 };
 use crate::{metadata::records::PlugRecord, plan::Plug};
 
-const OVERLAY: &str = "prismnet0";
+pub(crate) const OVERLAY: &str = "prismnet0";
 /// What VXLAN has (RFC 7348).
 pub(crate) const VXLAN_PORT: u16 = 4789;
 /// Leads to where guests are answered.

@@ -4,10 +4,12 @@
 //! if somebody else was first. What only one can have (an address, a MAC address, the number of a network) is a key that the commit creates,
 //! so no two processes give it out, whatever each of them knows.
 
+mod access;
 mod address_cache;
 mod address_groups;
 mod addresses;
 mod dependencies;
+mod external;
 mod floating_ips;
 mod groups;
 mod hosts;
@@ -29,7 +31,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, PageError, TransactionRunner};
+use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
 use prismnet_fabric::Mac;
 use uuid::Uuid;
 
@@ -37,6 +39,7 @@ use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
+    access::{ACCESS_ENTRIES_MAX, CloseNewCloud, UpdateAccess},
     address_cache::AddressCache,
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
@@ -88,6 +91,10 @@ pub(crate) enum EditError {
     MacTaken { mac: Mac },
     #[error("the subnet {subnet} has no address left")]
     NoneLeft { subnet: IpNet },
+    #[error(
+        "the project has reached its budget with {used} addresses of {subnet}; release some, or ask an operator for more --external-addresses"
+    )]
+    AddressBudget { subnet: IpNet, used: u64 },
     #[error("{cidr} overlaps {other}, which already exists")]
     Overlaps { cidr: IpNet, other: IpNet },
     #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
@@ -178,13 +185,17 @@ pub(crate) trait Change: Sync {
 pub(crate) struct Editor {
     runner: TransactionRunner,
     known: AddressCache,
+    pub(crate) metadata: MetadataBudget,
     /// Several things of a kind may have the same name.
     is_neutrons: bool,
 }
 
 impl Editor {
     pub(crate) fn new(store: ServiceStore, known: AddressCache) -> Self {
-        Self { runner: TransactionRunner::new(store), known, is_neutrons: false }
+        let kinds =
+            &["networks", "subnets", "ports", "groups", "rules", "address-groups", "routers", "floating-ips"];
+        let metadata = MetadataBudget::new(keys::PREFIX, kinds);
+        Self { runner: TransactionRunner::new(store), known, metadata, is_neutrons: false }
     }
 
     /// The same, as Neutron has it: several things of a kind may have the same name.
@@ -221,6 +232,11 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
         records.fetch(wanted).await?;
         let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
         let made = self.change.decide(&mut transaction).await?;
+        let is_operator = self.author.is_operator;
+        self.editor
+            .metadata
+            .admit(transaction.records, self.project, &mut transaction.held, is_operator)
+            .await?;
         transaction.finish()?;
         Ok(made)
     }

@@ -25,7 +25,7 @@ fn address(number: u128, like: IpAddr) -> IpAddr {
     }
 }
 
-fn size((first, last): Range) -> u128 {
+pub(crate) fn size((first, last): Range) -> u128 {
     number(last).saturating_sub(number(first)).saturating_add(1)
 }
 

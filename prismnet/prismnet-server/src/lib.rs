@@ -15,11 +15,14 @@
 //! - No packet waits for this process: the program and its tables go on when it ends, and without the database.
 //! - The process touches only what it has made itself, and leaves nothing behind when the last port has gone.
 
+mod access;
 mod api;
+mod budget;
 mod config;
 mod desired_state;
 mod devices;
 mod editor;
+mod encryption;
 mod flows;
 mod ipam;
 mod metadata;

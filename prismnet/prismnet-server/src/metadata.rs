@@ -3,6 +3,7 @@
 //! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
 
 pub(crate) mod backends;
+pub(crate) mod isolation;
 pub(crate) mod keys;
 pub(crate) mod owners;
 pub(crate) mod records;

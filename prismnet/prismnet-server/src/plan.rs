@@ -30,8 +30,12 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 use self::{groups::Groups, sets::Sets, topology::Topologies};
-pub(crate) use self::{net::Net, plug::Plug, site::Site, topology::Topology};
-use crate::desired_state::{DesiredState, Records};
+pub(crate) use self::{groups::port_range, net::Net, plug::Plug, site::Site, topology::Topology};
+use crate::{
+    access::AccessState,
+    budget::Budgets,
+    desired_state::{DesiredState, Records, Shared},
+};
 
 /// All that a machine handles packets by.
 #[derive(Debug)]
@@ -43,8 +47,10 @@ pub(crate) struct Plan {
     pub(crate) needed: BTreeMap<Vni, (Arc<Topology>, Arc<Net>)>,
     /// Networks of which only those addresses matter here that floating IPs stand for.
     pub(crate) targets: BTreeMap<Vni, (Arc<Net>, BTreeSet<IpAddr>)>,
-    /// Whose the ports are.
+    /// The projects of ports, networks and security groups.
     pub(crate) projects: Records<String>,
+    pub(crate) access: Shared<AccessState>,
+    pub(crate) budgets: Shared<Budgets>,
     /// Where other machines get packets.
     pub(crate) machines: BTreeSet<IpAddr>,
     /// Ports that this program cannot read as they are wanted, and what is to be said of them.
@@ -66,6 +72,8 @@ impl Plan {
             needed: BTreeMap::new(),
             targets: BTreeMap::new(),
             projects: Records::default(),
+            access: Shared::default(),
+            budgets: Shared::default(),
             machines: BTreeSet::new(),
             outdated: BTreeMap::new(),
             site: Arc::new(site),
@@ -84,6 +92,18 @@ impl Plan {
     /// What the security groups of those ports allow.
     pub(crate) fn rules(&self) -> impl Iterator<Item = (Part, &Arc<Rows>)> {
         self.sets.values().map(|allowed| (allowed.part, &allowed.rows))
+    }
+
+    /// All networks without their ports, by ID.
+    pub(crate) fn topologies(&self) -> &BTreeMap<Uuid, Arc<Topology>> {
+        &self.outlines.all
+    }
+
+    /// The projects that own rule sets and networks.
+    pub(crate) fn owners(&self) -> BTreeMap<Part, &str> {
+        let sets = self.sets.iter().filter_map(|(set, allowed)| Some((allowed.part, set.first()?)));
+        let networks = self.outlines.all.iter().map(|(id, topology)| (Part::Network(topology.vni), id));
+        sets.chain(networks).filter_map(|(part, id)| Some((part, self.projects.get(id)?.as_str()))).collect()
     }
 
     /// Whose packets between machines count: those of all machines, if there are others. No guest gets through to these addresses with such packets.
@@ -165,6 +185,8 @@ impl photon_records::Plan<DesiredState> for Plan {
         let next = Self {
             version: wanted.version,
             projects: wanted.projects.clone(),
+            access: wanted.access.clone(),
+            budgets: wanted.budgets.clone(),
             machines: site.others(),
             outdated: BTreeMap::new(),
             fabric,

@@ -8,15 +8,18 @@
 //! it leaves nothing there.
 
 mod announcer;
+mod capacity;
 mod drops;
 mod guard;
 mod host;
+mod isolator;
 mod requirements;
+mod sweeper;
 mod tables;
 mod tracer;
 mod worker;
 
-use std::{future::pending, io, mem, path::PathBuf, sync::Arc, time::Duration};
+use std::{future::pending, io, mem, sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use photon_records::Informer;
@@ -30,12 +33,14 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::tracer::{TraceError, Tracer, Way};
-use self::{announcer::Announcer, drops::Drops, tracer::Attempt, worker::Worker};
+use self::{announcer::Announcer, drops::Drops, isolator::Isolator, tracer::Attempt, worker::Worker};
 use crate::{
+    budget::Ledger,
     config::{Config, NodeConfig},
     desired_state::DesiredState,
     devices::{LinkEvents, LinkMonitor, ServiceNamespace},
     editor::Editor,
+    encryption,
     flows::{Archive, Recorder},
     metadata::{keys, records::MachineRecord},
     plan::{Plan, Site},
@@ -87,7 +92,8 @@ pub(crate) fn start(
     let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
     let host = host::tell(
         keys::host(&name),
-        (address, node.physical.clone()),
+        address,
+        node.clone(),
         store.clone(),
         takeover.clone(),
         draining.clone(),
@@ -103,13 +109,14 @@ pub(crate) fn start(
         draining.clone(),
     );
     context.tasks.spawn("machine", told);
-    // The kernel takes no dots in these names.
-    let folder = PathBuf::from(PINS).join(name.replace('.', "_"));
+    let ledger = Ledger::default();
+    context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(ledger.clone())));
     let (guests, books) = watch::channel(Arc::new(GuestDirectory::default()));
     let room = ServiceNamespace::new().inspect_err(unheard).ok().map(Arc::new);
     if let Some(room) = &room {
         let instances = Instances::new(node.instances.as_deref(), context)?;
-        services::start(room, books, node, instances, editor, context)?;
+        let shared = services::ServiceContext::new(books, ledger.clone(), &context.metrics);
+        services::start(room, shared, node, instances, editor, context)?;
     }
     let archive = Archive::new(config.data_dir.join(FLOWS));
     let (help, lost) = ("Lost flow records", archive.lost().clone());
@@ -119,14 +126,17 @@ pub(crate) fn start(
     uplinks.ok();
     let worker = Worker::new(
         name,
-        folder,
         (node.clone(), Announcer::new(verdicts), uplinks),
         (room, guests),
         (reports, recorder),
         drops,
+        Isolator::new(address, ledger, context.health.notice("node access")),
     );
     let (trials, attempts) = Tracer::new();
-    context.tasks.spawn_critical("reconciler", keep(worker, plans.clone(), attempts, takeover, draining));
+    let barrier = encryption::start(node, &config.data_dir, store, plans.clone(), context)?;
+    context
+        .tasks
+        .spawn_critical("reconciler", keep(worker, plans.clone(), attempts, barrier, takeover, draining));
     Ok(Witness {
         archive,
         trials,
@@ -140,6 +150,7 @@ async fn keep(
     mut worker: Worker,
     mut plans: watch::Receiver<Arc<Plan>>,
     attempts: mpsc::Receiver<Attempt>,
+    mut barrier: encryption::Barrier,
     takeover: Takeover,
     draining: CancellationToken,
 ) -> Result<(), JoinError> {
@@ -147,6 +158,7 @@ async fn keep(
         // An old process goes on until this one knows what is wanted. Where there are no records, there is nothing to know.
         drop(timeout(KNOWN_WITHIN, plans.wait_for(|plan| plan.version > Version::ABSENT)).await);
         takeover.succeed().await;
+        barrier.wait().await;
         takeover.turn().await
     };
     let Some(_turn) = draining.run_until_cancelled(begins).await else { return Ok(()) };

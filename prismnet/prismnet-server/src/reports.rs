@@ -49,7 +49,9 @@ impl Reports {
         let (ports, failures) = (u32::try_from(ports).unwrap_or(u32::MAX), gathered(failures));
         self.0.send_if_modified(|record| {
             let (node, api, dropped) = (record.node.clone(), record.api.clone(), record.dropped.clone());
-            let next = MachineRecord { node, api, version, reported_unix_ms: 0, ports, failures, dropped };
+            let usage = record.usage.clone();
+            let next =
+                MachineRecord { node, api, version, reported_unix_ms: 0, ports, failures, dropped, usage };
             let is_new = *record != next;
             *record = next;
             is_new
@@ -66,6 +68,11 @@ impl Reports {
             record.dropped = dropped;
             is_new
         });
+    }
+
+    /// Publishes the usage by project and budget.
+    pub(crate) fn set_usage(&self, usage: BTreeMap<String, BTreeMap<String, u64>>) {
+        self.0.send_if_modified(|record| std::mem::replace(&mut record.usage, usage) != record.usage);
     }
 
     /// What is known now, and whenever it changes.

@@ -10,15 +10,16 @@ use photon_registry::{About, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_folder},
+    feature_level::PROJECT_ISOLATION,
 };
 use prismnet_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         address_groups_server::AddressGroupsServer, explanations_server::ExplanationsServer,
         floating_ips_server::FloatingIpsServer, hosts_server::HostsServer, machines_server::MachinesServer,
-        networks_server::NetworksServer, ports_server::PortsServer, projects_server::ProjectsServer,
-        routers_server::RoutersServer, security_groups_server::SecurityGroupsServer,
-        subnets_server::SubnetsServer,
+        networks_server::NetworksServer, node_access_server::NodeAccessServer, ports_server::PortsServer,
+        projects_server::ProjectsServer, routers_server::RoutersServer,
+        security_groups_server::SecurityGroupsServer, subnets_server::SubnetsServer,
     },
 };
 
@@ -96,6 +97,7 @@ impl Service for PrismNet {
             machine,
             witness,
             peers,
+            isolation: context.feature_gate(PROJECT_ISOLATION),
             dns,
             tunnels: Arc::default(),
         };
@@ -103,7 +105,9 @@ impl Service for PrismNet {
         api.dns.spawn(&context, move || publishing.clone().dns_names());
         let projects = Arc::new(projects);
         let neutron = port.map(|port| (port, neutron(&api, Arc::clone(&projects), &context)));
-        let started = Started::new(grpc(api, config.server.message_size_max())).tokens(projects);
+        let encryption = crate::encryption::service(store, api.isolation.clone());
+        let started =
+            Started::new(grpc(api, config.server.message_size_max()).service(encryption)).tokens(projects);
         Ok(match neutron {
             Some((port, neutron)) => started.open(port, neutron),
             None => started,
@@ -136,6 +140,7 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(&["/photon.prismnet.v1.Hosts/OpenTunnel"])
         .service(HostsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(NodeAccessServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(NetworksServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SubnetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PortsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

@@ -9,7 +9,6 @@
 //! the name servers and the S3 that the configuration names. What PlasmaVMC knows of them, each is told of itself alone.
 
 mod adverts;
-mod concurrency_limit;
 mod context;
 mod datagrams;
 mod dhcp4;
@@ -37,7 +36,7 @@ use std::{
 };
 
 use photon_runtime::{Context, StartError, Tasks};
-use tokio::{net::TcpStream, sync::watch};
+use tokio::net::TcpStream;
 
 pub(crate) use self::{
     context::ServiceContext,
@@ -83,13 +82,12 @@ struct SharedState {
 /// When the process cannot have sockets there.
 pub(crate) fn start(
     room: &ServiceNamespace,
-    books: watch::Receiver<Arc<GuestDirectory>>,
+    reception: ServiceContext,
     node: &NodeConfig,
     instances: Instances,
     editor: &Editor,
     context: &Context,
 ) -> Result<(), StartError> {
-    let reception = ServiceContext::new(books, &context.metrics);
     slow_path::start(room, &reception, editor, &context.tasks)?;
     listen(room, reception, node, instances, &context.tasks)
 }
@@ -131,14 +129,15 @@ impl SharedState {
         spawn(tasks, "names", served);
         let runner = self.clone();
         let talk = move |stream, interface, guest| runner.clone().look_up(stream, interface, guest);
-        let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), streams::SHORT, talk);
+        let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), streams::DNS, talk);
         spawn(tasks, "long names", talks);
         let runner = self.clone();
         let talk = move |stream, _interface, guest| {
             let SharedState { reception, metadata, instances, .. } = runner.clone();
             streams::tell(stream, guest, metadata, instances, reception)
         };
-        let talks = streams::accept(streams_of(sockets.metadata)?, reception.clone(), streams::SHORT, talk);
+        let talks =
+            streams::accept(streams_of(sockets.metadata)?, reception.clone(), streams::METADATA, talk);
         spawn(tasks, "metadata", talks);
         if let Some(s3) = self.s3 {
             let relay = move |stream, _interface, _guest| s3::relay(stream, s3);

@@ -25,9 +25,9 @@ pub(crate) use self::{
     address_group::address_group,
     binding::binding,
     group::group,
-    limits::limits,
+    limits::{Limited, limits},
     network::{MTU_OF_IPV6, carries, fitting_mtu, network},
-    port::{AddressRequest, GROUPS_MAX, groups, new_port, port, wishes},
+    port::{ADDRESSES_MAX, AddressRequest, GROUPS_MAX, groups, new_port, port, wishes},
     router::{ensure_same_address, floating_ip, router},
     rule::{Named, remote, rule},
     subnet::subnet,
@@ -101,7 +101,7 @@ fn optional<T>(
 }
 
 /// A network, or a single address. What is behind the first bits does not count.
-fn prefix(field: &str, text: &str) -> Result<IpNet, Invalid> {
+pub(crate) fn prefix(field: &str, text: &str) -> Result<IpNet, Invalid> {
     let read = match text.parse::<IpAddr>() {
         Ok(address) => Some(IpNet::from(address)),
         Err(_no_address) => text.parse::<IpNet>().ok().map(|prefix| prefix.trunc()),

@@ -141,6 +141,7 @@ mod tests {
 
     fn network() -> Stored<NetworkRecord> {
         let record = NetworkRecord {
+            allowed_projects: None,
             has_hosts: false,
             has_nat: false,
             name: "office".to_owned(),
@@ -164,6 +165,7 @@ mod tests {
     fn port(machine: &str) -> Stored<PortRecord> {
         let plug = PlugRecord::Tap { device: None, user: 0 };
         let record = PortRecord {
+            bandwidth_mbps: None,
             alias: None,
             claims: [].into(),
             network: Uuid::now_v7(),

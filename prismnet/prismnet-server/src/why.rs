@@ -4,6 +4,7 @@
 //! the answer is that of the machines, and nothing is sent. Of whom the caller may not know, [`TenantView`] does not know either. What the program itself says
 //! of a packet, `tried` puts into words.
 
+mod access;
 mod blockers;
 mod hosts;
 mod missing_routes;

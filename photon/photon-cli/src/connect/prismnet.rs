@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use prismnet_proto::v1::{
-    address_groups_client::AddressGroupsClient, explanations_client::ExplanationsClient,
-    floating_ips_client::FloatingIpsClient, hosts_client::HostsClient, machines_client::MachinesClient,
-    networks_client::NetworksClient, ports_client::PortsClient, projects_client::ProjectsClient,
+    address_groups_client::AddressGroupsClient, encryption_client::EncryptionClient,
+    explanations_client::ExplanationsClient, floating_ips_client::FloatingIpsClient,
+    hosts_client::HostsClient, machines_client::MachinesClient, networks_client::NetworksClient,
+    node_access_client::NodeAccessClient, ports_client::PortsClient, projects_client::ProjectsClient,
     routers_client::RoutersClient, security_groups_client::SecurityGroupsClient,
     subnets_client::SubnetsClient,
 };
@@ -79,6 +80,16 @@ impl PrismNet {
     /// Calls that explain what becomes of packets.
     pub(crate) fn explanations(&self) -> ExplanationsClient<Caller> {
         ExplanationsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    }
+
+    /// Calls on encryption between nodes.
+    pub(crate) fn encryption(&self) -> EncryptionClient<Caller> {
+        EncryptionClient::new(self.caller.clone())
+    }
+
+    /// Calls on guests' access to the nodes.
+    pub(crate) fn node_access(&self) -> NodeAccessClient<Caller> {
+        NodeAccessClient::new(self.caller.clone())
     }
 
     /// Calls on default networks and tunnels.

@@ -94,6 +94,9 @@ struct Settings {
     /// Whether guests get outbound access by NAT to their node's address, without a router. Default: false.
     #[arg(long, value_name = "true|false")]
     nat: Option<bool>,
+    /// The other projects that may use an external or shared network: names, `*` for all, or an empty string for none. Operators only. Default: all.
+    #[arg(long, value_name = "PROJECTS", value_delimiter = ',')]
+    projects: Vec<String>,
 }
 
 /// Which network goes.
@@ -126,6 +129,8 @@ pub(super) struct NetworkRow {
     dns_domain: String,
     flow_records: bool,
     nat: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allowed_projects: Option<Vec<String>>,
     subnet_ids: Vec<String>,
     /// Their addresses, for people.
     #[serde(skip)]
@@ -156,6 +161,7 @@ impl NetworkRow {
             dns_domain: network.dns_domain,
             flow_records: network.flow_records,
             nat: network.nat,
+            allowed_projects: network.allowed_projects.map(|projects| projects.texts),
             subnet_ids: network.subnet_ids,
             version: network.version,
             created_unix_ms: network.created_unix_ms,
@@ -177,7 +183,8 @@ impl NetworkRow {
         };
         let external = self.external.then(|| "external".to_owned());
         let shared = self.shared.then(|| "shared".to_owned());
-        [external, shared, self.nat.then(|| "NAT".to_owned()), physical]
+        let restricted = self.allowed_projects.as_ref().map(|_| "restricted".to_owned());
+        [external, shared, restricted, self.nat.then(|| "NAT".to_owned()), physical]
             .into_iter()
             .flatten()
             .collect::<Vec<_>>()
@@ -234,6 +241,7 @@ impl Create {
             dns_domain: self.settings.dns_domain,
             flow_records: self.settings.flow_records,
             nat: self.settings.nat,
+            allowed_projects: parse::texts(self.settings.projects),
             ..NetworkSpec::default()
         };
         CreateNetworkRequest { project, spec: Some(spec), subnets }
@@ -289,6 +297,7 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         dns_domain: settings.dns_domain,
         flow_records: settings.flow_records,
         nat: settings.nat,
+        allowed_projects: parse::texts(settings.projects),
         ..NetworkSpec::default()
     };
     let request = UpdateNetworkRequest {

@@ -112,6 +112,9 @@ struct Settings {
     /// DNS name in the network's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
+    /// Bandwidth limit in each direction, in Mbit/s; 0 for none.
+    #[arg(long, value_name = "NUMBER")]
+    bandwidth_mbps: Option<u32>,
 }
 
 impl Settings {
@@ -128,6 +131,7 @@ impl Settings {
             security_groups: parse::texts(self.groups),
             allowed_addresses: parse::list(self.allowed).map(|addresses| AllowedAddresses { addresses }),
             dns_name: self.dns_name,
+            bandwidth_mbps: self.bandwidth_mbps,
             ..PortSpec::default()
         }
     }

@@ -25,9 +25,9 @@ const ALL: &str = "all";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Traffic {
     /// `None`: all.
-    protocol: Option<u32>,
+    pub(super) protocol: Option<u32>,
     /// The first port and the last one; of ICMP, the type, and the code if there is one.
-    ports: (Option<u32>, Option<u32>),
+    pub(super) ports: (Option<u32>, Option<u32>),
 }
 
 /// Who is at the other end.
@@ -216,10 +216,16 @@ impl RuleRow {
 
     /// What may pass, as it is typed.
     fn traffic(&self) -> String {
+        Traffic { protocol: self.protocol, ports: (self.port_range_min, self.port_range_max) }.text()
+    }
+}
+
+impl Traffic {
+    pub(super) fn text(self) -> String {
         let Some(protocol) = self.protocol else { return ALL.to_owned() };
         let name = PROTOCOLS.iter().find(|(_, number)| *number == protocol);
         let name = name.map_or_else(|| protocol.to_string(), |(name, _)| (*name).to_owned());
-        match (self.port_range_min, self.port_range_max) {
+        match self.ports {
             (Some(kind), Some(code)) if is_icmp(protocol) => format!("{name}:{kind}/{code}"),
             (Some(first), Some(last)) if first != last => format!("{name}:{first}-{last}"),
             (Some(only), _) => format!("{name}:{only}"),

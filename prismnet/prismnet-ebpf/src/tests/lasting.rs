@@ -53,6 +53,7 @@ fn next_process_goes_on_with_what_there_is() {
         let mut kernel = Kernel::open(&folder).unwrap();
         assert!(kernel.apply(&parts).unwrap() > 0);
         assert_eq!(kernel.apply(&parts).unwrap(), 0);
+        kernel.flow_table().expect("the sizes of a flow and its key match the program");
         assert!(kernel.attach(&hooks).unwrap().is_empty());
         fs::remove_file(&link).unwrap();
         assert!(

@@ -19,7 +19,9 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 use crate::{
-    Record, Records, TestRun, hooks, kernel,
+    Record, Records, TestRun, hooks,
+    isolation::{Isolation, IsolationMaps},
+    kernel,
     tables::{Tables, take},
     test_run::{Steps, Way},
 };
@@ -54,6 +56,7 @@ pub(super) enum Fate {
 pub(super) struct Machine {
     program: Ebpf,
     tables: Tables,
+    pub(super) isolation: IsolationMaps,
     records: Records,
     steps: Steps,
     pub(super) here: LocalState,
@@ -76,7 +79,8 @@ pub(super) fn load() -> Machine {
     let tables = Tables::of(&mut program).unwrap();
     let records = Records::of(&mut program).unwrap().unwrap();
     let steps = Steps(take(&mut program, "steps").unwrap());
-    Machine { program, tables, records, steps, here: LocalState::default() }
+    let isolation = IsolationMaps::new(&mut program).unwrap();
+    Machine { program, isolation, tables, records, steps, here: LocalState::default() }
 }
 
 impl Machine {
@@ -101,6 +105,11 @@ impl Machine {
         }
         self.tables.apply(&parts).unwrap();
         self.here = here;
+    }
+
+    pub(super) fn isolate(&mut self, isolation: &Isolation) {
+        self.isolation.apply(isolation).unwrap();
+        self.tables.next_epoch().unwrap();
     }
 
     /// Has the machine believe that it has so many flows.

@@ -26,9 +26,9 @@ impl From<EditError> for Status {
             | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }
-            EditError::NoneLeft { .. } | EditError::Withheld(QuotaError::TooMany { .. }) => {
-                Code::ResourceExhausted
-            }
+            EditError::NoneLeft { .. }
+            | EditError::AddressBudget { .. }
+            | EditError::Withheld(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
             EditError::Changed { .. } | EditError::Contended => Code::Aborted,
             EditError::Busy => Code::Unavailable,
             EditError::Store(error) => code(error),

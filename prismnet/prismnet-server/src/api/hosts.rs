@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{Api, Caller, Place};
 use crate::{
     devices::probe,
-    editor::{CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
+    editor::{CloseNewCloud, CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
     metadata::{
         keys::{self, Kind},
         records::{DefaultsRecord, HostRecord, PortRecord},
@@ -97,7 +97,9 @@ impl Hosts for Api {
     }
 
     async fn set_defaults(&self, request: Request<v1::Defaults>) -> Result<Response<v1::Defaults>, Status> {
-        Caller::admit_operator(&request, Action::Admin)?;
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        // `photon up` calls this in a new cloud, whose load balancers may come before any network.
+        self.editor.edit(caller.project(), &caller.author(), &CloseNewCloud).await?;
         let value = encode(&DefaultsRecord { default_networks: request.get_ref().default_networks })
             .map_err(EditError::from)?;
         let writes = vec![Write::Put { key: keys::DEFAULTS.to_owned(), value }];

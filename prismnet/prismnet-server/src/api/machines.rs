@@ -141,6 +141,7 @@ impl Machines for Api {
         let found = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
         // One that was stopped in order has left only its address.
         if found.is_none()
+            && store.get(&keys::balancers(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
             && store.get(&keys::host(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
         {
             return Err(Status::not_found(format!("there is no node {}", quoted(&name))));
@@ -149,7 +150,10 @@ impl Machines for Api {
         if found.is_none() || !self.machines.living().await.map_err(EditError::from)?.contains_key(&name) {
             // Its address may be somebody else's by now. A machine that lives keeps it, since it tells that only when it starts.
             commit.writes.push(Write::Delete { key: keys::host(&name) });
+            commit.writes.push(Write::Delete { key: keys::balancers(&name) });
         }
+        // A node that still has access to the store publishes its key again.
+        commit.writes.push(Write::Delete { key: crate::encryption::node_key(&name) });
         match store.commit(commit).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
                 "node {name} is still up: it has just reported its status"

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::{Api, Caller, Place, explanations::traffic};
 use crate::{
+    access::Access,
     editor::{AttachHosts, EditError, Stored},
     metadata::{
         keys::{self, Kind},
@@ -42,9 +43,17 @@ impl Api {
             true => Some(self.sight(caller, caller.project().to_owned()).await?),
             false => None,
         };
+        let mut access = Access::default();
+        if queries.iter().any(|query| query.port.is_empty() && query.subnet.is_empty()) {
+            let (version, state) = self.editor.access().await.map_err(EditError::from)?;
+            // Without a stored policy, load balancers from before an upgrade keep their members.
+            if version != Version::ABSENT {
+                access = Access::new(&state);
+            }
+        }
         let mut members = Vec::new();
         for query in queries {
-            members.push(match self.resolve(caller, query).await {
+            members.push(match self.resolve(caller, query, &access).await {
                 Ok(member) => match sight.as_ref().zip(traffic(query.protocol, query.protocol_port).ok()) {
                     Some((sight, traffic)) => ResolvedMember {
                         blocked_by: self.blocker(sight, &member, traffic).await?.unwrap_or_default(),
@@ -65,7 +74,12 @@ impl Api {
         Ok(members)
     }
 
-    async fn resolve(&self, caller: &Caller, query: &MemberQuery) -> Result<ResolvedMember, Status> {
+    async fn resolve(
+        &self,
+        caller: &Caller,
+        query: &MemberQuery,
+        access: &Access,
+    ) -> Result<ResolvedMember, Status> {
         if !query.port.is_empty() {
             return self
                 .resolve_port(
@@ -77,7 +91,7 @@ impl Api {
         }
         let address = spec::address("address", &query.address).map_err(EditError::from)?;
         if query.subnet.is_empty() {
-            return self.resolve_outside(caller, address).await;
+            return self.resolve_outside(caller, address, access).await;
         }
         let subnet = self.subnet(caller, "", &query.subnet).await?;
         if !subnet.record.cidr.contains(&address) {
@@ -89,7 +103,7 @@ impl Api {
         let network: Stored<NetworkRecord> =
             self.anywhere(Kind::Network, &subnet.project, subnet.record.network).await?;
         if network.record.physical.is_some() {
-            return self.resolve_outside(caller, address).await;
+            return self.resolve_outside(caller, address, &Access::default()).await;
         }
         if !network.record.is_open() {
             return self.attached(caller, &network, subnet.id, address).await;
@@ -118,13 +132,29 @@ impl Api {
     }
 
     /// An address that the nodes reach by their own routes, unless another project has it on the LAN.
-    async fn resolve_outside(&self, caller: &Caller, address: IpAddr) -> Result<ResolvedMember, Status> {
+    async fn resolve_outside(
+        &self,
+        caller: &Caller,
+        address: IpAddr,
+        access: &Access,
+    ) -> Result<ResolvedMember, Status> {
+        let mut is_allowed =
+            !access.is_closed(address, true) || access.allows(caller.project(), address, None);
         for network in self.editor.physical_networks().await.map_err(EditError::from)? {
             for subnet in self.editor.of_network(network).await.map_err(EditError::from)? {
-                if self.holder(subnet, address).await?.is_some_and(|owner| !caller.sees(&owner.project)) {
+                let Some(owner) = self.holder(subnet, address).await? else { continue };
+                // The project's own external address, which a node may reach by another interface.
+                is_allowed |= !access.is_closed(address, false);
+                if !caller.sees(&owner.project) {
                     return Err(Status::invalid_argument(format!("{address} belongs to another project")));
                 }
             }
+        }
+        if !is_allowed {
+            let fix = format!("photon net access allow {address}");
+            return Err(Status::invalid_argument(format!(
+                "{address} is closed to projects; an operator opens it with: {fix}"
+            )));
         }
         Ok(ResolvedMember { address: address.to_string(), ..ResolvedMember::default() })
     }

@@ -3,10 +3,11 @@
 use futures::future::try_join_all;
 use metadata_store::Version;
 use photon_records::Listed;
-use photon_runtime::Action;
+use photon_runtime::{Action, Resource};
 use prismnet_proto::v1::{
     CreateNetworkRequest, DeleteNetworkRequest, DeleteNetworkResponse, GetNetworkRequest,
-    ListNetworksRequest, ListNetworksResponse, Network, UpdateNetworkRequest, networks_server::Networks,
+    ListNetworksRequest, ListNetworksResponse, Network, NetworkSpec, UpdateNetworkRequest,
+    networks_server::Networks,
 };
 use tonic::{Request, Response, Status};
 
@@ -14,9 +15,27 @@ use super::{Api, Caller, Place, given, wire};
 use crate::{
     editor::{CreateNetwork, DeleteNetwork, EditError, Stored, UpdateNetwork},
     metadata::{keys::Kind, records::NetworkRecord},
+    spec::at_most,
 };
 
+const ALLOWED_PROJECTS_MAX: usize = 1_000;
+
 impl Api {
+    /// Authorizes a list of allowed projects, and replaces their names with IDs.
+    async fn network_spec(&self, caller: &Caller, spec: Option<NetworkSpec>) -> Result<NetworkSpec, Status> {
+        let mut spec = given(spec)?;
+        let Some(projects) = &mut spec.allowed_projects else { return Ok(spec) };
+        caller.require(Action::Admin, &Resource::Cluster)?;
+        at_most("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
+        if projects.texts != ["*"] {
+            self.isolation.require("a list of allowed projects").await?;
+            for project in &mut projects.texts {
+                *project = self.projects.resolve(caller, project).await?;
+            }
+        }
+        Ok(spec)
+    }
+
     /// A network as a caller sees it, with its subnets.
     async fn shown(&self, caller: &Caller, stored: Stored<NetworkRecord>) -> Result<Network, EditError> {
         let subnets = self.editor.of_network(stored.id).await?;
@@ -32,7 +51,8 @@ impl Networks for Api {
     ) -> Result<Response<Network>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateNetworkRequest { project, spec, subnets } = request.into_inner();
-        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = self.network_spec(&caller, spec).await?;
         let change = CreateNetwork { spec: &spec, subnets: &subnets };
         let ((id, record, subnets), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let subnets: Vec<_> = subnets.into_iter().map(|(id, _)| id).collect();
@@ -66,7 +86,7 @@ impl Networks for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateNetworkRequest { project, network, spec, expected_version } = request.into_inner();
         let Place { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
-        let spec = given(spec)?;
+        let spec = self.network_spec(&caller, spec).await?;
         let change = UpdateNetwork { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(self.shown(&caller, Stored { project, id, version, record }).await?))
@@ -79,6 +99,7 @@ impl Networks for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteNetworkRequest { project, network, expected_version } = request.into_inner();
         let Place { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
+        self.ensure_no_members(Kind::Network, &project, id).await?;
         let change = DeleteNetwork { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteNetworkResponse { version: version.0 }))

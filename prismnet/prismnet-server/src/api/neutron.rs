@@ -62,12 +62,14 @@ const ALL: [(&str, &str); 8] = [
 pub(crate) struct Neutron {
     api: Api,
     keystone: Keystone,
+    /// Requests in flight, by project.
+    requests: photon_runtime::Budget,
 }
 
 impl Neutron {
     pub(crate) fn new(api: &Api, keystone: Keystone) -> Self {
         let api = Api { editor: api.editor.as_neutron(), ..api.clone() };
-        Self { api, keystone }
+        Self { api, keystone, requests: Default::default() }
     }
 
     /// All that is answered on the port.

@@ -5,8 +5,8 @@ use photon_records::Listed;
 use photon_runtime::{Action, Resource};
 use prismnet_proto::v1::{
     Binding, CreatePortRequest, DeletePortRequest, DeletePortResponse, GetPortRequest, GetPortStatusRequest,
-    GetPortStatusResponse, ListPortsRequest, ListPortsResponse, PlugPortRequest, Port, UnplugPortRequest,
-    UpdatePortRequest, ports_server::Ports,
+    GetPortStatusResponse, ListPortsRequest, ListPortsResponse, PlugPortRequest, Port, PortSpec,
+    UnplugPortRequest, UpdatePortRequest, ports_server::Ports,
 };
 use tonic::{Request, Response, Status};
 
@@ -22,6 +22,14 @@ use crate::{
 };
 
 impl Api {
+    async fn port_spec(&self, spec: Option<PortSpec>) -> Result<PortSpec, Status> {
+        let spec = given(spec)?;
+        if spec.bandwidth_mbps() > 0 {
+            self.isolation.require("a bandwidth limit").await?;
+        }
+        Ok(spec)
+    }
+
     /// Where a port is to be plugged in. Nobody would notice that there is no such machine.
     async fn binding(&self, wanted: &Binding) -> Result<BindingRecord, EditError> {
         let record = spec::binding(wanted, self.machine.as_deref())?;
@@ -59,7 +67,7 @@ impl Ports for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreatePortRequest { project, network, spec, binding } = request.into_inner();
         let Place { project, id: network } = self.find(&caller, &project, Kind::Network, &network).await?;
-        let spec = given(spec)?;
+        let spec = self.port_spec(spec).await?;
         let binding = match &binding {
             Some(wanted) => {
                 caller.require(Action::Write, &Resource::Plugs)?;
@@ -102,7 +110,7 @@ impl Ports for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdatePortRequest { project, port, spec, expected_version } = request.into_inner();
         let Place { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
-        let spec = given(spec)?;
+        let spec = self.port_spec(spec).await?;
         let change = UpdatePort { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))

@@ -2,7 +2,7 @@
 
 use photon_runtime::Action;
 use prismnet_proto::v1::{
-    CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project,
+    CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project, Quota,
     projects_server::Projects,
 };
 use tonic::{Request, Response, Status};
@@ -10,15 +10,34 @@ use uuid::Uuid;
 
 use super::{Api, Caller, wire};
 use crate::{
+    budget::{Budget, EXTERNAL_ADDRESS},
     editor::{CloseProject, EditError, LimitProject},
+    metadata::{isolation::BudgetsRecord, keys},
     quota::QuotaUsage,
-    spec::{Invalid, quoted},
+    spec::{self, Invalid, Limited, quoted},
 };
 
 impl Api {
-    fn held(&self, project: String, held: &QuotaUsage) -> Response<Project> {
+    async fn held(&self, project: String, held: &QuotaUsage) -> Result<Response<Project>, EditError> {
+        let store = self.editor.store();
+        let stored = photon_records::read::<BudgetsRecord>(store, &keys::budgets(&project)).await?;
+        let (_, record) = stored.unwrap_or_default();
+        let nodes = self.machines.living().await?;
+        let quota = |name: &str, used, limit| Quota { resource: name.to_owned(), used, limit };
+        let mut budgets = Vec::new();
+        for budget in Budget::ALL {
+            let usage = nodes.values().filter_map(|node| node.usage.get(&project)?.get(budget.name()));
+            let limit = budget.limit(Some(&record));
+            if budget != Budget::Bandwidth || limit > 0 {
+                budgets.push(quota(budget.name(), usage.copied().max().unwrap_or(0), limit));
+            }
+        }
+        let external = self.editor.external_usage(&project, &record).await?;
+        budgets.extend(external.map(|(used, limit)| quota(EXTERNAL_ADDRESS, used, limit)));
+        let metadata = self.editor.metadata.quotas(store, &project, held).await?;
+        budgets.extend(metadata.map(|entry| quota(entry.kind.name(), entry.used, entry.limit)));
         let name = self.projects.name(&project);
-        Response::new(wire::project(project, name, held))
+        Ok(Response::new(wire::project(project, name, held, budgets)))
     }
 }
 
@@ -33,7 +52,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
         let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        Ok(self.held(project, &held))
+        Ok(self.held(project, &held).await?)
     }
 
     async fn limit_project(
@@ -43,9 +62,20 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Admin)?;
         let LimitProjectRequest { project, limits } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
+        let parsed = spec::limits(&limits).map_err(EditError::from)?;
+        let has_budgets = parsed.iter().any(|(subject, _)| matches!(subject, Limited::Budget(_)));
+        if has_budgets {
+            self.isolation.require("a network budget").await?;
+        }
         let change = LimitProject { limits: &limits };
         let (held, _) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(self.held(project, &held))
+        if has_budgets {
+            let stored =
+                photon_records::read::<BudgetsRecord>(self.editor.store(), &keys::budgets(&project)).await;
+            let (version, _) = stored.map_err(EditError::from)?.unwrap_or_default();
+            self.until_applied(version).await;
+        }
+        Ok(self.held(project, &held).await?)
     }
 
     async fn close_project(

@@ -73,6 +73,7 @@ impl Subnets for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteSubnetRequest { project, subnet, expected_version } = request.into_inner();
         let Place { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
+        self.ensure_no_members(Kind::Subnet, &project, id).await?;
         let change = DeleteSubnet { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteSubnetResponse { version: version.0 }))

@@ -186,14 +186,14 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 62, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 67, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
         let stranger = Token::generate();
         assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
-            "ListMachines" => Code::PermissionDenied,
+            "ListMachines" | "GetEncryption" | "GetAccessPolicy" => Code::PermissionDenied,
             "GetProject" | "GetDefaults" | "AwaitVersion" => Code::Ok,
             list if list.starts_with("List") => Code::Ok,
             // They name nothing.
@@ -220,7 +220,8 @@ async fn what_belongs_to_another_project_is_not_there() {
             }
             // They know no projects.
             "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
-            "SetDefaults" => {
+            "SetDefaults" | "GetAccessPolicy" | "UpdateAccessPolicy" | "ReportBalancers"
+            | "GetEncryption" | "SetEncryption" => {
                 assert_eq!(node.code(&path, Some(other), "").await, Code::PermissionDenied);
                 continue;
             }

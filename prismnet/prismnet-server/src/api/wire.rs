@@ -45,6 +45,10 @@ pub(super) fn network(
         dns_domain: record.dns_domain,
         flow_records: !record.is_unrecorded,
         nat: record.has_nat,
+        allowed_projects: record
+            .allowed_projects
+            .filter(|_| is_for_operators)
+            .map(|ids| v1::Texts { texts: ids.into_iter().collect() }),
         subnet_ids: subnets.iter().map(Uuid::to_string).collect(),
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
@@ -111,6 +115,7 @@ pub(super) fn port(stored: Stored<PortRecord>) -> v1::Port {
         device_id: record.device_id,
         device_owner: record.device_owner,
         binding: record.binding.map(binding),
+        bandwidth_mbps: record.bandwidth_mbps.unwrap_or(0),
         dns_name: record.dns_name,
         version: version.0,
         created_unix_ms: signed(record.stamp.created_unix_ms),
@@ -266,12 +271,12 @@ pub(super) fn finding(Finding { is_well, message, machines }: Finding) -> v1::Fi
 }
 
 /// How many a project has of everything, and may have.
-pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Project {
+pub(super) fn project(id: String, name: String, held: &QuotaUsage, budgets: Vec<v1::Quota>) -> v1::Project {
     let quota = |kind| {
         let (used, limit) = held.of(kind);
         v1::Quota { resource: resource(kind).to_owned(), used, limit }
     };
-    v1::Project { id, name, is_closed: held.is_closed(), quotas: Kind::ALL.map(quota).to_vec() }
+    v1::Project { id, name, is_closed: held.is_closed(), quotas: Kind::ALL.map(quota).to_vec(), budgets }
 }
 
 pub(super) fn signed(unix_ms: u64) -> i64 {

@@ -52,3 +52,37 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Records<T> {
         Ok(Self(records.into_iter().map(|(id, record)| (id, Arc::new(record))).collect()))
     }
 }
+
+/// A copy-on-write value. Comparing pointers shows whether it may have changed.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Shared<T>(Arc<T>);
+
+impl<T: Clone> Shared<T> {
+    pub(crate) fn edit(&mut self) -> &mut T {
+        Arc::make_mut(&mut self.0)
+    }
+
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T: Serialize> Serialize for Shared<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        T::serialize(&self.0, serializer)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::deserialize(deserializer).map(|value| Self(Arc::new(value)))
+    }
+}

@@ -32,7 +32,7 @@ const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
 
-fn ip(octets: &[u8]) -> Option<IpAddr> {
+pub(super) fn ip(octets: &[u8]) -> Option<IpAddr> {
     let ipv4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
     ipv4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
 }

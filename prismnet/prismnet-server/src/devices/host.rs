@@ -3,7 +3,7 @@
 //! The node's end has a fixed index and no routes. Only sockets that bind to that index use it, so networks with the same addresses stay apart, and
 //! such sockets go on when the link is made anew.
 
-use std::{collections::BTreeMap, fs, io, net::IpAddr};
+use std::{fs, io, net::IpAddr};
 
 use ipnet::IpNet;
 use photon_addresses::link::is_routable;
@@ -16,8 +16,11 @@ use rtnetlink::{
     },
 };
 
-use super::{addressing, create, links::Link, netlink::Netlink};
-use crate::{metadata::records::LinksRecord, plan::hosts::NAT_HOST};
+use super::{addressing, create, links::Link, netlink::Netlink, routes};
+use crate::{config::NodeConfig, metadata::records::LinksRecord, plan::hosts::NAT_HOST};
+
+const TCP: u8 = 6;
+const UDP: u8 = 17;
 
 /// What the node's end is called.
 pub(super) fn name(index: u32) -> String {
@@ -49,16 +52,20 @@ pub(super) fn configure(kernel: &mut Netlink, index: u32, address: IpNet, mtu: u
     kernel.order(RouteNetlinkMessage::SetLink(LinkUnspec::new_with_index(index).mtu(mtu).up().build()), 0)
 }
 
-/// The node's addresses, the MTU of the interface with `address`, and those of its physical networks.
-pub(crate) fn survey(address: IpAddr, physical: &BTreeMap<String, String>) -> io::Result<LinksRecord> {
+/// The node's addresses and networks, the MTU of the interface with `address`, and those of its physical networks.
+pub(crate) fn survey(address: IpAddr, config: &NodeConfig) -> io::Result<LinksRecord> {
     let mut kernel = Netlink::open()?;
     let addresses = addressing::all_addresses(&mut kernel)?;
     let mtu =
         addresses.get(&address).and_then(|index| Link::at(&mut kernel, *index).ok()).map(|link| link.mtu);
-    let mtus = physical
+    let mut exposure = routes::exposure(&routes::read(&mut kernel)?, addresses.get(&address).copied());
+    exposure.services.extend(config.zones.iter().flat_map(|dns| [(TCP, dns.port()), (UDP, dns.port())]));
+    exposure.services.extend(config.s3.map(|s3| (TCP, s3.port())));
+    let mtus = config
+        .physical
         .iter()
         .filter_map(|(network, name)| Some((network.clone(), Link::find(&mut kernel, name).ok()?.mtu)));
     let addresses =
         addresses.into_keys().filter(|address| is_routable(*address) && *address != NAT_HOST).collect();
-    Ok(LinksRecord { addresses, mtu, physical_mtus: mtus.collect() })
+    Ok(LinksRecord { addresses, mtu, physical_mtus: mtus.collect(), exposure })
 }

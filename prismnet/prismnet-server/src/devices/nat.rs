@@ -4,7 +4,8 @@
 //! apply, and networks with the same addresses never meet in its connection tracking.
 
 use std::{
-    env, fs, io,
+    collections::BTreeSet,
+    env, io,
     path::PathBuf,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -13,20 +14,30 @@ use std::{
 use ipnet::IpNet;
 use prismnet_fabric::reserved::NAT_NETWORK;
 
-use super::{OWN_MTU, host, netlink::Netlink};
+use super::{
+    OWN_MTU,
+    forwarding::{self, Forwarding},
+    host,
+    netlink::Netlink,
+};
 use crate::plan::hosts::{self, NAT_GUESTS, NAT_HOST};
 
 /// The program's end of the link.
 pub(crate) const TO_NAT: &str = "pn-nat";
 /// Firewall rules that somebody has flushed are back after this time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+const LIST: &str = "list table ip prismnet";
 
 /// The node's side of NAT.
 #[derive(Debug, Default)]
 pub(super) struct Nat {
     /// For which link it was last found complete, and when.
     checked: Option<(u32, Instant)>,
+    /// The interfaces that forward only for NAT.
+    restricted: BTreeSet<u32>,
+    /// The installed rules, and how `nft` lists them.
+    rules: String,
+    listing: Vec<u8>,
 }
 
 impl Nat {
@@ -35,26 +46,32 @@ impl Nat {
         if self.checked.is_some_and(|(known, at)| known == link && at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
-        if self.checked.is_none() || run("nft", &["list chain ip prismnet postrouting"]).is_err() {
-            run("nft", &[&ruleset(vxlan_port)])?;
+        let host_end = hosts::interface(NAT_NETWORK);
+        host::configure(kernel, host_end, IpNet::new_assert(NAT_HOST, 30), OWN_MTU)?;
+        self.restricted.insert(host_end);
+        let forwarding = Forwarding::find(kernel, &self.restricted)?;
+        let rules = ruleset(vxlan_port, &forwarding.interfaces);
+        let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
+        if !is_intact || rules != self.rules {
+            run("nft", &[&rules])?;
+            self.listing = run("nft", &[LIST])?;
+            self.rules = rules;
         }
+        forwarding.enable()?;
+        self.restricted = forwarding.interfaces;
         // Docker and ufw make iptables drop what no rule accepts. Where iptables does not work, neither does its policy.
         for direction in ["-i", "-o"] {
             if let Err(error) = iptables("-C", direction).or_else(|_missing| iptables("-A", direction)) {
                 tracing::debug!(%error, "iptables has no rule for NAT");
             }
         }
-        if fs::read_to_string(FORWARDING)?.trim() == "0" {
-            fs::write(FORWARDING, "1")?;
-        }
-        host::configure(kernel, hosts::interface(NAT_NETWORK), IpNet::new_assert(NAT_HOST, 30), OWN_MTU)?;
         self.checked = Some((link, Instant::now()));
         Ok(())
     }
 
-    /// Removes the rules. Forwarding stays on, as others may need it by now.
+    /// Disables forwarding, and then removes the rules that restrict it.
     pub(super) fn remove(&mut self) {
-        if self.checked.take().is_some() {
+        if self.checked.take().is_some() && forwarding::disable().is_ok() {
             // Those that stay match no packet.
             drop((run("nft", &["delete table ip prismnet"]), iptables("-D", "-i"), iptables("-D", "-o")));
         }
@@ -62,32 +79,41 @@ impl Nat {
 }
 
 /// With the node's address, a guest's VXLAN packets would be trusted by other nodes.
-fn ruleset(vxlan_port: u16) -> String {
-    format!(
+fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
+    let host_end = hosts::interface(NAT_NETWORK);
+    let mut rules = format!(
         "add table ip prismnet; flush table ip prismnet; \
          add chain ip prismnet postrouting {{ type nat hook postrouting priority srcnat; }}; \
          add rule ip prismnet postrouting ip saddr {NAT_GUESTS} masquerade; \
          add chain ip prismnet forward {{ type filter hook forward priority filter; }}; \
          add rule ip prismnet forward ip saddr {NAT_GUESTS} udp dport {vxlan_port} drop; \
-         add rule ip prismnet forward ip saddr {NAT_GUESTS} ct state invalid drop"
-    )
+         add rule ip prismnet forward ip saddr {NAT_GUESTS} ct state invalid drop; \
+         add rule ip prismnet forward iif {host_end} accept; \
+         add rule ip prismnet forward oif {host_end} ct state established,related accept; \
+         add rule ip prismnet forward oif {host_end} drop"
+    );
+    for interface in restricted.iter().filter(|interface| **interface != host_end) {
+        // With br_netfilter, bridged frames pass this hook too; they leave by the same bridge.
+        rules += &format!("; add rule ip prismnet forward iif {interface} oif != {interface} drop");
+    }
+    rules
 }
 
-fn iptables(verb: &str, direction: &str) -> io::Result<()> {
+fn iptables(verb: &str, direction: &str) -> io::Result<Vec<u8>> {
     run(
         "iptables",
         &["-w", "1", verb, "FORWARD", direction, &host::name(hosts::interface(NAT_NETWORK)), "-j", "ACCEPT"],
     )
 }
 
-fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
+fn run(program: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
     let file = folders.map(|folder| folder.join(program)).find(|file| file.is_file());
     let file = file.ok_or_else(|| io::Error::other(format!("{program} is not installed")))?;
     let output = Command::new(file).args(arguments).stdin(Stdio::null()).output()?;
     match output.status.success() {
-        true => Ok(()),
+        true => Ok(output.stdout),
         false => Err(io::Error::other(format!(
             "{program}: {}",
             String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()

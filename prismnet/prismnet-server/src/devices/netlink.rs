@@ -9,11 +9,14 @@ use std::{
 
 use rtnetlink::{
     packet_core::{
-        NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkMessage,
-        NlasIterator,
+        NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer,
+        NetlinkSerializable as _, NlasIterator,
     },
     packet_route::RouteNetlinkMessage,
-    sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
+    sys::{
+        Socket, SocketAddr,
+        protocols::{NETLINK_NETFILTER, NETLINK_ROUTE},
+    },
 };
 
 /// The kernel cuts long answers into pieces that are shorter.
@@ -32,7 +35,16 @@ pub(super) struct Netlink {
 impl Netlink {
     /// About the network namespace that the thread is in.
     pub(super) fn open() -> io::Result<Self> {
-        let socket = Socket::new(NETLINK_ROUTE)?;
+        Self::connect(NETLINK_ROUTE)
+    }
+
+    /// A socket for connection tracking.
+    pub(super) fn netfilter() -> io::Result<Self> {
+        Self::connect(NETLINK_NETFILTER)
+    }
+
+    fn connect(protocol: isize) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Self { socket, number: 0, answer: Vec::with_capacity(PIECE_BYTES_MAX) })
     }
@@ -64,15 +76,29 @@ impl Netlink {
         &mut self,
         message: RouteNetlinkMessage,
         flags: u16,
+        read: impl FnMut(u16, &[u8]),
+    ) -> io::Result<()> {
+        let mut body = vec![0; message.buffer_len()];
+        message.serialize(&mut body);
+        self.request(message.message_type(), flags, &body, read)
+    }
+
+    /// Like [`Self::ask`], for an encoded message.
+    pub(super) fn request(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        body: &[u8],
         mut read: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
         self.number = self.number.wrapping_add(1);
-        let mut question = NetlinkMessage::from(message);
-        question.header.flags = NLM_F_REQUEST | flags;
-        question.header.sequence_number = self.number;
-        question.finalize();
-        let mut bytes = vec![0; question.buffer_len()];
-        question.serialize(&mut bytes);
+        let mut bytes = [&[0; HEADER_BYTES], body].concat();
+        let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+        let mut header = NetlinkBuffer::new(&mut bytes);
+        header.set_length(length);
+        header.set_message_type(kind);
+        header.set_flags(NLM_F_REQUEST | flags);
+        header.set_sequence_number(self.number);
         self.socket.send(&bytes, 0)?;
         let mut end = None;
         while end.is_none() {

@@ -223,8 +223,10 @@ fn guest_is_known_by_its_interface_and_answered_also_when_somebody_has_deleted_t
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let tasks = Tasks::new(Shutdown::default());
         let (instances, metrics) = (Instances::default(), Metrics::new("prismnet"));
-        let (reception, node) =
-            (services::ServiceContext::new(books, &metrics), crate::config::NodeConfig::default());
+        let (reception, node) = (
+            services::ServiceContext::new(books, Default::default(), &metrics),
+            crate::config::NodeConfig::default(),
+        );
         let start = async { services::listen(&room, reception, &node, instances, &tasks) };
         runtime.block_on(start).unwrap();
         let wishes = DeviceSpecs { room: Some(room), ..DeviceSpecs::default() };

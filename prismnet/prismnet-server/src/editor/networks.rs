@@ -8,7 +8,7 @@ use prismnet_fabric::Vni;
 use prismnet_proto::v1::{NetworkSpec, SubnetSpec};
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, subnets::SUBNETS_MAX, transaction::Transaction};
+use super::{Change, CloseNewCloud, EditError, Stored, subnets::SUBNETS_MAX, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -38,12 +38,15 @@ impl Change for CreateNetwork<'_> {
         let mtu = if self.spec.mtu.is_some() {
             record.mtu
         } else {
-            spec::fitting_mtu(&record, &transaction.hosts().await?)
+            let mut hosts = transaction.hosts().await?;
+            crate::encryption::subtract_overhead(transaction.records.store(), &mut hosts).await?;
+            spec::fitting_mtu(&record, &hosts)
         };
         let record =
             NetworkRecord { mtu, vni: rand::random_range(VNIS), stamp: transaction.stamp(), ..record };
         let id = Uuid::now_v7();
         transaction.held.gain(Kind::Network, 1)?;
+        CloseNewCloud.decide(transaction).await?;
         transaction.rename(Kind::Network, id, "", &record.name).await?;
         let owner = OwnerRecord { project: transaction.project.to_owned(), id };
         // If another network has the number, the commit fails, and the next attempt takes another one.
@@ -102,6 +105,9 @@ impl Change for UpdateNetwork<'_> {
         if before.is_external && !record.is_external {
             transaction.ensure_unused_by(Kind::Network, self.id, Kind::Router).await?;
             transaction.ensure_unused_by(Kind::Network, self.id, Kind::FloatingIp).await?;
+        }
+        if record.allowed_projects != before.allowed_projects {
+            transaction.ensure_users_admitted(self.id, &record).await?;
         }
         if before.is_shared && !record.is_shared {
             transaction.ensure_no_guests(self.id).await?;

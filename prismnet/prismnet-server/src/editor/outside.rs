@@ -38,6 +38,7 @@ impl Transaction<'_, '_> {
     async fn only_external(&self) -> Result<Uuid, EditError> {
         let mut networks = open_networks(self.records.store()).await?;
         networks.retain(|network| network.record.is_external);
+        networks.retain(|network| network.project == self.project || network.record.admits(self.project));
         let accepted = match &networks[..] {
             [only] => return Ok(only.id),
             [] => "an external network; there is none yet, and operators create them".to_owned(),

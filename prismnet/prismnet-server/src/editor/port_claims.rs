@@ -54,6 +54,7 @@ impl Transaction<'_, '_> {
         before: Option<&PortRecord>,
         after: Option<&PortRecord>,
     ) -> Result<(), EditError> {
+        Box::pin(self.charge_external(before, after)).await?;
         self.rename(Kind::Port, id, name(before), name(after)).await?;
         let (had, has) = (belongings(before), belongings(after));
         had.difference(&has).for_each(|key| self.records.delete_along(key.clone()));

@@ -5,11 +5,12 @@ use prismnet_proto::v1::Limit;
 use super::{Change, EditError, read::all, rules::OPERATIONS_OF_GROUP, transaction::Transaction};
 use crate::{
     metadata::{
+        isolation::BudgetsRecord,
         keys::{self, Kind},
         records::{AddressGroupRecord, GroupRecord},
     },
     quota::{DELETION_BLOCKERS, QuotaUsage},
-    spec,
+    spec::{self, Limited},
 };
 
 /// Changes how much a project may have. What is not named stays as it is.
@@ -22,8 +23,18 @@ impl Change for LimitProject<'_> {
     type Made = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
-        for (kind, limit) in spec::limits(self.limits)? {
-            transaction.held.limit(kind, limit);
+        let key = keys::budgets(transaction.project);
+        let (version, stored) = transaction.records.read::<BudgetsRecord>(&key).await?.unwrap_or_default();
+        let mut budgets = stored.clone();
+        for (subject, limit) in spec::limits(self.limits)? {
+            match subject {
+                Limited::Count(kind) => transaction.held.limit(kind, limit),
+                Limited::Metadata(kind) => transaction.held.limit_metadata(kind, limit),
+                Limited::Budget(name) => drop(budgets.limits.insert(name.to_owned(), limit)),
+            }
+        }
+        if budgets != stored {
+            transaction.records.replace(key, version, &budgets)?;
         }
         Ok(transaction.held.clone())
     }
@@ -46,6 +57,10 @@ impl Change for CloseProject {
             return Ok(true);
         }
         transaction.held.close(&DELETION_BLOCKERS)?;
+        let key = keys::budgets(transaction.project);
+        if let Some((version, _)) = transaction.records.read::<BudgetsRecord>(&key).await? {
+            transaction.records.delete(key, version);
+        }
         transaction.remove_groups().await
     }
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod groups;
+mod isolation;
 mod networks;
 mod routers;
 
@@ -41,7 +42,12 @@ impl Cloud {
     async fn records(&self) -> Vec<(String, Version)> {
         let page = self.store.scan(keys::PREFIX, 0, None).await.unwrap();
         assert!(page.next.is_none(), "there is more than one page");
-        page.records.into_iter().map(|record| (record.key, record.version)).collect()
+        // The access policy comes with the first network and stays.
+        page.records
+            .into_iter()
+            .filter(|record| record.key != keys::ACCESS)
+            .map(|record| (record.key, record.version))
+            .collect()
     }
 }
 

@@ -20,7 +20,12 @@
 //! /prismnet/addresses/<subnet id>/<address>    which port has the address, in hexadecimal digits, so that they are in order
 //! /prismnet/aliases/<address>                  which load balancer's port has the alias
 //! /prismnet/defaults                           settings of the whole cloud
+//! /prismnet/encryption/setting                 whether nodes use WireGuard
+//! /prismnet/encryption/nodes/<name>            a node's public key and tunnel state
 //! /prismnet/projects/<id>                      how much a project has, and may have
+//! /prismnet/budgets/<project>                  its shares of the nodes and of external addresses
+//! /prismnet/access/policy                      whether the nodes are closed to guests, and the exceptions
+//! /prismnet/balancers/<node>                   the listeners of a FiberLB node, and the subnets of members
 //! /prismnet/hosts/<name>                       where a machine gets packets from others
 //! /prismnet/machines/<name>                    what a machine makes of all this
 //! ```
@@ -33,6 +38,7 @@ use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/prismnet/";
 pub(crate) const DEFAULTS: &str = "/prismnet/defaults";
+pub(crate) const ACCESS: &str = "/prismnet/access/policy";
 pub(crate) const SEGMENTS: &str = "/prismnet/segments/";
 pub(crate) const MACHINES: &str = "/prismnet/machines/";
 /// The prefix of all addresses that ports have.
@@ -77,6 +83,11 @@ pub(crate) enum Place {
     FloatingIp(Uuid),
     /// A machine, by its name.
     Host(String),
+    Access,
+    /// By the name of a FiberLB node.
+    Balancers(String),
+    /// By project.
+    Budgets(String),
 }
 
 impl Kind {
@@ -266,6 +277,14 @@ pub(crate) fn project(id: &str) -> String {
     format!("{PREFIX}projects/{id}")
 }
 
+pub(crate) fn budgets(project: &str) -> String {
+    format!("{PREFIX}budgets/{project}")
+}
+
+pub(crate) fn balancers(node: &str) -> String {
+    format!("{PREFIX}balancers/{node}")
+}
+
 pub(crate) fn host(name: &str) -> String {
     format!("{PREFIX}hosts/{name}")
 }
@@ -281,6 +300,9 @@ pub(crate) fn place(key: &str) -> Option<Place> {
     let (third, fourth, fifth) = (parts.next(), parts.next(), parts.next());
     match (folder, third, fourth, fifth) {
         ("hosts", None, ..) => Some(Place::Host(second.to_owned())),
+        _ if key == ACCESS => Some(Place::Access),
+        ("balancers", None, ..) => Some(Place::Balancers(second.to_owned())),
+        ("budgets", None, ..) => Some(Place::Budgets(second.to_owned())),
         ("rules", Some(group), Some(id), None) => Some(Place::Rules(group.parse().ok()?, id.parse().ok()?)),
         ("networks", Some(id), None, _) => Some(Place::Network(id.parse().ok()?)),
         ("subnets", Some(id), None, _) => Some(Place::Subnet(id.parse().ok()?)),

@@ -12,6 +12,8 @@ use prismnet_fabric::{Mac, Vni};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::isolation::Exposure;
+
 /// What networks do not work by, and clients want to find again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -56,12 +58,20 @@ pub(crate) struct NetworkRecord {
     /// Every node has a port in it, for load balancers and tunnels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_hosts: bool,
+    /// The other projects that may use an external or shared network; `None` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) allowed_projects: Option<BTreeSet<String>>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
 }
 
 impl NetworkRecord {
+    /// Whether the operator lets a project other than the owner use the network.
+    pub(crate) fn admits(&self, project: &str) -> bool {
+        self.allowed_projects.as_ref().is_none_or(|allowed| allowed.contains(project))
+    }
+
     /// All projects find it.
     pub(crate) fn is_open(&self) -> bool {
         self.is_shared || self.is_external
@@ -153,6 +163,8 @@ pub(crate) struct PortRecord {
     /// Of a load balancer's port: where every node listens for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alias: Option<IpAddr>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bandwidth_mbps: Option<u32>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
@@ -378,6 +390,8 @@ pub(crate) struct LinksRecord {
     pub(crate) mtu: Option<u32>,
     /// By the names of physical networks.
     pub(crate) physical_mtus: BTreeMap<String, u32>,
+    #[serde(default)]
+    pub(crate) exposure: Exposure,
 }
 
 /// Settings of the whole cloud.
@@ -415,6 +429,9 @@ pub(crate) struct MachineRecord {
     /// How many packets were dropped there, by why.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dropped: BTreeMap<String, u64>,
+    /// Usage by project and budget.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) usage: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
 /// The same that is to be said of several ports.

@@ -75,6 +75,7 @@ impl Cloud {
 pub(crate) fn network(vni: Vni) -> NetworkRecord {
     NetworkRecord {
         has_hosts: false,
+        allowed_projects: None,
         has_nat: false,
         name: String::new(),
         description: String::new(),
@@ -114,6 +115,7 @@ pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, machine: &s
     let plug = PlugRecord::Namespace { path: "guest".to_owned(), interface: "eth0".to_owned() };
     PortRecord {
         alias: None,
+        bandwidth_mbps: None,
         claims: [].into(),
         network,
         name: String::new(),

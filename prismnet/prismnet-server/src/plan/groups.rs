@@ -17,6 +17,8 @@ use crate::{
 
 /// Protocols whose rules name types and codes in place of ports: ICMP of IPv4 and IPv6.
 const ICMP: [u8; 2] = [1, 58];
+/// Bounds the memory for a project's expanded address groups, and for one compiled set. It is four times the kernel's tables.
+pub(super) const ENTRIES_MAX: usize = 1 << 22;
 
 /// All security groups, and what they were made of.
 #[derive(Debug, Default)]
@@ -32,6 +34,10 @@ pub(super) struct Known {
     pub(super) remotes: BTreeSet<Uuid>,
     /// Its rules name address groups.
     has_addresses: bool,
+    /// The sum of their sizes over all rules.
+    addresses: usize,
+    /// The project exceeds [`ENTRIES_MAX`], so those rules match nothing.
+    pub(super) is_truncated: bool,
     source: Records<RulesRecord>,
 }
 
@@ -39,14 +45,33 @@ impl Groups {
     /// Those after these; the same ones where nothing has changed.
     pub(super) fn next(&self, wanted: &DesiredState) -> Self {
         let are_same = self.address_groups.is(&wanted.address_groups);
+        let mut totals: BTreeMap<_, usize> = BTreeMap::new();
         let next = |(id, source): (&Uuid, &Records<RulesRecord>)| {
             let before = self.all.get(id);
-            let is_same = |known: &&Arc<Known>| known.source.is(source) && (are_same || !known.has_addresses);
-            let same = before.filter(is_same).cloned();
-            (*id, same.unwrap_or_else(|| Arc::new(known(before, source, &wanted.address_groups))))
+            let same = before.filter(|known| known.source.is(source) && (are_same || !known.has_addresses));
+            let addresses = same.map_or_else(|| count_addresses(source, wanted), |known| known.addresses);
+            let is_truncated = addresses > 0 && {
+                let total = totals.entry(wanted.projects.get(id)).or_default();
+                *total += addresses;
+                *total > ENTRIES_MAX
+            };
+            if let Some(same) = same.filter(|known| known.is_truncated == is_truncated) {
+                return (*id, Arc::clone(same));
+            }
+            let address_groups = if is_truncated { &Records::default() } else { &wanted.address_groups };
+            (*id, Arc::new(Known { addresses, is_truncated, ..known(before, source, address_groups) }))
         };
         Self { all: wanted.rules.iter().map(next).collect(), address_groups: wanted.address_groups.clone() }
     }
+}
+
+fn count_addresses(source: &Records<RulesRecord>, desired: &DesiredState) -> usize {
+    let rules = source.values().flat_map(|page| page.rules.values());
+    let groups = rules.filter_map(|rule| match rule.remote {
+        RemoteRecord::AddressGroup(id) => desired.address_groups.get(&id),
+        _ => None,
+    });
+    groups.map(|group| group.prefixes.len()).sum()
 }
 
 fn known(
@@ -64,7 +89,7 @@ fn known(
         direction: if record.is_egress { Direction::Egress } else { Direction::Ingress },
         family: if record.is_ipv6 { Family::Ipv6 } else { Family::Ipv4 },
         protocol: record.protocol,
-        ports: ports(record),
+        ports: port_range(record.protocol, record.first_port, record.last_port),
         remote: remote(record, address_groups),
     });
     let group = Group { rules: rules.collect() };
@@ -73,12 +98,18 @@ fn known(
         group: same.cloned().unwrap_or_else(|| Arc::new(group)),
         remotes: remotes.collect(),
         has_addresses: records().any(|(_, rule)| matches!(rule.remote, RemoteRecord::AddressGroup(_))),
+        addresses: 0,
+        is_truncated: false,
         source: source.clone(),
     }
 }
 
-fn ports(record: &RuleRecord) -> RangeInclusive<u16> {
-    let RuleRecord { protocol, first_port, last_port, .. } = *record;
+/// The ports of a rule, or its ICMP types and codes.
+pub(crate) fn port_range(
+    protocol: Option<u8>,
+    first_port: Option<u16>,
+    last_port: Option<u16>,
+) -> RangeInclusive<u16> {
     match (first_port, last_port) {
         (Some(kind), code) if protocol.is_some_and(|protocol| ICMP.contains(&protocol)) => {
             let (first, last) = code.map_or_else(|| (0, u16::from(u8::MAX)), |code| (code, code));
@@ -107,13 +138,46 @@ fn remote(record: &RuleRecord, address_groups: &Records<AddressGroupRecord>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::examples;
+    use crate::{
+        metadata::keys::{self, Kind},
+        plan::examples::{self, Cloud},
+    };
+
+    #[test]
+    fn address_group_expansion_is_bounded_per_project() {
+        let mut cloud = Cloud::new();
+        let addresses = Uuid::now_v7();
+        let prefixes = (0..20_000)
+            .map(|bits| Ipv4Net::new_assert(std::net::Ipv4Addr::from_bits(bits), 32).into())
+            .collect();
+        let record = AddressGroupRecord {
+            name: String::new(),
+            description: String::new(),
+            prefixes,
+            stamp: Default::default(),
+        };
+        cloud.put(&keys::object(Kind::AddressGroup, "large", addresses), &record);
+        let ids = [("large", 300), ("small", 1)].map(|(project, count)| {
+            let id = Uuid::now_v7();
+            let rules =
+                (0..count).map(|_| (Uuid::now_v7(), examples::rule(RemoteRecord::AddressGroup(addresses))));
+            let page = RulesRecord { rules: rules.collect(), ..RulesRecord::default() };
+            cloud.put(&keys::object(Kind::Group, project, id), &RulesRecord::default());
+            cloud.put(&keys::page(project, id, id), &page);
+            id
+        });
+
+        let plan = cloud.next();
+
+        assert_eq!(ids.map(|id| plan.groups.all[&id].is_truncated), [true, false]);
+        let compile = |limit| plan.fabric.bounded_set_rows(&[ids[1]].into(), &BTreeSet::new(), limit);
+        assert_eq!(compile(1).unwrap().remotes.len(), 20_000);
+        assert!(compile(0).is_none());
+    }
 
     #[test]
     fn ports_are_those_of_the_rule_or_types_of_icmp() {
-        let rule = |protocol, first_port, last_port| {
-            ports(&RuleRecord { protocol, first_port, last_port, ..examples::rule(RemoteRecord::Anybody) })
-        };
+        let rule = port_range;
         assert_eq!(rule(None, None, None), 0..=u16::MAX);
         assert_eq!(rule(Some(6), Some(80), Some(443)), 80..=443);
         // Echo requests, whatever their code; destinations whose ports are closed.

@@ -38,7 +38,19 @@ pub(super) fn ports(plan: &Plan, wanted: &DesiredState) -> BTreeMap<Uuid, String
             | Place::AddressGroup(_)
             | Place::Router(_)
             | Place::FloatingIp(_)
-            | Place::Host(_) => {}
+            | Place::Host(_)
+            | Place::Access
+            | Place::Balancers(_)
+            | Place::Budgets(_) => {}
+        }
+    }
+    for (set, _) in plan.sets.iter().filter(|(_, allowed)| allowed.is_too_large) {
+        for net in plan.nets.values() {
+            let is_member =
+                |id: &&Uuid| net.network.ports.get(id).is_some_and(|port| port.groups.as_ref() == Some(set));
+            let reason =
+                "its security groups expand to too many entries; use fewer rules or smaller address groups";
+            outdated.extend(net.plugs.keys().filter(is_member).map(|id| (*id, reason.to_owned())));
         }
     }
     outdated

@@ -22,6 +22,7 @@ pub(crate) struct Plug {
     pub(crate) place: PlugRecord,
     pub(crate) mac: Mac,
     pub(crate) mtu: u16,
+    pub(crate) bandwidth_mbps: Option<u32>,
     /// Its own addresses, each with the length of its subnet's prefix.
     pub(crate) addresses: BTreeSet<IpNet>,
     /// To whom it sends what is for others.
@@ -54,7 +55,16 @@ impl Plug {
                 device_of(id)
             }
         };
-        Some(Self { network: outline.vni, device, place, mac: port.mac, mtu: outline.mtu, addresses, routes })
+        Some(Self {
+            network: outline.vni,
+            device,
+            place,
+            mac: port.mac,
+            mtu: outline.mtu,
+            bandwidth_mbps: port.bandwidth_mbps,
+            addresses,
+            routes,
+        })
     }
 }
 

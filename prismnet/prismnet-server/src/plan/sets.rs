@@ -14,7 +14,7 @@ use prismnet_fabric::{
 };
 use uuid::Uuid;
 
-use super::groups::Groups;
+use super::groups::{ENTRIES_MAX, Groups};
 
 /// A set of security groups.
 pub(super) type Set = BTreeSet<Uuid>;
@@ -27,6 +27,8 @@ pub(super) type Sets = BTreeMap<Set, Arc<Allowed>>;
 pub(super) struct Allowed {
     pub(super) part: Part,
     pub(super) rows: Arc<Rows>,
+    /// Rules were left out, so the set allows less than it should.
+    pub(super) is_too_large: bool,
     /// What the rows were made of: the groups, and the sets that their rules are about.
     groups: Vec<Arc<Group>>,
     others: BTreeSet<Set>,
@@ -45,6 +47,7 @@ pub(super) fn next(before: &Sets, sets: &BTreeMap<&Set, bool>, groups: &Groups, 
         let remotes = known.clone().flat_map(|known| &known.remotes);
         let others = remotes.filter_map(|group| members.get(group)).flatten();
         let others: BTreeSet<Set> = others.copied().cloned().collect();
+        let is_truncated = known.clone().any(|known| known.is_truncated);
         let groups: Vec<Arc<Group>> = known.map(|known| Arc::clone(&known.group)).collect();
         let are_same = |before: &&Arc<Allowed>| {
             before.others == others
@@ -54,8 +57,10 @@ pub(super) fn next(before: &Sets, sets: &BTreeMap<&Set, bool>, groups: &Groups, 
         if let Some(same) = before.get(set).filter(are_same) {
             return Arc::clone(same);
         }
-        let rows = Arc::new(fabric.set_rows(set, &others));
-        Arc::new(Allowed { part: Part::Set(set_number(Some(set))), rows, groups, others })
+        let rows = fabric.bounded_set_rows(set, &others, ENTRIES_MAX);
+        let is_too_large = is_truncated || rows.is_none();
+        let rows = Arc::new(rows.unwrap_or_default());
+        Arc::new(Allowed { part: Part::Set(set_number(Some(set))), rows, is_too_large, groups, others })
     };
     let here = sets.iter().filter(|(_, is_here)| **is_here).map(|(set, _)| *set);
     here.map(|set| (set.clone(), allowed(set))).collect()

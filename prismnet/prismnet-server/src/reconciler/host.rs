@@ -1,6 +1,6 @@
 //! Writes down where this machine gets packets from others. That stays while the machine is away, since its ports stay as well.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use photon_runtime::{Takeover, errors::chain};
@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    config::NodeConfig,
     devices::survey,
     metadata::{ServiceStore, records::HostRecord},
 };
@@ -18,7 +19,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Keeps the record as soon as the store is there.
 pub(super) async fn tell(
     key: String,
-    (address, physical): (IpAddr, BTreeMap<String, String>),
+    address: IpAddr,
+    config: NodeConfig,
     store: ServiceStore,
     takeover: Takeover,
     draining: CancellationToken,
@@ -26,10 +28,11 @@ pub(super) async fn tell(
     let keeps = async {
         store.opened().await;
         let _turn = takeover.turn().await;
+        let mut links = None;
         loop {
-            if let Err(error) =
-                write(&key, &HostRecord { address, links: survey(address, &physical).ok() }, &store).await
-            {
+            // After a failed survey, the node's other addresses must stay closed.
+            links = survey(address, &config).ok().or(links);
+            if let Err(error) = write(&key, &HostRecord { address, links: links.clone() }, &store).await {
                 tracing::warn!(error = %chain(&error), "could not publish this node's tunnel address");
             }
             sleep(LOOK_EVERY).await;

@@ -1,7 +1,7 @@
 //! One look at everything: what is wanted, what there is, and what has to be done.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::PathBuf,
     sync::Arc,
@@ -16,9 +16,12 @@ use uuid::Uuid;
 
 use super::{
     announcer::Announcer,
+    capacity,
     drops::Drops,
     guard::Guard,
+    isolator::Isolator,
     requirements,
+    sweeper::Sweeper,
     tables::{self, Tables},
     tracer::{Attempt, TraceError, Way},
 };
@@ -38,6 +41,8 @@ const READ_EVERY: Duration = Duration::from_secs(30);
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// Between two attempts to load the program, which takes a tenth of a second.
 const LOAD_AGAIN: Duration = Duration::from_secs(5);
+const TRUNCATED: &str =
+    "the project has more rules, routes or addresses than fit on this node, and some are not in effect";
 
 /// Changes the kernel.
 #[derive(Debug)]
@@ -58,6 +63,10 @@ pub(super) struct Worker {
     devices: Option<Devices>,
     kernel: Option<Kernel>,
     tables: Tables,
+    isolator: Isolator,
+    sweeper: Sweeper,
+    /// Projects whose rows do not all fit into the tables.
+    truncated: BTreeSet<String>,
     /// Where the program runs.
     hooks: BTreeMap<u32, Hook>,
     plan: Option<Arc<Plan>>,
@@ -88,12 +97,14 @@ enum Failure {
 impl Worker {
     pub(super) fn new(
         machine: String,
-        folder: PathBuf,
         (config, announcer, condition): (NodeConfig, Announcer, Condition),
         (room, guests): (Option<Arc<ServiceNamespace>>, watch::Sender<Arc<GuestDirectory>>),
         (reports, recorder): (Reports, Recorder),
         drops: Drops,
+        isolator: Isolator,
     ) -> Self {
+        // The kernel takes no dots in these names.
+        let folder = PathBuf::from(super::PINS).join(machine.replace('.', "_"));
         Self {
             machine,
             folder,
@@ -108,6 +119,9 @@ impl Worker {
             devices: None,
             kernel: None,
             tables: Tables::default(),
+            isolator,
+            sweeper: Sweeper::default(),
+            truncated: BTreeSet::new(),
             hooks: BTreeMap::new(),
             plan: None,
             wishes: DeviceSpecs::default(),
@@ -147,7 +161,7 @@ impl Worker {
         if is_other {
             self.settled = None;
         }
-        let failures = match self.work(plan, news, is_due) {
+        let mut failures = match self.work(plan, news, is_due) {
             Ok(found) => {
                 let shared = found.iter().filter(
                     |(purpose, _)| !matches!(purpose, Purpose::Port(id) if plan.projects.contains_key(id)),
@@ -161,6 +175,10 @@ impl Worker {
                 self.wishes.plugs.keys().map(|id| (*id, why.clone())).collect()
             }
         };
+        for project in &self.truncated {
+            let is_own = |id: &&Uuid| plan.projects.get(id).is_some_and(|owner| **owner == *project);
+            failures.extend(self.wishes.plugs.keys().filter(is_own).map(|id| (*id, TRUNCATED.to_owned())));
+        }
         requirements::log(&self.told, &failures);
         let guests = self.wishes.plugs.values().filter(|plug| !matches!(plug.place, PlugRecord::Host { .. }));
         self.reports.tell(plan.version, guests.count(), &failures);
@@ -184,15 +202,22 @@ impl Worker {
             Some(settled) => settled,
             None => self.arrange(news, is_due).inspect_err(|_error| self.devices = None)?,
         };
-        let parts = self.tables.next(plan, &arranged);
+        self.isolator.update(&self.machine, &self.config, plan, &arranged, is_settled);
+        let mut parts = self.tables.next(plan, &arranged);
+        parts.extend(self.isolator.parts());
+        self.truncated = capacity::fit(&mut parts, || plan.owners());
         if self.kernel.is_none() {
             self.kernel = Some(self.load()?);
         }
         let Some(kernel) = &mut self.kernel else { return Ok(arranged.errors) };
-        // One project can have more than there is room for. The others go on, and come and go, all the same.
-        let applied = kernel.apply(&parts);
+        // A map that cannot be written must not keep the others from changing.
+        let isolated = kernel.isolate(&self.isolator.isolation);
+        let applied = kernel.apply(&parts).and(isolated);
         if is_due {
             kernel.look_around();
+            if let Err(error) = self.sweeper.tend(kernel, &self.wishes, &arranged) {
+                tracing::warn!(%error, "could not sweep the connection table");
+            }
         }
         let mut closed = BTreeMap::new();
         let hooks = (!is_settled).then(|| tables::hooks(&arranged));
@@ -222,11 +247,15 @@ impl Worker {
     /// Does what nobody waits for: counts what the program has dropped and lost, and has its tables looked through.
     fn tend(&mut self) {
         let Some(kernel) = &mut self.kernel else { return };
+        if let Ok(accounts) = kernel.accounts() {
+            self.isolator.count(accounts);
+        }
         if let Ok(dropped) = kernel.dropped() {
             self.drops.set(dropped);
             if self.counted.elapsed() >= COUNT_EVERY {
                 self.counted = Instant::now();
                 self.reports.count(dropped);
+                self.reports.set_usage(self.isolator.ledger.report());
             }
         }
         if let Ok(lost) = kernel.lost() {

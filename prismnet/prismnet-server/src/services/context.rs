@@ -15,7 +15,7 @@ use super::{
     Reply,
     directory::{Guest, GuestDirectory},
 };
-use crate::devices::ServiceNamespace;
+use crate::{budget::Ledger, devices::ServiceNamespace};
 
 /// When the kernel has no room for anything, asking again at once would only spin.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -27,15 +27,20 @@ type Kind = [(&'static str, &'static str); 1];
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceContext {
     pub(super) books: watch::Receiver<Arc<GuestDirectory>>,
+    pub(super) ledger: Ledger,
     answers: Family<Kind, Counter>,
 }
 
 impl ServiceContext {
-    pub(crate) fn new(books: watch::Receiver<Arc<GuestDirectory>>, metrics: &Metrics) -> Self {
+    pub(crate) fn new(
+        books: watch::Receiver<Arc<GuestDirectory>>,
+        ledger: Ledger,
+        metrics: &Metrics,
+    ) -> Self {
         let answers: Family<Kind, Counter> = Family::default();
         let (help, counted) = ("Responses of guest services, by kind", answers.clone());
         metrics.register(|registry| registry.register("answers", help, counted));
-        Self { books, answers }
+        Self { books, ledger, answers }
     }
 
     /// The guests as they are now.

@@ -10,18 +10,17 @@ use tokio::{
 
 use super::{
     Reply,
-    concurrency_limit::ConcurrencyLimit,
     context::{ServiceContext, apart},
     directory::Guest,
     names::{self, Fate},
     resolvers::{Resolvers, framed},
 };
+use crate::budget::Budget;
 
 /// Questions are short, but may say a lot about who asks.
 const QUERY_BYTES_MAX: usize = 4_096;
 /// Questions that wait for resolvers, each of which has a socket.
 const OPEN_OF_GUEST: usize = 64;
-const OPEN_OF_ALL: usize = 1_024;
 
 /// Answers questions for names.
 #[derive(Debug)]
@@ -30,12 +29,12 @@ pub(super) struct Lookups {
     resolvers: Resolvers,
     /// Where FlashDNS answers.
     zones: Option<SocketAddr>,
-    open: Arc<ConcurrencyLimit>,
+    open: photon_runtime::Budget<u32>,
 }
 
 impl Lookups {
     pub(super) fn new(reception: ServiceContext, resolvers: Resolvers, zones: Option<SocketAddr>) -> Self {
-        Self { reception, resolvers, zones, open: ConcurrencyLimit::new(OPEN_OF_GUEST, OPEN_OF_ALL) }
+        Self { reception, resolvers, zones, open: Default::default() }
     }
 
     /// Answers what comes to a socket. Whoever has to wait keeps nobody else waiting.
@@ -51,7 +50,7 @@ impl Lookups {
                 Some(Fate::Open) => {
                     let (lookups, socket, query) = (Arc::clone(&self), Arc::clone(&socket), query.to_vec());
                     waiting.spawn(async move {
-                        if let Some(reply) = lookups.ask(interface, &query, false).await {
+                        if let Some(reply) = lookups.ask(interface, &guest.project, &query, false).await {
                             lookups.send(&socket, &query, reply, peer).await;
                         }
                     });
@@ -68,7 +67,7 @@ impl Lookups {
             stream.read_exact(&mut query).await?;
             let answered = match self.known(guest, &query) {
                 Some(Fate::Answered(reply)) => Some(("name", reply)),
-                Some(Fate::Open) => self.ask(interface, &query, true).await,
+                Some(Fate::Open) => self.ask(interface, &guest.project, &query, true).await,
                 None => None,
             };
             let Some((kind, reply)) = answered else { return Ok(()) };
@@ -83,9 +82,18 @@ impl Lookups {
     }
 
     /// What resolvers say, or that nobody does; and what kind of answer it is.
-    async fn ask(&self, interface: u32, query: &[u8], is_whole: bool) -> Option<(&'static str, Vec<u8>)> {
-        let reply = match self.open.take(interface) {
-            Some(_place) => super::zones::resolve(self.zones, &self.resolvers, query, is_whole).await,
+    async fn ask(
+        &self,
+        interface: u32,
+        project: &Arc<String>,
+        query: &[u8],
+        is_whole: bool,
+    ) -> Option<(&'static str, Vec<u8>)> {
+        let guest_permit = self.open.try_acquire(interface, OPEN_OF_GUEST);
+        let reply = match guest_permit.zip(self.reception.ledger.acquire(project, Budget::Dns)) {
+            Some(_permits) => {
+                super::zones::resolve(self.zones, project, &self.resolvers, query, is_whole).await
+            }
             None => None,
         };
         match reply {

@@ -6,10 +6,11 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{io::copy_bidirectional_with_sizes, net::TcpStream};
 
 use super::streams::Limits;
+use crate::budget::Budget;
 
 /// What guests call it.
 pub(super) const NAME: &str = "s3.internal";
-pub(super) const LIMITS: Limits = Limits { of_guest: 256, of_all: 4_096, lifetime: Duration::MAX };
+pub(super) const LIMITS: Limits = Limits { of_guest: 256, budget: Budget::S3, lifetime: Duration::MAX };
 const BUFFER_BYTES: usize = 32 << 10;
 /// After so much silence, a guest is asked whether it is still there.
 const KEEPALIVE: Duration = Duration::from_secs(60);

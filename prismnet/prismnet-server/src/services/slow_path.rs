@@ -6,7 +6,7 @@
 mod fragments;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     convert::Infallible,
     io,
     net::IpAddr,
@@ -36,17 +36,20 @@ const REORDER_TIME: Duration = Duration::from_millis(50);
 const DELAYED_MAX: usize = 1_024;
 /// Ports that get one advertisement.
 const PEERS_MAX: usize = 32;
-/// Announcements of one port that wait to be recorded.
-const PENDING_MAX: usize = 64;
+/// Announcements of one project that wait to be recorded.
+const PENDING_MAX: usize = 1_024;
 /// After each write, so that no guest can flood the store; and after one that has failed.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// Interfaces and addresses, oldest first.
+type Announcements = VecDeque<(u32, IpAddr)>;
+
 struct SlowPath {
     socket: Arc<UdpSocket>,
     reception: ServiceContext,
-    /// Announced addresses by interface.
-    pending: Mutex<BTreeMap<u32, Vec<IpAddr>>>,
+    /// Announced addresses by project. Projects take turns.
+    pending: Mutex<BTreeMap<Arc<String>, Announcements>>,
     announced: Notify,
 }
 
@@ -147,33 +150,42 @@ impl SlowPath {
                 frame.get(62..).and_then(|rest| rest.first_chunk::<16>()).map(|octets| IpAddr::from(*octets))
             }
         };
+        let project = self.reception.book().guest(interface).map(|guest| Arc::clone(&guest.project));
+        let Some((project, address)) = project.zip(address) else { return };
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = pending.entry(interface).or_default();
-        own.extend(address.filter(|address| own.len() < PENDING_MAX && !own.contains(address)));
+        let queue = pending.entry(project).or_default();
+        if queue.len() < PENDING_MAX && !queue.contains(&(interface, address)) {
+            queue.push_back((interface, address));
+        }
         self.announced.notify_one();
     }
 
     async fn record_claims(self: Arc<Self>, editor: Editor) -> Infallible {
         let author = Author { name: "its guest".to_owned(), is_operator: false };
         loop {
-            self.announced.notified().await;
-            let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
-            for (interface, addresses) in pending {
-                for address in addresses {
-                    while let Some((project, claim)) = self.claim(interface, address) {
-                        let written = editor.edit(&project, &author, &claim).await;
-                        sleep(WRITE_PAUSE).await;
-                        let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) =
-                            written
-                        else {
-                            break;
-                        };
-                        tracing::warn!(error = %chain(&error), %address, "could not move a shared address; trying again");
-                        sleep(RETRY_PAUSE).await;
-                    }
+            let round = self.next_round();
+            if round.is_empty() {
+                self.announced.notified().await;
+            }
+            for (interface, address) in round {
+                let Some((project, claim)) = self.claim(interface, address) else { continue };
+                let written = editor.edit(&project, &author, &claim).await;
+                sleep(WRITE_PAUSE).await;
+                if let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) = written {
+                    tracing::warn!(error = %chain(&error), %address, "could not move a shared address; trying again");
+                    sleep(RETRY_PAUSE).await;
+                    let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+                    pending.entry(project).or_default().push_front((interface, address));
                 }
             }
         }
+    }
+
+    /// Takes the oldest announcement of each project.
+    fn next_round(&self) -> Announcements {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.retain(|_, queue| !queue.is_empty());
+        pending.values_mut().filter_map(VecDeque::pop_front).collect()
     }
 
     /// The change that gives an address to a guest, and its project; `None`: it has the address, or may not have it.

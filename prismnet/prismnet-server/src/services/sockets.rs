@@ -7,7 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use nix::{errno::Errno, libc};
+use nix::{
+    errno::Errno,
+    libc,
+    sys::socket::{setsockopt, sockopt::RcvBufForce},
+};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -17,7 +21,9 @@ const NAMES: u16 = 53;
 const METADATA: u16 = 80;
 const S3: u16 = 9000;
 /// The kernel keeps so many connections until they are accepted.
-const BACKLOG: i32 = 128;
+const BACKLOG: i32 = 1_024;
+/// Holds the bursts that several projects may send within their packet rates.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// Whatever a guest thinks of its network's size, segments of that many bytes reach it.
 const SEGMENT_BYTES: u32 = 1_220;
 /// Of neighbours alone: each router takes one away (RFC 4861 §6.1.2).
@@ -95,6 +101,8 @@ fn open(kind: Type, protocol: Protocol, address: SocketAddr) -> io::Result<Socke
 
 /// Hands a socket for datagrams to the runtime. One that is for packets of another protocol does the same.
 pub(super) fn datagrams_of(socket: Socket) -> io::Result<Arc<UdpSocket>> {
+    setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES)
+        .or_else(|_denied| socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES))?;
     UdpSocket::from_std(socket.into()).map(Arc::new)
 }
 

@@ -12,20 +12,22 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{
-    concurrency_limit::ConcurrencyLimit, context::ServiceContext, directory::Guest, instances::Instances,
-    metadata::Metadata,
-};
+use super::{context::ServiceContext, directory::Guest, instances::Instances, metadata::Metadata};
+use crate::budget::Budget;
 
 /// How many connections there may be, and for how long.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) of_guest: usize,
-    pub(super) of_all: usize,
+    pub(super) budget: Budget,
     pub(super) lifetime: Duration,
 }
 
-pub(super) const SHORT: Limits = Limits { of_guest: 16, of_all: 1_024, lifetime: Duration::from_secs(30) };
+pub(super) const DNS: Limits =
+    Limits { of_guest: 16, budget: Budget::Dns, lifetime: Duration::from_secs(30) };
+pub(super) const METADATA: Limits = Limits { budget: Budget::Metadata, ..DNS };
+/// A connection ends this long after its port at the latest.
+const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const HEAD_WITHIN: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
@@ -40,7 +42,8 @@ pub(super) async fn accept<T>(
 where
     T: Future<Output = ()> + Send + 'static,
 {
-    let (places, mut talks) = (ConcurrencyLimit::new(limits.of_guest, limits.of_all), JoinSet::new());
+    let per_guest = photon_runtime::Budget::default();
+    let mut talks = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -49,13 +52,18 @@ where
         match accepted {
             Ok((stream, peer)) => {
                 let Some((interface, guest)) = reception.guest(peer.ip()) else { continue };
-                let Some(place) = places.take(interface) else { continue };
-                let talk = talk(stream, interface, guest);
+                let Some(project_permit) = reception.ledger.acquire(&guest.project, limits.budget) else {
+                    continue;
+                };
+                let Some(guest_permit) = per_guest.try_acquire(interface, limits.of_guest) else { continue };
+                let talk = timeout(limits.lifetime, talk(stream, interface, guest));
+                let unplugged = until_unplugged(reception.clone(), interface);
                 talks.spawn(async move {
-                    if timeout(limits.lifetime, talk).await.is_err() {
-                        tracing::debug!(interface, "a guest's connection has lasted too long");
+                    tokio::select! {
+                        _ = talk => {}
+                        () = unplugged => {}
                     }
-                    drop(place);
+                    drop((guest_permit, project_permit));
                 });
             }
             Err(error) => {
@@ -63,6 +71,13 @@ where
                 sleep(PAUSE).await;
             }
         }
+    }
+}
+
+/// Polls, because waking every connection at each change of the directory would cost more.
+async fn until_unplugged(context: ServiceContext, interface: u32) {
+    while context.book().guest(interface).is_some() {
+        sleep(PORT_CHECK_INTERVAL).await;
     }
 }
 

@@ -61,6 +61,11 @@ pub(crate) fn network(
             }
             wanted => wanted.unwrap_or(before.has_nat),
         },
+        allowed_projects: match &spec.allowed_projects {
+            Some(projects) if projects.texts == ["*"] => None,
+            Some(projects) => Some(projects.texts.iter().cloned().collect()),
+            None => before.allowed_projects,
+        },
         notes: notes(spec.notes.as_ref(), before.notes)?,
         ..before
     })
@@ -106,6 +111,7 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
         is_unrecorded: false,
         has_nat: false,
         has_hosts: false,
+        allowed_projects: None,
         stamp: Stamp::default(),
         notes: Notes::default(),
     }

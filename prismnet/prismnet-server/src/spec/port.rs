@@ -15,7 +15,7 @@ use crate::metadata::{
     records::{Notes, PairRecord, PortRecord, Stamp},
 };
 
-const ADDRESSES_MAX: usize = 16;
+pub(crate) const ADDRESSES_MAX: usize = 16;
 /// Most security groups that a port is in.
 pub(crate) const GROUPS_MAX: usize = 50;
 const PAIRS_MAX: usize = 100;
@@ -46,6 +46,7 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         binding: None,
         claims: BTreeMap::new(),
         alias: None,
+        bandwidth_mbps: None,
         dns_name: String::new(),
         stamp: Stamp::default(),
         notes: Notes::default(),
@@ -73,6 +74,7 @@ pub(crate) fn port(spec: &PortSpec, before: PortRecord) -> Result<PortRecord, In
         },
         device_id: text("device_id", spec.device_id.as_deref(), before.device_id)?,
         device_owner: owner,
+        bandwidth_mbps: spec.bandwidth_mbps.or(before.bandwidth_mbps).filter(|limit| *limit > 0),
         dns_name: match &spec.dns_name {
             Some(wanted) => dns("dns_name", wanted, false)?,
             None => before.dns_name,

@@ -52,6 +52,9 @@ impl TenantView {
         if let Some(named) = named.filter(|_| trip.receiver() != named) {
             return PacketReport::Stopped(self.missed(trip, named));
         }
+        if let Some(blocker) = self.closed_to_probe(trip) {
+            return PacketReport::Stopped(blocker);
+        }
         match trip.there.verdict {
             Verdict::Answered | Verdict::Services => PacketReport::Reached,
             Verdict::Delivered { to, .. } if is_stranger(to) => {
@@ -155,6 +158,7 @@ impl TenantView {
         steps.extend(why.map(|message| Step { passes: false, message, rule: None }));
         let reason = match trip.there.verdict {
             Verdict::Dropped(reason) => name(reason),
+            _ if self.closed_to_probe(trip).is_some() => name(Reason::RefusedOut),
             _ => "",
         };
         let addresses = Some((trip.from, trip.to));

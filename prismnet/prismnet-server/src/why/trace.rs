@@ -116,7 +116,14 @@ impl TenantView {
         let (passes, message) = match trial.fate {
             Disposition::Dropped(reason) => {
                 let why = match reason {
-                    Reason::RefusedOut => refused(sender, true, ends.map(|(_, to)| to)),
+                    Reason::RefusedOut => {
+                        let outside = sender.zip(arrival).filter(|_| receiver.is_none());
+                        let closed = outside
+                            .and_then(|(id, step)| self.closed(id, step.network, step.ends.1, traffic));
+                        closed
+                            .map(|blocker| blocker.why)
+                            .or_else(|| refused(sender, true, ends.map(|(_, to)| to)))
+                    }
                     Reason::RefusedIn => {
                         refused(receiver.map(|(id, _)| id), false, ends.map(|(from, _)| from))
                     }

@@ -21,7 +21,7 @@ use crate::{
         owners,
         records::{GroupRecord, NetworkRecord, PortRecord},
     },
-    plan::{Plan, Site},
+    plan::{Plan, Site, Topology},
     status::MachineRecords,
 };
 
@@ -34,6 +34,7 @@ pub(crate) struct TenantView {
     sees_all: bool,
     pub(super) wanted: DesiredState,
     pub(super) fabric: Fabric,
+    pub(super) topologies: BTreeMap<Uuid, Arc<Topology>>,
     pub(super) machines: MachineRecords,
     /// What the security groups are called.
     pub(super) groups: BTreeMap<Uuid, String>,
@@ -62,7 +63,11 @@ impl TenantView {
     pub(crate) fn take(&mut self, found: &Record, is_known: bool) {
         let Some(place) = keys::place(&found.key) else { return };
         let is_needed = match place {
-            Place::Host(_) | Place::Subnet(_) | Place::FloatingIp(_) => true,
+            Place::Access
+            | Place::Balancers(_)
+            | Place::Host(_)
+            | Place::Subnet(_)
+            | Place::FloatingIp(_) => true,
             Place::Network(id) | Place::Router(id) => {
                 if !is_known {
                     self.strange.insert(id);
@@ -80,7 +85,7 @@ impl TenantView {
                 self.groups.insert(id, called(&name.unwrap_or_default(), id));
                 true
             }
-            Place::Group(_) => false,
+            Place::Group(_) | Place::Budgets(_) => false,
             Place::Rules(..) | Place::AddressGroup(_) => is_known,
         };
         if is_needed {
@@ -91,8 +96,8 @@ impl TenantView {
     /// Makes networks of the records, once all are here. `machines` are those that live.
     pub(crate) fn complete(self, machines: MachineRecords) -> Self {
         let nowhere = Site::new(String::new(), Ipv4Addr::UNSPECIFIED.into());
-        let fabric = Plan::new(nowhere).next(&self.wanted).fabric;
-        Self { fabric, machines, ..self }
+        let plan = Plan::new(nowhere).next(&self.wanted);
+        Self { topologies: plan.topologies().clone(), fabric: plan.fabric, machines, ..self }
     }
 
     pub(super) fn network(&self, vni: Vni) -> Option<(Uuid, &Arc<NetworkRecord>)> {

@@ -4,7 +4,7 @@ use clap::Args;
 use prismnet_proto::v1::{Limit, Project, Quota};
 
 /// What PrismNET counts, as it is called there and here.
-const KINDS: [(&str, &str); 8] = [
+const KINDS: [(&str, &str); 16] = [
     ("network", "networks"),
     ("subnet", "subnets"),
     ("port", "ports"),
@@ -13,6 +13,14 @@ const KINDS: [(&str, &str); 8] = [
     ("address_group", "address groups"),
     ("router", "routers"),
     ("floatingip", "floating IPs"),
+    ("tracked_connection", "tracked connections"),
+    ("nat_connection", "NAT connections"),
+    ("s3_connection", "S3 connections"),
+    ("dns_connection", "DNS connections"),
+    ("metadata_connection", "metadata connections"),
+    ("service_packet", "service packets"),
+    ("port_bandwidth_mbps", "port bandwidth Mbps"),
+    ("external_address", "external addresses"),
 ];
 
 /// PrismNET quotas.
@@ -42,6 +50,30 @@ pub(super) struct OfNetworks {
     /// Maximum number of floating IPs.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     floating_ips: Option<u64>,
+    /// Maximum number of tracked connections per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    tracked_connections: Option<u64>,
+    /// Maximum number of connections through NAT or to load balancers in subnets, per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    nat_connections: Option<u64>,
+    /// Maximum number of connections to s3.internal per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    s3_connections: Option<u64>,
+    /// Maximum number of guests' DNS connections and pending queries per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    dns_connections: Option<u64>,
+    /// Maximum number of connections to the metadata service per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    metadata_connections: Option<u64>,
+    /// Maximum packets per second to DHCP, DNS and the other guest services, per node.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    service_packets: Option<u64>,
+    /// Bandwidth limit of each port in each direction, in Mbit/s; 0 for none.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    port_bandwidth_mbps: Option<u64>,
+    /// Maximum number of addresses in each external or shared subnet. Default: half of its pool.
+    #[arg(long, value_name = "NUMBER", group = "limits")]
+    external_addresses: Option<u64>,
 }
 
 impl OfNetworks {
@@ -56,6 +88,14 @@ impl OfNetworks {
             self.address_groups,
             self.routers,
             self.floating_ips,
+            self.tracked_connections,
+            self.nat_connections,
+            self.s3_connections,
+            self.dns_connections,
+            self.metadata_connections,
+            self.service_packets,
+            self.port_bandwidth_mbps,
+            self.external_addresses,
         ];
         let limits = KINDS.iter().zip(given).filter_map(|((resource, _), limit)| {
             Some(Limit { resource: (*resource).to_owned(), limit: limit? })
@@ -70,5 +110,5 @@ pub(super) fn stocks(project: &Project) -> Vec<(&'static str, u64, u64)> {
         let known = KINDS.iter().find(|(resource, _)| *resource == quota.resource);
         known.map(|(_, kind)| (*kind, quota.used, quota.limit))
     };
-    project.quotas.iter().filter_map(stock).collect()
+    project.quotas.iter().chain(&project.budgets).filter_map(stock).collect()
 }

@@ -89,6 +89,9 @@ fn known(error: &EditError) -> Option<Known> {
         EditError::Withheld(_) => (conflict, CONFLICT, None),
         EditError::AddressTaken { .. } => (conflict, "IpAddressAlreadyAllocated", None),
         EditError::MacTaken { .. } => (conflict, "MacAddressInUse", None),
+        EditError::AddressBudget { .. } | EditError::Store(StoreError::NoSpace { .. }) => {
+            (conflict, OVER_QUOTA, None)
+        }
         EditError::NoneLeft { .. } => (conflict, "IpAddressGenerationFailure", None),
         EditError::Overlaps { cidr, .. } => {
             (bad, INVALID, Some(format!("Requested subnet with cidr: {cidr} overlaps with another subnet.")))

@@ -42,6 +42,7 @@ fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
         }
     }
     let spec = NetworkSpec {
+        allowed_projects: None,
         nat: None,
         name: fields.text("name")?,
         description: fields.text("description")?,

@@ -37,6 +37,7 @@ pub(super) struct PortContext {
 /// Reads what a client wants of a port. Its network, and where it is plugged in, is somewhere else.
 fn wanted(mut fields: Fields) -> Result<PortSpec, Fault> {
     let spec = PortSpec {
+        bandwidth_mbps: None,
         name: fields.text("name")?,
         description: fields.text("description")?,
         admin_state_up: fields.flag("admin_state_up")?,

@@ -4,20 +4,25 @@ use std::ops::Deref;
 
 use axum::{
     extract::FromRequestParts,
-    http::{header::IF_MATCH, request::Parts},
+    http::{StatusCode, header::IF_MATCH, request::Parts},
+    response::{IntoResponse, Response},
 };
-use photon_projects::{keystone::Refusal, openstack};
+use photon_projects::openstack;
+use photon_runtime::BudgetPermit;
 
 use super::{Neutron, fault::Fault};
 
 /// What Neutron's clients write before the version that they mean.
 const REVISION: &str = "revision_number=";
+/// The concurrent requests that all projects share.
+const REQUESTS_MAX: usize = 1_024;
 
 /// A request of somebody who has logged in.
 #[derive(Debug)]
 pub(super) struct RequestContext {
     about: openstack::RequestContext,
     if_match: String,
+    _permit: BudgetPermit<String>,
 }
 
 impl Deref for RequestContext {
@@ -29,12 +34,21 @@ impl Deref for RequestContext {
 }
 
 impl FromRequestParts<Neutron> for RequestContext {
-    type Rejection = Refusal;
+    type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, neutron: &Neutron) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, neutron: &Neutron) -> Result<Self, Response> {
         let if_match = parts.headers.get(IF_MATCH).and_then(|value| value.to_str().ok());
         let if_match = if_match.unwrap_or_default().to_owned();
-        Ok(Self { about: openstack::RequestContext::read(parts, &neutron.keystone).await?, if_match })
+        let about = openstack::RequestContext::read(parts, &neutron.keystone)
+            .await
+            .map_err(IntoResponse::into_response)?;
+        // Operators have a share of their own.
+        let project = if about.is_operator() { "" } else { about.project() };
+        let Some(permit) = neutron.requests.try_acquire_share(project.to_owned(), REQUESTS_MAX) else {
+            let message = "The project has too many concurrent requests; try again.".to_owned();
+            return Err(Fault(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).into_response());
+        };
+        Ok(Self { about, if_match, _permit: permit })
     }
 }
 

@@ -67,6 +67,7 @@ impl Site {
         let machines = Machines::follow(&store, keys::MACHINES, Arc::new(|_: &str| false));
         let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
+            isolation: photon_runtime::feature_level::FeatureGate::open(),
             dns: photon_addresses::dns::Publisher::default(),
             tunnels: Arc::default(),
             editor: records,

@@ -27,6 +27,7 @@ fn records_are_written_as_they_were_at_first() {
     let text = str::to_owned;
     written(
         &NetworkRecord {
+            allowed_projects: None,
             has_hosts: false,
             has_nat: false,
             name: text("office"),
@@ -102,6 +103,7 @@ fn records_are_written_as_they_were_at_first() {
 #[test]
 fn ports_are_written_as_they_were_at_first() {
     let port = |plug, pairs, dns_name: &str| PortRecord {
+        bandwidth_mbps: None,
         alias: None,
         claims: [].into(),
         network: Uuid::nil(),

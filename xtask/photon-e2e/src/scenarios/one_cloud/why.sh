@@ -22,7 +22,10 @@ from_hosts() {
 }
 leaving() {
     agree "$1" web 198.51.100.7 80 ask web 198.51.100.7:80
+    agree no web host 8000 ask web 192.168.1.10:8000
+    photon net access allow nodes tcp:8000
     agree "$1" web host 8000 ask web 192.168.1.10:8000
+    photon net access disallow nodes tcp:8000
     agree "$1" web lb:outer 8001 ask web 192.168.1.10:8001
 }
 entering() {

@@ -1,0 +1,205 @@
+//! The `NodeAccess` service: the operator's policy, and FiberLB's reports of its listeners and members.
+
+use std::time::Duration;
+
+use metadata_store::{Commit, MetadataStore as _, Record, Scan, Write, encode};
+use photon_addresses::link::is_routable;
+use photon_records::{read, scan_all};
+use photon_runtime::{Action, Resource};
+use prismnet_proto::v1::{self, node_access_server::NodeAccess};
+use tokio::time::{Instant, sleep};
+use tonic::{Request, Response, Status};
+use uuid::Uuid;
+
+use super::{Api, Caller};
+use crate::{
+    editor::{ACCESS_ENTRIES_MAX, EditError, UpdateAccess},
+    metadata::{
+        isolation::{AccessRecord, BalancersRecord, Exception},
+        keys::{self, Kind},
+        records::RemoteRecord,
+    },
+    spec::{self, Invalid, at_most, quoted},
+};
+
+/// The destination that stands for all addresses of all nodes.
+const NODES: &str = "nodes";
+const REPORT_ENTRIES_MAX: usize = 65_536;
+const NODE_BYTES_MAX: usize = 255;
+/// How long a deletion waits for FiberLB to report that the last member is gone.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const REPORT_POLL: Duration = Duration::from_millis(200);
+
+impl Api {
+    /// Refuses to delete a subnet, or its network, while load balancers have members at its addresses.
+    ///
+    /// No commit spans both services. A member that is created at the same moment reaches nothing, because the hosts' port stays in its network.
+    pub(super) async fn ensure_no_members(
+        &self,
+        kind: Kind,
+        project: &str,
+        id: Uuid,
+    ) -> Result<(), EditError> {
+        if self.editor.home(id).await?.as_deref() != Some(project) {
+            return Ok(());
+        }
+        let subnets = if kind == Kind::Network { self.editor.of_network(id).await? } else { vec![id] };
+        let scan = Scan::under(keys::balancers(""));
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        loop {
+            let reports: Vec<BalancersRecord> = scan_all(self.editor.store(), &scan, Record::decode).await?;
+            let newest = reports.into_iter().max_by_key(|report| report.version).unwrap_or_default();
+            if !subnets.iter().any(|subnet| newest.subnets.contains(subnet)) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(EditError::InUse {
+                    kind,
+                    by: "a load balancer's member".to_owned(),
+                    user: String::new(),
+                });
+            }
+            sleep(REPORT_POLL).await;
+        }
+    }
+
+    async fn access_policy(&self) -> Result<Response<v1::AccessPolicy>, Status> {
+        let (version, state) = self.editor.access().await.map_err(EditError::from)?;
+        let exceptions = state.policy.exceptions.iter().map(|exception| v1::AccessException {
+            destination: exception.destination.map_or_else(|| NODES.to_owned(), |prefix| prefix.to_string()),
+            protocol: exception.protocol.map(u32::from),
+            port_range_min: exception.first_port.map(u32::from),
+            port_range_max: exception.last_port.map(u32::from),
+            project: exception.project.as_ref().map(|id| self.projects.name(id)).unwrap_or_default(),
+        });
+        Ok(Response::new(v1::AccessPolicy {
+            closed: state.policy.is_closed,
+            exceptions: exceptions.collect(),
+            blocked_prefixes: state.policy.blocked.iter().map(ToString::to_string).collect(),
+            node_networks: state.node_networks().iter().map(ToString::to_string).collect(),
+            version: version.0,
+        }))
+    }
+
+    async fn access_entries(
+        &self,
+        caller: &Caller,
+        exceptions: &[v1::AccessException],
+        blocked: &[String],
+        is_removal: bool,
+    ) -> Result<AccessRecord, Status> {
+        let mut entries = AccessRecord::default();
+        for prefix in at_most("blocked_prefixes", blocked, ACCESS_ENTRIES_MAX).map_err(EditError::from)? {
+            entries
+                .blocked
+                .insert(spec::prefix("blocked_prefixes", prefix).map_err(EditError::from)?.trunc());
+        }
+        for request in at_most("exceptions", exceptions, ACCESS_ENTRIES_MAX).map_err(EditError::from)? {
+            let project = match request.project.as_str() {
+                "" => None,
+                // The project may have been deleted.
+                id if is_removal && Uuid::try_parse(id).is_ok() => Some(id.to_owned()),
+                name => Some(self.projects.resolve(caller, name).await?),
+            };
+            entries.exceptions.insert(exception(request, project).map_err(EditError::from)?);
+        }
+        Ok(entries)
+    }
+}
+
+fn exception(request: &v1::AccessException, project: Option<String>) -> Result<Exception, Invalid> {
+    let destination = match request.destination.as_str() {
+        NODES => None,
+        prefix => Some(spec::prefix("destination", prefix)?.trunc()),
+    };
+    let v1::AccessException { protocol, port_range_min, port_range_max, .. } = *request;
+    let mut rule = v1::RuleSpec { protocol, port_range_min, port_range_max, ..v1::RuleSpec::default() };
+    if protocol == Some(58) {
+        rule.set_ethertype(v1::EtherType::Ipv6);
+    }
+    let rule = spec::rule(&rule, destination.map_or(RemoteRecord::Anybody, RemoteRecord::Prefix))?;
+    Ok(Exception {
+        destination,
+        protocol: rule.protocol,
+        first_port: rule.first_port,
+        last_port: rule.last_port,
+        project,
+    })
+}
+
+fn balancers(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, Invalid> {
+    if report.node.is_empty() || report.node.len() > NODE_BYTES_MAX || report.node.contains('/') {
+        return Err(Invalid::new("node", quoted(&report.node), "a node's name"));
+    }
+    let parse =
+        |text: &str| text.parse().map_err(|_error| Invalid::new("address", quoted(text), "an IP address"));
+    let mut record = BalancersRecord { version: report.version, ..BalancersRecord::default() };
+    for address in at_most("addresses", &report.addresses, REPORT_ENTRIES_MAX)? {
+        record.addresses.insert(parse(address)?);
+    }
+    for listener in at_most("listeners", &report.listeners, REPORT_ENTRIES_MAX)? {
+        let service = u8::try_from(listener.protocol).ok().zip(u16::try_from(listener.port).ok());
+        let service =
+            service.ok_or_else(|| Invalid::new("listeners", listener.port, "an IP protocol and a port"))?;
+        match listener.address.as_str() {
+            "" => record.wildcard.insert(service),
+            address => record.listeners.entry(parse(address)?).or_default().insert(service),
+        };
+    }
+    for id in at_most("subnet_ids", &report.subnet_ids, REPORT_ENTRIES_MAX)? {
+        record.subnets.insert(id.parse().map_err(|_error| Invalid::new("subnet_ids", quoted(id), "an ID"))?);
+    }
+    record.addresses.retain(|address| is_routable(*address) && *address != prismnet_proto::hosts::NAT_HOST);
+    record.listeners.retain(|address, _| is_routable(*address));
+    Ok(record)
+}
+
+#[tonic::async_trait]
+impl NodeAccess for Api {
+    async fn get_access_policy(
+        &self,
+        request: Request<v1::GetAccessPolicyRequest>,
+    ) -> Result<Response<v1::AccessPolicy>, Status> {
+        Caller::admit_operator(&request, Action::Read)?;
+        self.access_policy().await
+    }
+
+    async fn update_access_policy(
+        &self,
+        request: Request<v1::UpdateAccessPolicyRequest>,
+    ) -> Result<Response<v1::AccessPolicy>, Status> {
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        let request = request.into_inner();
+        let change = UpdateAccess {
+            is_closed: request.closed,
+            add: self
+                .access_entries(&caller, &request.add_exceptions, &request.add_blocked_prefixes, false)
+                .await?,
+            remove: self
+                .access_entries(&caller, &request.remove_exceptions, &request.remove_blocked_prefixes, true)
+                .await?,
+        };
+        // Once there is a policy, a node that is down must not keep the operator from changing it.
+        if read::<AccessRecord>(self.editor.store(), keys::ACCESS).await.map_err(EditError::from)?.is_none() {
+            self.isolation.require("a policy for node access").await?;
+        }
+        self.editor.edit(caller.project(), &caller.author(), &change).await?;
+        self.access_policy().await
+    }
+
+    async fn report_balancers(
+        &self,
+        request: Request<v1::ReportBalancersRequest>,
+    ) -> Result<Response<v1::ReportBalancersResponse>, Status> {
+        Caller::admit_to(&request, Action::Write, &Resource::Namespace("fiberlb"))?;
+        let record = balancers(request.get_ref()).map_err(EditError::from)?;
+        let key = keys::balancers(&request.get_ref().node);
+        let store = self.editor.store();
+        let stored = read::<BalancersRecord>(store, &key).await.map_err(EditError::from)?;
+        if stored.is_none_or(|(_, stored)| stored != record) {
+            let writes = vec![Write::Put { key, value: encode(&record).map_err(EditError::from)? }];
+            store.commit(Commit { writes, ..Commit::default() }).await.map_err(EditError::from)?;
+        }
+        Ok(Response::new(v1::ReportBalancersResponse {}))
+    }
+}

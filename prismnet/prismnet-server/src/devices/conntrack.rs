@@ -1,0 +1,86 @@
+//! Deletes entries from the host's connection table, by ctnetlink.
+
+use std::{fs, io, net::SocketAddr};
+
+use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
+
+use super::{
+    addressing::ip,
+    netlink::{Netlink, each},
+};
+
+// From `linux/netfilter/nfnetlink_conntrack.h`.
+const CT_GET: u16 = 0x101;
+const CT_DELETE: u16 = 0x102;
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_IP: u16 = 1;
+const CTA_TUPLE_PROTO: u16 = 2;
+const CTA_IP_V4_SRC: u16 = 1;
+const CTA_IP_V4_DST: u16 = 2;
+const CTA_PROTO_NUM: u16 = 1;
+const CTA_PROTO_SRC_PORT: u16 = 2;
+const CTA_PROTO_DST_PORT: u16 = 3;
+/// `struct nfgenmsg` for IPv4.
+const HEADER: [u8; 4] = [2, 0, 0, 0];
+/// Its entries have keys in place of ports.
+const GRE: u8 = 47;
+
+/// A connection, as its first packet arrived.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Connection {
+    pub(crate) protocol: u8,
+    pub(crate) source: SocketAddr,
+    pub(crate) destination: SocketAddr,
+}
+
+/// The size of the table; `None` if the host tracks no connections or has no limit.
+pub(crate) fn capacity() -> Option<u32> {
+    let text = fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max").ok()?;
+    text.trim().parse().ok().filter(|capacity| *capacity > 0)
+}
+
+/// Deletes the IPv4 connections with ports that `is_stale` selects.
+pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
+    let mut kernel = Netlink::netfilter()?;
+    let mut stale = Vec::new();
+    kernel.request(CT_GET, NLM_F_DUMP, &HEADER, |_, body| {
+        each(body.get(HEADER.len()..).unwrap_or_default(), |kind, tuple| {
+            if kind == CTA_TUPLE_ORIG && parse(tuple).is_some_and(&is_stale) {
+                stale.push(tuple.to_vec());
+            }
+        });
+    })?;
+    // A guest may have reused the ports during the dump.
+    for tuple in stale.iter().filter(|tuple| parse(tuple).is_some_and(&is_stale)) {
+        let length = u16::try_from(4 + tuple.len()).map_err(io::Error::other)?;
+        let kind = NLA_F_NESTED | CTA_TUPLE_ORIG;
+        let body = [&HEADER[..], &length.to_ne_bytes(), &kind.to_ne_bytes(), tuple].concat();
+        match kernel.request(CT_DELETE, NLM_F_ACK, &body, |_, _| {}) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
+fn parse(tuple: &[u8]) -> Option<Connection> {
+    let mut addresses = [None; 2];
+    let mut ports = [None; 2];
+    let mut protocol = None;
+    let port = |data: &[u8]| data.first_chunk().copied().map(u16::from_be_bytes);
+    each(tuple, |part, attributes| {
+        each(attributes, |kind, data| match (part, kind) {
+            (CTA_TUPLE_IP, CTA_IP_V4_SRC) => addresses[0] = ip(data),
+            (CTA_TUPLE_IP, CTA_IP_V4_DST) => addresses[1] = ip(data),
+            (CTA_TUPLE_PROTO, CTA_PROTO_NUM) => protocol = data.first().copied(),
+            (CTA_TUPLE_PROTO, CTA_PROTO_SRC_PORT) => ports[0] = port(data),
+            (CTA_TUPLE_PROTO, CTA_PROTO_DST_PORT) => ports[1] = port(data),
+            _ => {}
+        });
+    });
+    Some(Connection {
+        protocol: protocol.filter(|protocol| *protocol != GRE)?,
+        source: SocketAddr::new(addresses[0]?, ports[0]?),
+        destination: SocketAddr::new(addresses[1]?, ports[1]?),
+    })
+}

@@ -1,0 +1,63 @@
+//! Enables IPv4 forwarding per interface, and remembers in the kernel where PrismNET did so.
+//!
+//! Any nonzero value enables forwarding, and PrismNET writes 2. On those interfaces, its firewall forwards only replies to guests. When the
+//! operator or Docker sets `ip_forward`, the kernel resets all interfaces to 1, and the restriction ends.
+
+use std::{collections::BTreeSet, fs, io, path::PathBuf};
+
+use nix::libc::RTN_UNICAST;
+
+use super::{links::Link, netlink::Netlink, routes};
+
+const SETTINGS: &str = "/proc/sys/net/ipv4/conf";
+const OFF: &str = "0\n";
+const FOR_NAT: &str = "2\n";
+
+/// The interfaces that forward only for NAT.
+#[derive(Debug, Default)]
+pub(super) struct Forwarding {
+    pub(super) interfaces: BTreeSet<u32>,
+    /// The settings that are still off.
+    pending: Vec<PathBuf>,
+}
+
+impl Forwarding {
+    /// Finds the interfaces at which replies can arrive, among the routed ones and those of an earlier search.
+    pub(super) fn find(kernel: &mut Netlink, earlier: &BTreeSet<u32>) -> io::Result<Self> {
+        let mut candidates = earlier.clone();
+        for route in routes::read(kernel)? {
+            if route.kind == RTN_UNICAST && route.destination.addr().is_ipv4() {
+                candidates.extend(route.interfaces);
+            }
+        }
+        let mut forwarding = Self::default();
+        for index in candidates {
+            // The interface may have been deleted since.
+            let Ok(link) = Link::at(kernel, index) else { continue };
+            let path = PathBuf::from(SETTINGS).join(link.name).join("forwarding");
+            match fs::read_to_string(&path).as_deref() {
+                Ok(OFF) => forwarding.pending.push(path),
+                Ok(FOR_NAT) => {}
+                _ => continue,
+            }
+            forwarding.interfaces.insert(index);
+        }
+        Ok(forwarding)
+    }
+
+    /// Call this after the firewall restricts the interfaces.
+    pub(super) fn enable(&self) -> io::Result<()> {
+        self.pending.iter().try_for_each(|path| fs::write(path, FOR_NAT))
+    }
+}
+
+/// Disables forwarding wherever PrismNET enabled it.
+pub(super) fn disable() -> io::Result<()> {
+    for entry in fs::read_dir(SETTINGS)? {
+        let path = entry?.path().join("forwarding");
+        if fs::read_to_string(&path).is_ok_and(|value| value == FOR_NAT) {
+            fs::write(path, OFF)?;
+        }
+    }
+    Ok(())
+}

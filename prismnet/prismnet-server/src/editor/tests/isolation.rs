@@ -1,0 +1,65 @@
+//! The default access policy, and the limits on external and shared networks.
+
+use metadata_store::Commit;
+use prismnet_proto::v1::{Limit, Texts};
+
+use super::*;
+
+async fn delete_key(cloud: &Cloud, key: &str) {
+    let record = cloud.store.get(key, Version::ABSENT).await.unwrap().unwrap();
+    cloud.store.commit(Commit::delete(key, record.version)).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_a_new_cloud_starts_closed() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    network(&editor, "shop", &NetworkSpec::default(), &[]).await;
+    assert!(editor.access().await.unwrap().1.policy.is_closed);
+
+    delete_key(&cloud, keys::ACCESS).await;
+    network(&editor, "shop", &NetworkSpec::default(), &[]).await;
+    assert!(!editor.access().await.unwrap().1.policy.is_closed);
+}
+
+#[tokio::test]
+async fn address_budget_is_half_the_pool_or_prior_usage() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    let spec = NetworkSpec { shared: Some(true), ..NetworkSpec::default() };
+    let (lan, _) = network(&editor, "default", &spec, &["192.0.2.0/29"]).await;
+    for _ in 0..3 {
+        port(&editor, "shop", lan).await.unwrap();
+    }
+    assert!(matches!(port(&editor, "shop", lan).await, Err(EditError::AddressBudget { used: 3, .. })));
+
+    let limits = [Limit { resource: "external_address".to_owned(), limit: 4 }];
+    edit(&editor, "shop", &LimitProject { limits: &limits }).await.unwrap();
+    let (id, _) = port(&editor, "shop", lan).await.unwrap();
+    // This leaves the state of an upgraded cloud: usage above the default, and no budget record.
+    delete_key(&cloud, &keys::budgets("shop")).await;
+    edit(&editor, "shop", &DeletePort { id, expected: Version::ABSENT }).await.unwrap();
+    port(&editor, "shop", lan).await.unwrap();
+    assert!(matches!(port(&editor, "shop", lan).await, Err(EditError::AddressBudget { used: 4, .. })));
+    port(&editor, "bank", lan).await.unwrap();
+}
+
+#[tokio::test]
+async fn shared_network_admits_only_listed_projects() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    let only = |project: &str| NetworkSpec {
+        shared: Some(true),
+        allowed_projects: Some(Texts { texts: vec![project.to_owned()] }),
+        ..NetworkSpec::default()
+    };
+    let (id, _) = network(&editor, "default", &only("shop"), &["192.0.2.0/24"]).await;
+    port(&editor, "shop", id).await.unwrap();
+    assert!(matches!(port(&editor, "bank", id).await, Err(EditError::Invalid(_))));
+
+    let expected = Version::ABSENT;
+    let error = refusal(&editor, "default", &UpdateNetwork { id, spec: &only("bank"), expected }).await;
+    assert_eq!(error, "the network is in use by project shop");
+    edit(&editor, "default", &UpdateNetwork { id, spec: &only("*"), expected }).await.unwrap();
+    port(&editor, "bank", id).await.unwrap();
+}

@@ -1,0 +1,100 @@
+//! Routes VXLAN into the tunnel, and drops it on all other interfaces.
+//!
+//! The routes and the firewall rules each prevent plain VXLAN from leaving, so flushing one of them leaks
+//! nothing. Routes and routing rules have the protocol `kernel`, because systemd-networkd deletes others.
+
+use std::{io, net::IpAddr};
+
+use super::command::{run, run_with_input, tolerate};
+
+const ROUTE_TABLE: u32 = 20_558;
+/// Ahead of the rules that VPN clients add.
+const RULE_PRIORITY: u32 = 8;
+const FILTER_TABLE: &str = "inet prismnet_encryption";
+
+#[derive(Debug)]
+pub(super) struct Routing {
+    interface: String,
+    address: IpAddr,
+    vxlan_port: u16,
+    /// The firewall table as `nft` listed it after this process had written it.
+    listing: Option<String>,
+}
+
+impl Routing {
+    pub(super) fn new(interface: String, address: IpAddr, vxlan_port: u16) -> Self {
+        Self { interface, address, vxlan_port, listing: None }
+    }
+
+    /// Checks that the kernel would accept the firewall rules.
+    pub(super) async fn check_filter(&self) -> io::Result<()> {
+        run_with_input("nft", "--check --file -", &self.ruleset()).await.map(drop)
+    }
+
+    /// Drops VXLAN outside the tunnel, in both directions.
+    pub(super) async fn ensure_filter(&mut self) -> io::Result<()> {
+        let list = format!("--stateless list table {FILTER_TABLE}");
+        if self.listing.is_none() || run("nft", &list).await.ok() != self.listing {
+            run_with_input("nft", "--file -", &self.ruleset()).await?;
+            self.listing = Some(run("nft", &list).await?);
+        }
+        Ok(())
+    }
+
+    /// Adds the tunnel's route, and the rule with which decrypted packets pass `rp_filter`.
+    pub(super) async fn ensure_route(&self) -> io::Result<()> {
+        let Self { interface, address, vxlan_port, .. } = self;
+        self.ip(&format!("route replace default dev {interface} src {address} metric 1")).await?;
+        // The reverse-path check ignores ports if all rules with ports have `iif lo`.
+        self.add_rule(&format!("from {address} sport {vxlan_port}")).await
+    }
+
+    /// Sends the node's own VXLAN packets into the tunnel, or discards them if it is missing.
+    pub(super) async fn ensure_redirect(&self) -> io::Result<()> {
+        self.ip("route replace blackhole default metric 2").await?;
+        self.add_rule(&format!("iif lo dport {}", self.vxlan_port)).await
+    }
+
+    pub(super) async fn remove(&self) -> io::Result<()> {
+        // A program that is missing has added nothing.
+        let missing = "is not installed";
+        let delete = format!("add table {FILTER_TABLE}; delete table {FILTER_TABLE}");
+        tolerate(run("nft", &delete).await, missing)?;
+        tolerate(self.ip("rule flush").await, missing)?;
+        // This fails if the table was never created. Without the rules, its routes have no effect.
+        drop(self.ip("route flush").await);
+        Ok(())
+    }
+
+    /// Packets from the VXLAN port are dropped too: a local UDP service would send its reply to such a
+    /// forged packet through the tunnel, where it would pass as this node's VXLAN.
+    fn ruleset(&self) -> String {
+        let Self { interface, vxlan_port, .. } = self;
+        format!(
+            r#"add table {FILTER_TABLE}
+            delete table {FILTER_TABLE}
+            table {FILTER_TABLE} {{
+                chain input {{
+                    type filter hook input priority raw;
+                    udp dport {vxlan_port} iifname != "{interface}" counter drop
+                    udp sport {vxlan_port} iifname != "{interface}" counter drop
+                }}
+                chain output {{
+                    type filter hook output priority raw;
+                    udp dport {vxlan_port} oifname != "{interface}" counter drop
+                }}
+            }}
+            "#
+        )
+    }
+
+    async fn add_rule(&self, selector: &str) -> io::Result<()> {
+        let added = self.ip(&format!("rule add priority {RULE_PRIORITY} ipproto 17 {selector}")).await;
+        tolerate(added, "File exists")
+    }
+
+    async fn ip(&self, command: &str) -> io::Result<String> {
+        let family = if self.address.is_ipv4() { "-4" } else { "-6" };
+        run("ip", &format!("{family} {command} table {ROUTE_TABLE} protocol kernel")).await
+    }
+}

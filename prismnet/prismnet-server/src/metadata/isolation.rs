@@ -1,0 +1,79 @@
+//! Stored records for node access and project budgets. Their field names are permanent.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use ipnet::IpNet;
+use metadata_store::Entity;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The operator's policy. Clouds that had networks before this record existed have none, and are open.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AccessRecord {
+    pub(crate) is_closed: bool,
+    pub(crate) exceptions: BTreeSet<Exception>,
+    pub(crate) blocked: BTreeSet<IpNet>,
+}
+
+impl Entity for AccessRecord {
+    const KIND: &'static str = "AccessPolicy";
+    const SCHEMA: u32 = 1;
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Exception {
+    /// `None` for all addresses of all nodes.
+    pub(crate) destination: Option<IpNet>,
+    pub(crate) protocol: Option<u8>,
+    pub(crate) first_port: Option<u16>,
+    pub(crate) last_port: Option<u16>,
+    /// `None` for all projects.
+    pub(crate) project: Option<String>,
+}
+
+/// IP protocol numbers with ports.
+pub(crate) type ServicePorts = BTreeSet<(u8, u16)>;
+
+/// The destinations that a node would expose to guests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exposure {
+    /// Destinations that the node accepts itself, including broadcast and anycast addresses.
+    pub(crate) local: BTreeSet<IpNet>,
+    /// Networks behind other interfaces than the default route's.
+    pub(crate) networks: BTreeSet<IpNet>,
+    /// DNS and S3, which stay open.
+    pub(crate) services: ServicePorts,
+}
+
+/// The last report of a FiberLB node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BalancersRecord {
+    /// The revision of FiberLB's records.
+    pub(crate) version: u64,
+    pub(crate) addresses: BTreeSet<IpAddr>,
+    /// Listeners on all of `addresses`.
+    pub(crate) wildcard: ServicePorts,
+    pub(crate) listeners: BTreeMap<IpAddr, ServicePorts>,
+    pub(crate) subnets: BTreeSet<Uuid>,
+}
+
+impl Entity for BalancersRecord {
+    const KIND: &'static str = "Balancers";
+    const SCHEMA: u32 = 1;
+}
+
+/// A project's budgets, where they differ from the defaults.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BudgetsRecord {
+    pub(crate) limits: BTreeMap<String, u64>,
+    /// By subnet: the number of addresses that the project held before there was a budget, if that exceeds the default.
+    pub(crate) prior_addresses: BTreeMap<Uuid, u64>,
+}
+
+impl Entity for BudgetsRecord {
+    const KIND: &'static str = "Budgets";
+    const SCHEMA: u32 = 1;
+}

@@ -1,0 +1,195 @@
+//! Turns the access policy and the budgets into the program's maps, and reads the projects' usage back.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use photon_runtime::Condition;
+use prismnet_ebpf::{Account, Isolation, PortKind, PortPolicy};
+use prismnet_fabric::{
+    Fabric, Group,
+    rows::{Part, Rows, SetNumber},
+    set_number,
+};
+use ring::digest::{SHA256, digest};
+use uuid::Uuid;
+
+use crate::{
+    access::{Access, AccessState},
+    budget::{Budget, Budgets, Ledger, Usage},
+    config::NodeConfig,
+    desired_state::Shared,
+    devices::{Arranged, conntrack, survey},
+    metadata::records::{HostRecord, PlugRecord},
+    plan::Plan,
+};
+
+const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
+/// The key of the exceptions for projects that have none of their own.
+const ALL_PROJECTS: &str = "";
+
+#[derive(Debug)]
+pub(super) struct Isolator {
+    pub(super) isolation: Isolation,
+    pub(super) ledger: Ledger,
+    /// Warns the operator of open nodes.
+    notice: Condition,
+    /// This node as last surveyed. The stored record lags, and does not change without the database.
+    host: HostRecord,
+    surveyed: Option<Instant>,
+    access: Shared<AccessState>,
+    budgets: Shared<Budgets>,
+    /// Compiled exceptions by project.
+    exceptions: BTreeMap<String, (SetNumber, Arc<Rows>)>,
+    /// The account numbers of the projects on this node.
+    numbers: BTreeMap<Arc<String>, u32>,
+    /// The previous reading, for rates.
+    accounts: (Instant, BTreeMap<u32, Account>),
+}
+
+impl Isolator {
+    pub(super) fn new(address: IpAddr, ledger: Ledger, notice: Condition) -> Self {
+        Self {
+            isolation: Isolation::default(),
+            ledger,
+            notice,
+            host: HostRecord { address, links: None },
+            surveyed: None,
+            access: Shared::default(),
+            budgets: Shared::default(),
+            exceptions: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            accounts: (Instant::now(), BTreeMap::new()),
+        }
+    }
+
+    /// Recomputes the parts whose inputs have changed. `is_settled` means that the local ports have not.
+    pub(super) fn update(
+        &mut self,
+        node: &str,
+        config: &NodeConfig,
+        plan: &Plan,
+        arranged: &Arranged,
+        is_settled: bool,
+    ) {
+        let has_new_access = self.survey(config) || !self.access.is(&plan.access);
+        if has_new_access {
+            self.access = plan.access.clone();
+            self.compile_access(node);
+        }
+        if has_new_access || !is_settled || !self.budgets.is(&plan.budgets) {
+            self.budgets = plan.budgets.clone();
+            self.ledger.set_budgets(plan.budgets.clone());
+            self.compile_ports(plan, arranged);
+        }
+        if plan.access.policy.is_closed || plan.fabric.networks.is_empty() {
+            self.notice.ok();
+        } else {
+            self.notice
+                .warn("guests can reach the nodes and their other networks", "photon net access close");
+        }
+    }
+
+    /// The rows of the exceptions.
+    pub(super) fn parts(&self) -> impl Iterator<Item = (Part, Arc<Rows>)> {
+        self.exceptions.values().map(|(number, rows)| (Part::Set(*number), Arc::clone(rows)))
+    }
+
+    /// Returns whether the node's addresses or routes have changed.
+    fn survey(&mut self, config: &NodeConfig) -> bool {
+        if self.surveyed.is_some_and(|time| time.elapsed() < SURVEY_INTERVAL) {
+            return false;
+        }
+        self.surveyed = Some(Instant::now());
+        match survey(self.host.address, config) {
+            Ok(links) => self.host.links.replace(links) != self.host.links,
+            Err(error) => {
+                tracing::warn!(%error, "could not read the node's addresses and routes");
+                false
+            }
+        }
+    }
+
+    fn compile_access(&mut self, node: &str) {
+        let mut state = AccessState::clone(&self.access);
+        if self.host.links.is_some() {
+            state.hosts.insert(node.to_owned(), self.host.clone());
+        }
+        let access = Access::new(&state);
+        let projects = state.policy.exceptions.iter().filter_map(|exception| exception.project.as_deref());
+        self.exceptions.clear();
+        for project in projects.chain([ALL_PROJECTS]).collect::<BTreeSet<_>>() {
+            // No security group has such a small ID.
+            let id = Uuid::from_u128(account_number(project).into());
+            let group = Group { rules: access.rules(project).cloned().collect() };
+            let fabric = Fabric { groups: [(id, Arc::new(group))].into(), ..Fabric::default() };
+            let set = BTreeSet::from([id]);
+            let rows = fabric.set_rows(&set, &BTreeSet::new());
+            self.exceptions.insert(project.to_owned(), (set_number(Some(&set)), Arc::new(rows)));
+        }
+        self.isolation.closed = access.closed;
+        self.isolation.closed_through_nodes = access.closed_through_nodes;
+    }
+
+    fn compile_ports(&mut self, plan: &Plan, arranged: &Arranged) {
+        // The other half is the host's own.
+        let host_flows_shared = conntrack::capacity().map_or(u32::MAX, |capacity| capacity / 2);
+        self.isolation.ports.clear();
+        for (id, plug) in plan.plugs() {
+            let Some(device) = arranged.here.devices.get(&id) else { continue };
+            let project = plan.projects.get(&id);
+            let mut policy = PortPolicy::default();
+            if matches!(plug.place, PlugRecord::Host { .. }) {
+                policy.kind = if project.is_some() { PortKind::Vip } else { PortKind::Host };
+            }
+            if let Some(project) = project {
+                let budgets = plan.budgets.get(project.as_str());
+                let limit = |budget: Budget| u32::try_from(budget.limit(budgets)).unwrap_or(u32::MAX);
+                let exceptions =
+                    self.exceptions.get(project.as_str()).or_else(|| self.exceptions.get(ALL_PROJECTS));
+                let bandwidths = plug.bandwidth_mbps.into_iter().chain([limit(Budget::Bandwidth)]);
+                policy.exceptions = exceptions.map_or(0, |(number, _)| *number);
+                policy.account =
+                    *self.numbers.entry(Arc::clone(project)).or_insert_with(|| account_number(project));
+                policy.flows_max = limit(Budget::Flows);
+                policy.host_flows_max = limit(Budget::Nat);
+                policy.host_flows_shared = host_flows_shared;
+                policy.service_packets_per_s = limit(Budget::ServicePackets);
+                policy.bandwidth_mbps = bandwidths.filter(|limit| *limit > 0).min().unwrap_or(0);
+            }
+            self.isolation.ports.insert(device.interface, policy);
+        }
+    }
+
+    /// Copies the kernel's counters to the ledger.
+    pub(super) fn count(&mut self, accounts: BTreeMap<u32, Account>) {
+        let (time, earlier) = &self.accounts;
+        let elapsed_ms = u64::try_from(time.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
+        for (project, number) in &self.numbers {
+            let account = accounts.get(number).copied().unwrap_or_default();
+            let packets = account
+                .service_packets
+                .saturating_sub(earlier.get(number).unwrap_or(&account).service_packets);
+            for (budget, used, drops) in [
+                (Budget::Flows, account.flows, account.flow_drops),
+                (Budget::Nat, account.host_flows, account.host_flow_drops),
+                (Budget::ServicePackets, packets * 1_000 / elapsed_ms, account.service_drops),
+                (Budget::Bandwidth, 0, account.bandwidth_drops),
+            ] {
+                self.ledger.set(project, budget, Usage { used, drops });
+            }
+        }
+        self.numbers.retain(|_, number| accounts.contains_key(number));
+        self.ledger.prune(|project| self.numbers.contains_key(project));
+        self.accounts = (Instant::now(), accounts);
+    }
+}
+
+/// A nonzero number that is the same after a restart, because flows refer to it. Tenants cannot choose project IDs.
+fn account_number(project: &str) -> u32 {
+    let hash = digest(&SHA256, project.as_bytes());
+    hash.as_ref().first_chunk().map_or(1, |bytes| u32::from_be_bytes(*bytes).max(1))
+}

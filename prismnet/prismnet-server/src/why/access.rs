@@ -1,0 +1,65 @@
+//! Explains packets that the policy for node access stops, as `bpf/access.h` decides it.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use ipnet::IpNet;
+use prismnet_fabric::{Hop, Verdict, Vni, reserved::NAT_NETWORK};
+use uuid::Uuid;
+
+use super::{Blocker, Probe, TenantView, Traffic, probe::is_stranger};
+use crate::access::Access;
+
+impl TenantView {
+    /// The reason why the policy stops a probe that the networks let out.
+    pub(super) fn closed_to_probe(&self, probe: &Probe) -> Option<Blocker> {
+        let network = match probe.there.verdict {
+            Verdict::Outside { network, .. } => network,
+            // A member's view has a placeholder at each unknown address of an external network.
+            Verdict::Delivered { to, network } if is_stranger(to) => network,
+            _ => return None,
+        };
+        self.closed(probe.sender, network, probe.to, probe.traffic)
+    }
+
+    /// The reason why a port may not send to an address through the network `exit`.
+    pub(super) fn closed(&self, sender: Uuid, exit: Vni, to: IpAddr, traffic: Traffic) -> Option<Blocker> {
+        if exit != NAT_NETWORK && self.network(exit)?.1.physical.is_none() {
+            return None;
+        }
+        let access = Access::new(&self.wanted.access);
+        let is_through_node = exit == NAT_NETWORK
+            || self.next_hop(sender, exit, to).is_some_and(|hop| access.is_closed(hop, false));
+        let service = match traffic {
+            Traffic::Tcp(port) => (6, port),
+            Traffic::Udp(port) => (17, port),
+            Traffic::Ports(protocol, port) => (protocol, port),
+            Traffic::Ping if to.is_ipv6() => (58, 128 << 8),
+            Traffic::Ping => (1, 8 << 8),
+        };
+        let project = self.wanted.projects.get(&sender)?;
+        if !access.is_closed(to, is_through_node) || access.allows(project, to, Some(service)) {
+            return None;
+        }
+        let reason = format!("{to} is closed to guests, and only an operator can open it");
+        Some(Blocker::new(
+            reason,
+            &["access", "allow", &to.to_string(), &traffic.typed(to.is_ipv6()), "--for", project],
+        ))
+    }
+
+    /// The gateway in an external network that gets a port's packets for an address.
+    fn next_hop(&self, sender: Uuid, exit: Vni, to: IpAddr) -> Option<IpAddr> {
+        let topology = self.topologies.get(&self.wanted.network_of(sender)?)?;
+        longest_match(&topology.next_hops, to).flatten().or_else(|| {
+            match longest_match(&self.fabric.networks.get(&exit)?.routes, to)? {
+                Hop::Outside { from: gateway, .. } => gateway,
+                Hop::Network(_) | Hop::Port(_) => None,
+            }
+        })
+    }
+}
+
+fn longest_match<T: Copy>(routes: &BTreeMap<IpNet, T>, address: IpAddr) -> Option<T> {
+    let matches = routes.iter().filter(|(prefix, _)| prefix.contains(&address));
+    matches.max_by_key(|(prefix, _)| prefix.prefix_len()).map(|(_, value)| *value)
+}
