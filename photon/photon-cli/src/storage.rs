@@ -99,7 +99,11 @@ pub(crate) enum Verb {
     #[command(subcommand, after_help = replication::EXAMPLES)]
     Replication(replication::Verb),
     /// Show each bucket's usage and quota.
-    Usage,
+    Usage {
+        /// Show the system project's buckets instead, which hold images and instance backups. Operators only.
+        #[arg(long)]
+        system: bool,
+    },
     /// Check for lost or orphaned data. Exits with 1 if a problem is found.
     Doctor(doctor::Doctor),
     /// Manage orphans: on-disk data without a record, such as objects newer than a restored backup.
@@ -132,7 +136,7 @@ pub(crate) async fn run(
         Verb::Quota(verb) => quota::run(verb, &client).await,
         Verb::Orphan(verb) => orphan::run(verb, &client, output).await,
         Verb::Replication(verb) => replication::run(verb, &client, output).await,
-        Verb::Usage => usage::run(&client, output).await,
+        Verb::Usage { system } => usage::run(&client, system, output).await,
         Verb::Doctor(verb) => doctor::run(&verb, &client, output, timeout_s).await,
     }
 }

@@ -10,7 +10,7 @@ use photon_runtime::{
 use serde::Serialize;
 
 use super::{
-    clear::clear,
+    clear::{Versions, clear},
     local_cloud::{Cloud, with_s3},
     spellings::BothSpellings,
     time,
@@ -42,6 +42,9 @@ pub(crate) enum BucketVerb {
         /// Delete all objects and their versions first. Asks for confirmation on a terminal.
         #[arg(long, short, alias = "cascade")]
         recursive: bool,
+        /// Also delete versions under a legal hold or a governance-mode retention.
+        #[arg(long, requires = "recursive")]
+        bypass_locks: bool,
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
@@ -100,22 +103,23 @@ pub(super) async fn run(
             .await?;
             Ok(report(&format!("versioning of {bucket}: {state}"))?)
         }
-        BucketVerb::Delete { bucket, recursive, yes } => {
+        BucketVerb::Delete { bucket, recursive, bypass_locks, yes } => {
             if recursive {
                 let what = format!("This deletes bucket {bucket} with all objects in it and their versions.");
                 confirm(&what, yes, Alone::Done)?;
             }
             let what = format!("bucket {bucket} was not deleted");
-            let deleted = async |s3: &S3| delete(s3, &bucket, recursive).await;
+            let deleted = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;
             with_s3(client, context, &bucket, &what, deleted).await?;
             Ok(report(&format!("deleted {bucket}"))?)
         }
     }
 }
 
-async fn delete(s3: &S3, bucket: &str, recursive: bool) -> Result<(), S3Error> {
+async fn delete(s3: &S3, bucket: &str, recursive: bool, bypass_locks: bool) -> Result<(), S3Error> {
     if recursive {
-        clear(s3, bucket, "", true).await?;
+        let versions = if bypass_locks { Versions::AllBypassingLocks } else { Versions::All };
+        clear(s3, bucket, "", versions).await?;
     }
     s3.delete_bucket(bucket).await
 }

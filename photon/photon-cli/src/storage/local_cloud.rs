@@ -1,11 +1,17 @@
-//! The own cloud's S3, with an access key that lives as long as a command: nobody has to give one for the cloud of their context.
+//! The own cloud's S3, with session credentials that are renewed while a command runs.
+//!
+//! With a server that has no sessions, the command creates an access key and deletes it afterwards.
 
-use std::path::PathBuf;
+use std::{convert::Infallible, path::PathBuf, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use lightningstor_client::{Account, S3, S3Error, Trusted};
-use lightningstor_proto::v1::{CreateAccessKeyRequest, DeleteAccessKeyRequest};
+use lightningstor_proto::v1::{
+    CreateAccessKeyRequest, CreateSessionRequest, DeleteAccessKeyRequest, Session,
+};
 use photon_runtime::{operator::unless_ended, output::remark};
+use tokio::time::sleep;
+use tonic::{Code, Status};
 
 use super::{
     failed,
@@ -16,16 +22,20 @@ use crate::{connect::LightningStor, context};
 
 /// The key's comment in the list of keys, in case it is left behind.
 const COMMENT: &str = "photon storage, while it runs";
+/// A session lasts 15 minutes, so several renewals may fail.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The own cloud.
 pub(super) struct Cloud<'a> {
     client: &'a LightningStor,
-    key: String,
+    /// The temporary access key. `None`: a session is used.
+    key: Option<String>,
+    is_read_only: bool,
     pub(super) s3: S3,
 }
 
 impl<'a> Cloud<'a> {
-    /// Makes a key. What is done with it is to go through [`Cloud::during`], which deletes it.
+    /// Gets credentials. Use them inside [`Cloud::during`], which renews and releases them.
     ///
     /// # Errors
     /// The call's status.
@@ -43,6 +53,13 @@ impl<'a> Cloud<'a> {
 
     async fn with_key(client: &'a LightningStor, context: Option<&str>, is_read_only: bool) -> Result<Self> {
         let ca: PathBuf = context::load(context)?.ca;
+        match create_session(client, is_read_only).await {
+            Err(status) if status.code() == Code::Unimplemented => {}
+            result => {
+                let account = result.context("could not get S3 credentials")?;
+                return Ok(Self { client, key: None, is_read_only, s3: open(account, &Trusted::Ca(ca))? });
+            }
+        }
         let wanted = CreateAccessKeyRequest {
             project: client.project.clone(),
             comment: COMMENT.to_owned(),
@@ -52,7 +69,7 @@ impl<'a> Cloud<'a> {
         let key = access_key.clone();
         let account = Account { endpoint, region, access_key, secret_key, session_token: None };
         match open(account, &Trusted::Ca(ca)) {
-            Ok(s3) => Ok(Self { client, key, s3 }),
+            Ok(s3) => Ok(Self { client, key: Some(key), is_read_only, s3 }),
             Err(error) => {
                 delete(client, &key).await;
                 Err(error.into())
@@ -65,10 +82,27 @@ impl<'a> Cloud<'a> {
     /// # Errors
     /// Those of the work.
     pub(super) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let done = unless_ended(Box::pin(work)).await;
+        let done = tokio::select! {
+            done = unless_ended(Box::pin(work)) => done,
+            never = Box::pin(self.renew_session()), if self.key.is_none() => match never {},
+        };
         self.s3.give_up().await;
-        delete(self.client, &self.key).await;
+        if let Some(key) = &self.key {
+            delete(self.client, key).await;
+        }
         done?
+    }
+
+    async fn renew_session(&self) -> Infallible {
+        loop {
+            sleep(RENEWAL_INTERVAL).await;
+            match create_session(self.client, self.is_read_only).await {
+                Ok(account) => self.s3.set_credentials(account),
+                Err(status) => {
+                    remark(&format!("warning: could not renew the S3 credentials: {}", status.message()))
+                }
+            }
+        }
     }
 
     /// Does some work on a bucket. `what` says that it did not happen.
@@ -97,6 +131,13 @@ pub(super) async fn with_s3<T>(
     work: impl AsyncFnOnce(&S3) -> Result<T, S3Error>,
 ) -> Result<T> {
     Cloud::open(client, context).await?.work_on(bucket, what, work).await
+}
+
+async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
+    let request = CreateSessionRequest { project: client.project.clone(), is_read_only, lifetime_s: 0 };
+    let response = client.sessions().create_session(client.request(request)).await?;
+    let Session { endpoint, region, access_key, secret_key, session_token, .. } = response.into_inner();
+    Ok(Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) })
 }
 
 async fn delete(client: &LightningStor, key: &str) {

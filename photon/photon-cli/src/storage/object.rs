@@ -20,7 +20,7 @@ use photon_runtime::{
 use serde::Serialize;
 
 use super::{
-    clear::clear,
+    clear::{Versions, clear},
     local_cloud::{Cloud, with_s3},
     spellings::BothSpellings,
     time,
@@ -121,7 +121,7 @@ pub(super) async fn run(
             let what = format!("{bucket}/{key} was not deleted");
             if recursive {
                 let folder = names::folder(key);
-                let deleted = async |s3: &S3| clear(s3, bucket, &folder, false).await;
+                let deleted = async |s3: &S3| clear(s3, bucket, &folder, Versions::Current).await;
                 let count = with_s3(client, context, bucket, &what, deleted).await?;
                 ensure!(count > 0, "there is nothing below {bucket}/{folder}");
                 return Ok(report(&format!("deleted {count} objects"))?);

@@ -12,6 +12,7 @@ use photon_runtime::{
     read_text,
 };
 use serde::Serialize;
+use tonic::Code;
 
 use super::usage;
 use crate::{
@@ -128,8 +129,14 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
             ))?)
         }
         Verb::Status { bucket } => {
-            let mut rows: Vec<_> =
-                usage::buckets(client).await?.into_iter().filter_map(StatusRow::of).collect();
+            let mut buckets = usage::buckets(client).await?;
+            if client.project.is_empty() {
+                match usage::system_buckets(client).await {
+                    Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {}
+                    result => buckets.extend(result.context("the system buckets cannot be listed")?),
+                }
+            }
+            let mut rows: Vec<_> = buckets.into_iter().filter_map(StatusRow::of).collect();
             if let Some(bucket) = bucket {
                 rows.retain(|row| row.bucket == bucket);
                 ensure!(!rows.is_empty(), "bucket {bucket} does not exist or is not replicated");

@@ -5,6 +5,7 @@ use indicatif::{HumanBytes, HumanCount};
 use lightningstor_proto::v1::{Bucket, ListBucketsRequest, Quota};
 use photon_runtime::output::{Output, Row};
 use serde::Serialize;
+use tonic::Status;
 
 use super::known;
 use crate::connect::LightningStor;
@@ -59,9 +60,19 @@ impl Row for UsageRow {
 ///
 /// # Errors
 /// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(client: &LightningStor, output: Output) -> Result<()> {
-    let rows: Vec<_> = buckets(client).await?.into_iter().map(UsageRow::from).collect();
+pub(super) async fn run(client: &LightningStor, system: bool, output: Output) -> Result<()> {
+    let buckets = match system {
+        true => system_buckets(client).await.context("the system buckets cannot be listed")?,
+        false => buckets(client).await?,
+    };
+    let rows: Vec<_> = buckets.into_iter().map(UsageRow::from).collect();
     Ok(output.rows(&rows)?)
+}
+
+/// The system project's buckets, which fit on one page.
+pub(super) async fn system_buckets(client: &LightningStor) -> Result<Vec<Bucket>, Status> {
+    let request = client.request(ListBucketsRequest::default());
+    Ok(client.system_storage().list_system_buckets(request).await?.into_inner().buckets)
 }
 
 /// The buckets of the selected projects.
