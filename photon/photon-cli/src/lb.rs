@@ -18,12 +18,14 @@ mod logs;
 mod machine;
 mod member;
 mod member_stats;
+mod names;
 mod parse;
 mod policy;
 mod pool;
 mod rewrite;
 mod rows;
 mod show;
+mod site;
 mod stats;
 mod streams;
 mod target;
@@ -51,6 +53,12 @@ const CREATE_EXAMPLES: &str = "Examples:
   photon lb create db --subnet shop --listen 5432/tcp --member instance:db-1:5432
   photon lb create intern --address 10.0.0.100 --listen 80 --member 10.0.0.7:80
   photon lb create blog --address-pool office --listen 80 --member 10.0.0.8:80";
+
+const SITE_EXAMPLES: &str = "Examples:
+  photon lb site add shop.example,www.shop.example --member instance:web:8080
+  photon lb site add wiki.example --member 10.0.0.5:8080 --certificate cert.pem --key key.pem
+  photon lb site list
+  photon lb site remove shop.example";
 
 const ADDRESS_POOL_EXAMPLES: &str = "Examples:
   photon lb address-pool create office --range 10.0.0.200-10.0.0.220 --interface eth0
@@ -135,6 +143,15 @@ enum Verb {
     Update(balancer::Update),
     /// Delete a load balancer. Asks for confirmation on a terminal.
     Delete(balancer::Delete),
+    /// Manage HTTPS sites, which share ports 80 and 443 with other sites and projects.
+    #[command(subcommand, after_help = SITE_EXAMPLES)]
+    Site(site::SiteCommand),
+    /// List the host names in use, and the resources that use them.
+    Names {
+        /// Show only uses of names that belong to another project.
+        #[arg(long)]
+        conflicts: bool,
+    },
     /// Manage listeners (frontend ports).
     #[command(subcommand, after_help = LISTENER_EXAMPLES)]
     Listener(listener::ListenerVerb),
@@ -176,6 +193,8 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Verb::Logs(options) => logs::run(options, &session).await,
         Verb::Update(wanted) => balancer::update(wanted, &session).await,
         Verb::Delete(wanted) => balancer::delete(wanted, &session).await,
+        Verb::Site(command) => site::run(command, &session).await,
+        Verb::Names { conflicts } => names::list(conflicts, &session).await,
         Verb::Listener(verb) => listener::run(verb, &session).await,
         Verb::Pool(verb) => pool::run(verb, &session).await,
         Verb::Policy(verb) => policy::run(verb, &session).await,

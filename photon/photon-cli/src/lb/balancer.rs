@@ -19,7 +19,7 @@ use super::{
     Session, Unserved, all, answer,
     change::{Change, Naming, State, Terms, Wait},
     check::CheckArgs,
-    clients::persistence,
+    clients::{WebOptions, persistence},
     https::Identity,
     listener,
     parse::{self, Port},
@@ -78,6 +78,8 @@ pub(super) struct Create {
     /// Log each HTTP request or TCP connection; see `photon lb logs`.
     #[arg(long)]
     access_log: bool,
+    #[command(flatten)]
+    web: WebOptions,
     #[command(flatten)]
     introduction: Introduction,
     #[command(flatten)]
@@ -158,6 +160,7 @@ impl Create {
         // UDP has no access log. With UDP ports alone, the server says so.
         let is_all_udp = listen.iter().all(|port| port.is_udp());
         for (port, listener) in listen.iter().zip(&mut listeners) {
+            self.web.apply(listener);
             listener.access_log = self.access_log.then_some(is_all_udp || !port.is_udp());
         }
         let pool = PoolSpec {
@@ -194,6 +197,7 @@ pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
     parse::once(&ports)?;
     parse::once(&wanted.members)?;
     let wait = Wait { no_wait: wanted.wait.no_wait };
+    wanted.web.ensure_supported(session).await?;
     let is_ordered = wanted.identity.is_ordered();
     submit(wanted.spec()?, is_ordered, wait, session).await
 }
@@ -226,18 +230,20 @@ pub(super) async fn submit(
     }
 }
 
-/// Lists load balancers with their ports.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn list(session: &Session) -> Result<()> {
-    let balancers = all(async |page_token| {
+pub(super) async fn all_of(session: &Session) -> Result<Vec<LoadBalancer>> {
+    all(async |page_token| {
         let request = ListLoadBalancersRequest { project: session.project(), page_size: 0, page_token };
         let listed = session.client.load_balancers().list_load_balancers(session.request(request)).await;
         let page = answer(listed, || "the load balancers cannot be listed".to_owned())?;
         Ok((page.load_balancers, page.next_page_token))
-    });
-    let (balancers, listeners) = (balancers.await?, listener::all_of(session, "").await?);
+    })
+    .await
+}
+
+/// Lists load balancers with their ports.
+pub(super) async fn list(session: &Session) -> Result<()> {
+    let balancers = all_of(session).await?;
+    let listeners = listener::all_of(session, "").await?;
     let row = |balancer: LoadBalancer| {
         let balancer = BalancerRow::from(balancer);
         let own = listeners.iter().filter(|listener| listener.load_balancer_id == balancer.id);

@@ -1,9 +1,14 @@
 //! Options for session persistence, allowlists and rate limits.
 
+use anyhow::{Result, ensure};
 use clap::Args;
 use fiberlb_proto::v1::{
-    Cidrs, InsertHeaders, ListenerSpec, SessionPersistence, SessionPersistenceType as Type,
+    Cidrs, GetBudgetsRequest, HostNames, InsertHeaders, ListenerSpec, SessionPersistence,
+    SessionPersistenceType as Type,
 };
+use tonic::Code;
+
+use super::Session;
 
 /// How clients come back to their member, as `--persistence` takes it.
 ///
@@ -35,6 +40,53 @@ pub(super) fn words(persistence: &SessionPersistence) -> String {
         Type::SourceIp => "source-ip".to_owned(),
         Type::HttpCookie => "cookie".to_owned(),
         Type::AppCookie => format!("app-cookie:{}", persistence.cookie_name),
+    }
+}
+
+/// Host names and trusted proxies of an HTTP or HTTPS listener.
+#[derive(Debug, Args)]
+pub(super) struct WebOptions {
+    /// Serve only this host name, e.g. shop.example or '*.shop.example', and share the port. Repeatable; replaces the list, and an empty
+    /// string clears it.
+    #[arg(long = "host", value_name = "NAME", value_delimiter = ',')]
+    pub(super) hosts: Vec<String>,
+    /// Replace the client's Forwarded, X-Forwarded-* and X-Real-IP headers with FiberLB's own. Default: false.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) replace_forwarded_headers: Option<bool>,
+    /// Accept forwarding headers only from this CIDR; implies --replace-forwarded-headers. Repeatable; an empty string clears the list.
+    #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
+    pub(super) trusted_proxies: Vec<String>,
+}
+
+impl WebOptions {
+    fn is_used(&self) -> bool {
+        !self.hosts.is_empty() || self.replace_forwarded_headers.is_some() || !self.trusted_proxies.is_empty()
+    }
+
+    pub(super) fn apply(&self, spec: &mut ListenerSpec) {
+        let list = |values: &[String]| {
+            (!values.is_empty()).then(|| values.iter().filter(|value| !value.is_empty()).cloned().collect())
+        };
+        let has_proxies = self.trusted_proxies.iter().any(|cidr| !cidr.is_empty());
+        spec.host_names = list(&self.hosts).map(|names| HostNames { names });
+        spec.trusted_proxies = list(&self.trusted_proxies).map(|cidrs| Cidrs { cidrs });
+        spec.replace_forwarded_headers =
+            self.replace_forwarded_headers.or_else(|| has_proxies.then_some(true));
+    }
+
+    /// Fails if the server would silently ignore these options.
+    pub(super) async fn ensure_supported(&self, session: &Session) -> Result<()> {
+        if !self.is_used() {
+            return Ok(());
+        }
+        let request = session.request(GetBudgetsRequest { project: session.project() });
+        let response = session.client.sharing().get_budgets(request).await;
+        let is_older = response.is_err_and(|status| status.code() == Code::Unimplemented);
+        ensure!(
+            !is_older,
+            "host names and replaced forwarding headers need a newer FiberLB; upgrade all nodes first"
+        );
+        Ok(())
     }
 }
 

@@ -17,7 +17,10 @@ pub(super) const WORDS: Translation = Translation {
 };
 
 /// The API's fields, and what is typed for them.
-const FIELDS: [(&str, &str); 64] = [
+const FIELDS: [(&str, &str); 67] = [
+    ("host_names", "host name"),
+    ("trusted_proxies", "--trusted-proxy"),
+    ("replace_forwarded_headers", "--replace-forwarded-headers"),
     ("add_hosts", "member"),
     ("weighted_pools", "--split"),
     ("strip_path_prefix", "--strip-prefix"),

@@ -63,6 +63,12 @@ pub(super) struct Identity {
 }
 
 impl Identity {
+    /// The given certificate, or else one from the CA for `hosts`.
+    pub(super) fn for_hosts(certificate: Option<String>, key: Option<PathBuf>, hosts: &[String]) -> Self {
+        let acme = if certificate.is_none() { hosts.to_vec() } else { Vec::new() };
+        Self { certificate, key, acme }
+    }
+
     /// Whether a CA has to sign it.
     pub(super) fn is_ordered(&self) -> bool {
         !self.acme.is_empty()

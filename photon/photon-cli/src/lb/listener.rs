@@ -13,7 +13,7 @@ use photon_runtime::operator::{Alone, confirm};
 use super::{
     Session, all, answer, called,
     change::{Change, Naming, State, Terms, Wait},
-    clients::Treatment,
+    clients::{Treatment, WebOptions},
     https::{Protocol, Shown},
     parse::{self, Port},
     pool,
@@ -113,6 +113,8 @@ struct Settings {
     #[command(flatten, next_help_heading = "Clients")]
     treatment: Treatment,
     #[command(flatten)]
+    web: WebOptions,
+    #[command(flatten)]
     proxies: Proxies,
     #[command(flatten, next_help_heading = "HTTPS")]
     shown: Shown,
@@ -138,6 +140,7 @@ impl Settings {
             ..ListenerSpec::default()
         };
         self.treatment.apply(&mut spec);
+        self.web.apply(&mut spec);
         self.shown.apply(&mut spec)?;
         Ok(spec)
     }
@@ -205,6 +208,7 @@ async fn show(listener: Listener, session: &Session) -> Result<()> {
 
 async fn create(wanted: Create, session: &Session) -> Result<()> {
     let Create { balancer, port, protocol, name, settings, wait } = wanted;
+    settings.web.ensure_supported(session).await?;
     let usual = settings.shown.is_any().then_some(Protocol::Https);
     let port = Port { protocol: protocol.or(port.protocol).or(usual), ..port };
     let spec = ListenerSpec {
@@ -225,6 +229,7 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
 
 async fn update(Update { listener, settings, change }: Update, session: &Session) -> Result<()> {
     let Change { naming: Naming { name, description }, state, terms } = change;
+    settings.web.ensure_supported(session).await?;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = ListenerSpec { name, description, admin_state_up, ..settings.spec()? };
     let request = UpdateListenerRequest {

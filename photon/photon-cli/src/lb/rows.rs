@@ -105,6 +105,9 @@ pub(super) struct ListenerRow {
     client_connection_limit: u32,
     access_log: bool,
     abort_on_close: bool,
+    host_names: Vec<String>,
+    replace_forwarded_headers: bool,
+    trusted_proxies: Vec<String>,
     rewrite: Option<RewriteRow>,
     version: u64,
     created_unix_ms: i64,
@@ -140,6 +143,9 @@ impl From<Listener> for ListenerRow {
             client_connection_limit: listener.client_connection_limit,
             access_log: listener.access_log,
             abort_on_close: listener.abort_on_close,
+            host_names: listener.host_names,
+            replace_forwarded_headers: listener.replace_forwarded_headers,
+            trusted_proxies: listener.trusted_proxies,
             rewrite: listener.rewrite.map(RewriteRow::from),
             version: listener.version,
             created_unix_ms: listener.created_unix_ms,
@@ -164,7 +170,10 @@ impl Row for ListenerRow {
     fn cells(&self) -> Vec<String> {
         vec![
             called(&self.name, &self.id),
-            self.protocol_port.to_string(),
+            match self.host_names.is_empty() {
+                true => self.protocol_port.to_string(),
+                false => format!("{} ({})", self.protocol_port, self.host_names.join(", ")),
+            },
             self.protocol.to_owned(),
             if self.pool.is_empty() { "none" } else { &self.pool }.to_owned(),
             state(self.admin_state_up),

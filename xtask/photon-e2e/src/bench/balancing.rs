@@ -10,6 +10,7 @@ mod peers;
 mod requests;
 mod secured;
 mod settings;
+mod shared;
 
 use anyhow::{Context as _, Result};
 
@@ -67,6 +68,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
             }
         }
     }
+    rows.extend(shared::measure(folder.path(), &identity, options).await?);
     rows.extend(packets::measure(options).await?);
     Ok(rows)
 }

@@ -54,6 +54,12 @@ impl Server {
         }
     }
 
+    /// Runs `photon` against FiberLB.
+    pub(super) fn photon(&self, args: &[&str]) -> Result<()> {
+        let Kind::Ours(cloud) = &self.kind else { anyhow::bail!("{} is not FiberLB", self.name) };
+        cloud.photon(args).map(drop)
+    }
+
     /// CPU seconds that the balancer has used so far.
     ///
     /// # Errors
@@ -72,14 +78,7 @@ pub(super) async fn start_all(
     speech: Speech<'_>,
     has_log: bool,
 ) -> Result<(Process, Vec<Server>)> {
-    fs::create_dir(folder)?;
-    // It takes no room on the disk.
-    File::create(folder.join(downloads::FILE))?.set_len(u64::from(downloads::FILE_MIB) << 20)?;
-    let behind_port = ports::free(1)?[0];
-    let settings_behind = settings::server(behind_port, folder);
-    let behind = start_proxy("nginx", &BEHIND, &folder.join("server"), &settings_behind)?;
-    until_answered("the server", Speech::Http, behind_port).await.with_context(|| last_words(&behind))?;
-
+    let (behind, behind_port) = start_backend(folder).await?;
     let mut servers = vec![ours(&folder.join("fiberlb"), speech, has_log, behind_port).await?];
     let mut start = |name: &'static str, program: &str, settings: Settings| -> Result<()> {
         let port = ports::free(1)?[0];
@@ -112,7 +111,24 @@ pub(super) async fn start_all(
     Ok((behind, servers))
 }
 
-async fn ours(folder: &Path, speech: Speech<'_>, has_log: bool, behind_port: u16) -> Result<Server> {
+/// Starts the server behind the balancers, and returns it with its port.
+pub(super) async fn start_backend(folder: &Path) -> Result<(Process, u16)> {
+    fs::create_dir(folder)?;
+    // It takes no room on the disk.
+    File::create(folder.join(downloads::FILE))?.set_len(u64::from(downloads::FILE_MIB) << 20)?;
+    let behind_port = ports::free(1)?[0];
+    let settings_behind = settings::server(behind_port, folder);
+    let behind = start_proxy("nginx", &BEHIND, &folder.join("server"), &settings_behind)?;
+    until_answered("the server", Speech::Http, behind_port).await.with_context(|| last_words(&behind))?;
+    Ok((behind, behind_port))
+}
+
+pub(super) async fn ours(
+    folder: &Path,
+    speech: Speech<'_>,
+    has_log: bool,
+    behind_port: u16,
+) -> Result<Server> {
     let layout = Layout {
         backend: Backend::Embedded,
         dns: false,

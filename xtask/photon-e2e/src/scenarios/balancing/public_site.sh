@@ -23,7 +23,7 @@ reload
 
 photon dns zone create shop.example
 refused 'no zone holds' photon lb certificate create other --acme '*.other.example'
-refused 'an operator must order it' as shop lb certificate create mine --acme '*.shop.example'
+refused 'needs a DNS challenge in a zone of the operator' as shop lb certificate create mine --acme '*.shop.example'
 photon lb --project shop create tls --listen 443 --acme '*.shop.example,shop.example' --member 192.168.1.20:80
 for host in any.shop.example shop.example; do
     prints "host=$host" curl -sS --cacert issuer.pem --resolve $host:443:192.168.1.10 https://$host/

@@ -9,6 +9,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded   12 balancing::hosts_have_certificates_that_change_under_their_clients "curl openssl",
     Gate Embedded    4 balancing::clients_and_servers_speak_http2_and_grpc "curl openssl" timed,
     Gate Flaredb     6 balancing::no_client_notices_that_the_program_is_replaced "curl",
+    Full Flaredb    40 isolation::two_projects_share_port_443 "root ip curl jq nginx openssl pebble",
     Full Flaredb    40 balancing::public_site_has_a_wildcard_certificate_rewrites_and_an_access_log "root ip curl dig jq nginx openssl pebble socat",
     Full Flaredb    60 balancing::host_names_logs_and_reloads_work_on_two_nodes "root ip curl jq nginx",
     Full Embedded  600 balancing::large_and_compressed_messages_of_autobahn_end_the_same "curl python3",
