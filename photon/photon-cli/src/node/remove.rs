@@ -56,8 +56,13 @@ async fn forget(Meant { machine, context, timeout_s, .. }: &Meant<'_>) {
         tell("lb", &machine.name, lb.machines().remove_machine(request).await);
     }
     if let Ok(net) = PrismNet::of(context, *timeout_s) {
-        let request = net.request(prismnet_proto::v1::RemoveMachineRequest { name: name() });
-        tell("net", &machine.name, net.machines().remove_machine(request).await);
+        let request = || net.request(prismnet_proto::v1::RemoveMachineRequest { name: name() });
+        let mut response = net.machines().remove_machine(request()).await;
+        if response.is_ok() {
+            // A node that still counts as alive keeps its tunnel address until its report is gone.
+            response = net.machines().remove_machine(request()).await;
+        }
+        tell("net", &machine.name, response);
     }
     if let Ok(vm) = PlasmaVmc::of(context, *timeout_s) {
         let request = vm.request(plasmavmc_proto::v1::RemoveMachineRequest { machine: name() });
