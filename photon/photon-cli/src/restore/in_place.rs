@@ -36,7 +36,7 @@ use crate::backup::{
 };
 
 /// Records that stay as they are now, beside the nodes' [`REPORTS`]: all under a prefix, or one key.
-const INFRASTRUCTURE: [&str; 8] = [
+const INFRASTRUCTURE: [&str; 9] = [
     "/photon/machines/",
     "/photon/join-tokens/",
     "/photon/counts/joined",
@@ -45,6 +45,7 @@ const INFRASTRUCTURE: [&str; 8] = [
     "/plasmavmc/backups/",
     "/plasmavmc/leases/",
     "/prismnet/encryption/setting",
+    "/prismnet/access/",
 ];
 const INSTANCES: &str = "/plasmavmc/instances/";
 const VOLUMES: &str = "/plasmavmc/volumes/";

@@ -18,10 +18,11 @@ use super::{
 use crate::backup::stores::Stores;
 
 /// What nodes report of themselves, each under its name.
-pub(super) const REPORTS: [&str; 7] = [
+pub(super) const REPORTS: [&str; 8] = [
     "/fiberlb/machines/",
     "/prismnet/machines/",
     "/prismnet/hosts/",
+    "/prismnet/balancers/",
     "/prismnet/encryption/nodes/",
     "/plasmavmc/machines/",
     "/plasmavmc/hosts/",
