@@ -4,7 +4,8 @@
 . "$(dirname "$0")/../scripts/lan.sh"
 
 restart_with_limit() {
-    stop n1 TERM
+    # Unlike SIGTERM, this leaves the instance running.
+    stop n1 KILL
     local config=n1/config/flaredb-1.toml
     grep -q '^\[storage\]' $config || echo '[storage]' >> $config
     sed -i -e '/^namespace_bytes_max/d' -e "/^\[storage\]/a namespace_bytes_max = $1" $config
