@@ -32,9 +32,11 @@ check_system_project() {
 
 # check_new_image NAME OPTION...: an image is imported, and a node fetches it for the stopped instance NAME.
 check_new_image() {
-    head -c 1M /dev/urandom > "$1.raw"
+    # Text, so that the firmware never finds a boot signature.
+    head -c 768K /dev/urandom | base64 --wrap 0 > "$1.raw"
     photon image import "$1.raw" --format raw --name "$@"
-    photon vm launch "$1" "$@" --memory 64M --no-network --off
+    photon vm launch "$1" "$@" --memory 64M --no-network
+    photon vm stop "$@" --now
     photon vm export "$1" "$1.exported" "${@:2}"
     cmp "$1.raw" "$1.exported"
 }

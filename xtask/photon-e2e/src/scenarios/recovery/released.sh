@@ -23,7 +23,7 @@ check_new_image new
 eventually prints 192.0.2.2 dig @127.0.0.1 -p 5300 +short www.example.org
 mkdir site
 echo 'the member answers' > site/index.html
-python3 -m http.server --bind 127.0.0.1 --directory site 8000 &> member.log &
+python3 -m http.server --bind 127.0.0.1 --directory site 8080 &> member.log &
 # shellcheck disable=SC2034,SC2154 # common.sh ends these processes.
 pids[member]=$!
 eventually prints 'the member answers' curl --noproxy '*' -sS --max-time 10 http://127.0.0.1:8081/

@@ -33,6 +33,9 @@ vm_transfers_are() { as b -o json vm snapshot list | jq -e "length == $1"; }
 head -c 24M /dev/zero | tr '\0' x > large.raw
 as b image import large.raw --format raw --name large
 as b vm launch large large "${vm_launch[@]}"
+# The first start creates the disk.
+as b vm start large
+as b vm stop large --now
 eventually vm_transfers_are 0
 as b -o json vm show large | jq -r '.volumes[0].volume_id' > large.id
 vm_stall exports
