@@ -180,7 +180,8 @@ fn next(name: &str, context: &Context) -> String {
     let balancing = context.fiberlb_endpoint.iter().map(|url| format!(" --fiberlb-endpoint {url}"));
     let networking = context.prismnet_endpoint.iter().map(|url| format!(" --prismnet-endpoint {url}"));
     let machines = context.plasmavmc_endpoint.iter().map(|url| format!(" --plasmavmc-endpoint {url}"));
-    let others: String = balancing.chain(networking).chain(machines).collect();
+    let dns = context.flashdns_endpoint.iter().map(|url| format!(" --flashdns-endpoint {url}"));
+    let others: String = balancing.chain(networking).chain(machines).chain(dns).collect();
     format!(
         "The token is shown this once, and is valid within seconds. Its owner saves it in a file that nobody \
          else may read, and names that in a context:\n  photon context set {name} --lightningstor-endpoint \
