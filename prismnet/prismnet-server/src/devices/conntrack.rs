@@ -20,12 +20,16 @@ const CTA_IP_V4_DST: u16 = 2;
 const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_SRC_PORT: u16 = 2;
 const CTA_PROTO_DST_PORT: u16 = 3;
+const CTA_PROTO_ICMP_ID: u16 = 4;
 /// `struct nfgenmsg` for IPv4.
 const HEADER: [u8; 4] = [2, 0, 0, 0];
-/// Its entries have keys in place of ports.
-const GRE: u8 = 47;
+const ICMP: u8 = 1;
+/// The destination port of a ping in the program's flows: its type and code.
+const ECHO_REQUEST: u16 = 8 << 8;
+/// TCP, UDP, DCCP, SCTP and UDP-Lite.
+const WITH_PORTS: [u8; 5] = [6, 17, 33, 132, 136];
 
-/// A connection, as its first packet arrived.
+/// A connection, as its first packet arrived, with the ports that the program's flows have.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Connection {
     pub(crate) protocol: u8,
@@ -39,7 +43,7 @@ pub(crate) fn capacity() -> Option<u32> {
     text.trim().parse().ok().filter(|capacity| *capacity > 0)
 }
 
-/// Deletes the IPv4 connections with ports that `is_stale` selects.
+/// Deletes the IPv4 connections that `is_stale` selects.
 pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
     let mut kernel = Netlink::netfilter()?;
     let mut stale = Vec::new();
@@ -73,13 +77,19 @@ fn parse(tuple: &[u8]) -> Option<Connection> {
             (CTA_TUPLE_IP, CTA_IP_V4_SRC) => addresses[0] = ip(data),
             (CTA_TUPLE_IP, CTA_IP_V4_DST) => addresses[1] = ip(data),
             (CTA_TUPLE_PROTO, CTA_PROTO_NUM) => protocol = data.first().copied(),
-            (CTA_TUPLE_PROTO, CTA_PROTO_SRC_PORT) => ports[0] = port(data),
+            (CTA_TUPLE_PROTO, CTA_PROTO_SRC_PORT | CTA_PROTO_ICMP_ID) => ports[0] = port(data),
             (CTA_TUPLE_PROTO, CTA_PROTO_DST_PORT) => ports[1] = port(data),
             _ => {}
         });
     });
+    let protocol = protocol?;
+    if protocol == ICMP {
+        ports[1] = Some(ECHO_REQUEST);
+    } else if !WITH_PORTS.contains(&protocol) {
+        ports = [Some(0); 2];
+    }
     Some(Connection {
-        protocol: protocol.filter(|protocol| *protocol != GRE)?,
+        protocol,
         source: SocketAddr::new(addresses[0]?, ports[0]?),
         destination: SocketAddr::new(addresses[1]?, ports[1]?),
     })

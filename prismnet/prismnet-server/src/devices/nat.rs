@@ -78,16 +78,21 @@ impl Nat {
     }
 }
 
-/// With the node's address, a guest's VXLAN packets would be trusted by other nodes.
+/// With the node's address, a guest's VXLAN packets would be trusted by other nodes. So would a load balancer's late reply to a packet
+/// from the VXLAN port. ICMP queries other than pings have no flow in the program, so they would escape the budget.
 fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
     let host_end = hosts::interface(NAT_NETWORK);
     let mut rules = format!(
         "add table ip prismnet; flush table ip prismnet; \
          add chain ip prismnet postrouting {{ type nat hook postrouting priority srcnat; }}; \
          add rule ip prismnet postrouting ip saddr {NAT_GUESTS} masquerade; \
+         add chain ip prismnet translated {{ type filter hook postrouting priority srcnat + 1; }}; \
+         add rule ip prismnet translated iif {host_end} udp sport {vxlan_port} drop; \
          add chain ip prismnet forward {{ type filter hook forward priority filter; }}; \
          add rule ip prismnet forward ip saddr {NAT_GUESTS} udp dport {vxlan_port} drop; \
          add rule ip prismnet forward ip saddr {NAT_GUESTS} ct state invalid drop; \
+         add rule ip prismnet forward iif {host_end} ct state new icmp type != echo-request drop; \
+         add rule ip prismnet forward iif {host_end} ct state new icmp code != 0 drop; \
          add rule ip prismnet forward iif {host_end} accept; \
          add rule ip prismnet forward oif {host_end} ct state established,related accept; \
          add rule ip prismnet forward oif {host_end} drop"
