@@ -14,7 +14,7 @@ use super::{
     ConnectionGuard, WorkerContext, connection_limit::ConnectionPermit, handshakes::GREETING_TIME, receive,
     screen, timer::Timer,
 };
-use crate::{proxy_protocol, tls::is_ca};
+use crate::{plan::HTTP_PORT, proxy_protocol, tls::is_ca};
 
 /// How long a TCP listener waits for a client whose protocol lets the server speak first.
 const SERVER_FIRST_DELAY: Duration = Duration::from_secs(3);
@@ -83,15 +83,16 @@ fn select(opening: &Opening, port: ConnectionGuard, worker: &WorkerContext) -> O
 
 async fn inspect(stream: &TcpStream, port: &ConnectionGuard, worker: &WorkerContext) -> Option<Opening> {
     let frontend = port.door();
-    let is_tcp = frontend.route().listener.is_tcp;
+    // Browsers connect to port 80 ahead of time, so silence there does not imply another protocol.
+    let accepts_silence = frontend.route().listener.is_tcp && frontend.port != HTTP_PORT;
     let started = Instant::now();
-    let deadline = started + if is_tcp { SERVER_FIRST_DELAY } else { GREETING_TIME };
+    let deadline = started + if accepts_silence { SERVER_FIRST_DELAY } else { GREETING_TIME };
     let mut timer = Timer::new(deadline);
     let expired = poll_fn(|cx| timer.poll(frontend.idle_until(started).unwrap_or(deadline), cx));
     tokio::select! {
         biased;
         opening = worker.handshakes.limit(peek(stream, worker)) => opening?.ok(),
-        () = expired => is_tcp.then_some(Opening::Other),
+        () = expired => accepts_silence.then_some(Opening::Other),
     }
 }
 
