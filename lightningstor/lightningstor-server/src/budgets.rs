@@ -44,7 +44,7 @@ pub(crate) type RequestPermit = BudgetPermit<(String, bool)>;
 pub(crate) struct Budgets {
     store: ServiceStore,
     pub(crate) defaults: Defaults,
-    /// Default metadata and request limits wait for all nodes, because older ones refund no charges.
+    /// Open once all nodes know budgets, sessions and the system project.
     pub(crate) gate: FeatureGate,
     projects: Mutex<HashMap<String, Arc<Project>>>,
     requests: Budget<(String, bool)>,
@@ -152,7 +152,6 @@ impl Budgets {
         let key = (id.to_owned(), is_anonymous);
         let permit = match self.limits(id).await?.requests {
             Some(limit) => self.requests.try_acquire(key, usize::try_from(limit).unwrap_or(usize::MAX)),
-            None if !self.gate.is_open() => self.requests.try_acquire(key, usize::MAX),
             None => self.requests.try_acquire_share(key, self.defaults.request_capacity as usize),
         };
         Ok(permit.ok_or(BudgetError::Requests)?)
@@ -173,7 +172,9 @@ impl Budgets {
             Some(settings) => settings,
             None => Box::pin(self.load(id)).await?,
         };
-        Ok(if self.gate.is_open() { limits.with_defaults(self.defaults, quota) } else { limits })
+        // Older nodes refund no charges, which could exhaust the small limit that an object quota implies.
+        let quota = if self.gate.is_open() { quota } else { Quota::default() };
+        Ok(limits.with_defaults(self.defaults, quota))
     }
 
     /// Reads the limits from the store, and fills in the metadata defaults.

@@ -131,9 +131,13 @@ impl Orphans {
         let is_chosen = !self.request.bucket.is_empty();
         let name = if is_chosen { &self.request.bucket } else { &manifest.bucket }.clone();
         let bucket = self.objects.catalog.bucket_now(&name).await?;
+        let is_migrated = bucket.as_ref().is_some_and(|bucket| {
+            bucket.record.project == SYSTEM_PROJECT || bucket.record.rejects_system_objects
+        });
         let bucket = bucket.filter(|bucket| is_chosen || bucket.record.project == manifest.project);
         // The object may have been written before the migration, or before it was repeated after a restore.
-        let is_system = manifest.project == SYSTEM_PROJECT || system::is_system_object(&manifest.key);
+        let is_system =
+            manifest.project == SYSTEM_PROJECT || is_migrated && system::is_system_object(&manifest.key);
         let bucket = match is_system && !is_chosen {
             true => system::find_bucket(&self.objects.catalog, &name).await?.or(bucket),
             false => bucket,

@@ -74,6 +74,7 @@ async fn record_budget_counts_every_record_and_allows_deletion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn byte_budget_counts_inline_data_tags_and_settings() {
     let owner = Owner::new().await;
+    owner.site.settled().await;
     owner.limit(Limits { record_bytes: Some(10_000), ..Limits::default() }).await;
     let inline = "x".repeat(8_000);
     owner.put("a", &[], &inline).await;

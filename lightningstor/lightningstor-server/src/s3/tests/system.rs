@@ -41,6 +41,7 @@ impl Owner {
 
     async fn with_legacy_bucket(project: &str, paths: &[&str]) -> Self {
         let owner = Self::new().await;
+        owner.site.settled().await;
         for path in ["/plasmavmc"].iter().chain(paths) {
             owner.expect(project, "PUT", path, 200).await;
         }
@@ -59,6 +60,7 @@ impl Owner {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_system_bucket_is_closed_and_its_key_is_recreated() {
     let owner = Owner::new().await;
+    owner.site.settled().await;
     let objects = &owner.objects;
     assert_eq!(ensure(objects).await, State::Ready);
     owner.expect(SYSTEM_PROJECT, "PUT", IMAGE, 200).await;
