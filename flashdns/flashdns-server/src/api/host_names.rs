@@ -46,12 +46,11 @@ impl HostNames for Api {
         request: Request<v1::SetHostNamesRequest>,
     ) -> Reply<v1::SetHostNamesResponse> {
         admit(&request)?;
-        let grants = self.editor.grants().await?;
         let mut in_use: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for report in request.into_inner().projects {
             let project = project_id(&report.project_id)?.to_owned();
             let names = report.names.iter().filter_map(|name| host_name(name));
-            in_use.entry(project).or_default().extend(names.filter(|name| grants.owner(name).is_none()));
+            in_use.entry(project).or_default().extend(names);
         }
         self.editor.set_hosts(in_use, clock::unix_s()).await?;
         Ok(Response::new(v1::SetHostNamesResponse {}))

@@ -63,8 +63,7 @@ impl Editor {
             }
         }
         if hosts.names.len() > HOST_NAMES_MAX {
-            let what =
-                format!("a project can use at most {HOST_NAMES_MAX} host names outside its domain grants");
+            let what = format!("a project with {HOST_NAMES_MAX} host names needs a domain grant for more");
             return Err(StoreError::NoSpace { what }.into());
         }
         plan::replace(&mut commit, key, version, &hosts)?;

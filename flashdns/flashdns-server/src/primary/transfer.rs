@@ -17,7 +17,7 @@ const MESSAGE_BYTES: usize = 16 << 10;
 type Records = Box<dyn Iterator<Item = Record> + Send>;
 
 impl Primary {
-    pub(super) async fn transfer(
+    pub(crate) async fn transfer(
         &self,
         served: &ServedZone,
         request: &Message,

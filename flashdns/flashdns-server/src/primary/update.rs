@@ -63,7 +63,7 @@ impl UpdateError {
 }
 
 impl Primary {
-    pub(super) async fn update(
+    pub(crate) async fn update(
         &self,
         zone: &ServedZone,
         key: &TsigKey,

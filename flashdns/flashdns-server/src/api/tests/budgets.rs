@@ -1,10 +1,17 @@
 //! A project's quota, and the bounds on its history and imports.
 
+use flashdns_core::{
+    Transport,
+    message::{Message, Rcode},
+};
+use futures::FutureExt as _;
+
 use super::*;
 use crate::{
     metadata::{
         keys,
         records::{Id, TrashRecord},
+        settings::TsigKey,
     },
     plan,
 };
@@ -88,6 +95,43 @@ async fn imports_are_bounded_without_the_sweeper() {
     let api = cloud.api.admit(a, Action::Write).unwrap();
     let _running = api.import_turn().await.unwrap();
     let mut waiting = Box::pin(api.import_turn());
-    assert!(futures::FutureExt::now_or_never(&mut waiting).is_none());
+    assert!(waiting.as_mut().now_or_never().is_none());
     assert_eq!(cloud.import(b, "b.example", "").await, Code::Ok);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn project_gets_a_quarter_of_the_transfers_and_updates() {
+    let cloud = Cloud::start().await;
+    let Cloud { a, b, primary, .. } = &cloud;
+    assert_eq!(cloud.create(a, ZONE).await, Code::Ok);
+    assert_eq!(cloud.create(b, "b.example").await, Code::Ok);
+    photon_testkit::wait_until("both zones", || primary.directory.all().len() == 2).await;
+    let [own, other] =
+        [ZONE, "b.example"].map(|name| primary.directory.get(&Name::parse(name).unwrap()).unwrap());
+    let message = Message::default();
+    let client = std::net::IpAddr::from([192, 0, 2, 1]);
+
+    let mut transfers = Vec::new();
+    for zone in [&own, &own, &own, &own, &own, &other] {
+        transfers.push(primary.transfer(zone, &message, client, Transport::Tcp).await);
+    }
+    let started: Vec<bool> = transfers.iter().map(Result::is_ok).collect();
+    assert_eq!(started, [true, true, true, true, false, true]);
+
+    let key = TsigKey {
+        id: Id::random(),
+        name: "unknown.".to_owned(),
+        algorithm: String::new(),
+        sealed_secret: String::new(),
+        transfer: false,
+        update: true,
+        names: Vec::new(),
+        types: Vec::new(),
+    };
+    let _stalled = primary.editor.queue(&own.name()).await;
+    let mut updates: Vec<_> =
+        (0..32).map(|_| Box::pin(primary.update(&own, &key, &message, client))).collect();
+    assert!(updates.iter_mut().all(|update| update.as_mut().now_or_never().is_none()));
+    assert_eq!(primary.update(&own, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
+    assert_ne!(primary.update(&other, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
 }

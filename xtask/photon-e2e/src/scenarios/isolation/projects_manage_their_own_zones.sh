@@ -3,7 +3,7 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
-lookup() { at "$1-web" dig +tries=1 +time=15 @10.1.0.1 "${@:2}"; }
+lookup() { at "$1-web" dig +tries=1 +time=15 @169.254.169.254 "${@:2}"; }
 public() { at pc dig +short +tries=1 @192.168.1.10 -p 5300 "$@"; }
 update() { printf 'server 192.168.1.10 5300\nzone cdn.example\nadd %s 60 TXT x\nsend\n' "$1" | at pc nsupdate -k b.key; }
 # The mock LAN has no resolver, so a forwarded query fails.
