@@ -159,14 +159,18 @@ async fn large_zone_appears_and_disappears_whole() {
     }
     let importing = node.import("large.example", &file);
     let server = node.home.dns;
-    let watching = tokio::task::spawn_blocking(move || {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    tokio::task::spawn_blocking(move || {
         // Refused as long as nothing is there; the first answer is of the whole zone.
-        while dns::udp(server, "h0.large.example", "A").rcode == Rcode::REFUSED {}
-        dns::udp(server, &format!("h{}.large.example", HOSTS - 1), "A").rcode
+        while dns::udp(server, "h0.large.example", "A").rcode == Rcode::REFUSED {
+            if sender.is_closed() {
+                return;
+            }
+        }
+        sender.send(dns::udp(server, &format!("h{}.large.example", HOSTS - 1), "A").rcode).unwrap();
     });
-    let (imported, seen) = tokio::join!(importing, watching);
-    assert_eq!(imported.unwrap().records, HOSTS as u64 + 2);
-    assert_eq!(seen.unwrap(), Rcode::NOERROR);
+    assert_eq!(importing.await.unwrap().records, HOSTS as u64 + 2);
+    assert_eq!(receiver.await.unwrap(), Rcode::NOERROR);
     assert!(node.log("large.example").await[0].unlisted);
     assert_eq!(node.export("large.example").await.lines().count(), HOSTS + 3);
     let request = v1::DeleteZoneRequest { name: "large.example".to_owned(), ..Default::default() };

@@ -63,7 +63,7 @@ pub(crate) async fn one_command_migrates_five_services(run: Run) -> Result<()> {
     Ok(())
 }
 
-/// DNS zones belong to no project.
+/// The scenario's DNS zone belongs to the operator.
 fn project_flag(resource: &str) -> &'static str {
     if resource == "dns zone" { "" } else { " --project shop" }
 }
