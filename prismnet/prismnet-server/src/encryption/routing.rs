@@ -68,6 +68,9 @@ impl Routing {
 
     /// Packets from the VXLAN port are dropped too: a local UDP service would send its reply to such a
     /// forged packet through the tunnel, where it would pass as this node's VXLAN.
+    ///
+    /// ICMP errors about VXLAN are dropped, because they would quote the decrypted packet on the LAN. The
+    /// offsets are those of the quoted protocol and destination port, in bits.
     fn ruleset(&self) -> String {
         let Self { interface, vxlan_port, .. } = self;
         format!(
@@ -82,6 +85,12 @@ impl Routing {
                 chain output {{
                     type filter hook output priority raw;
                     udp dport {vxlan_port} oifname != "{interface}" counter drop
+                    icmp type {{ 3, 5, 11, 12 }} @th,136,8 17 @th,240,16 {vxlan_port} counter drop
+                    icmpv6 type 1-4 @th,112,8 17 @th,400,16 {vxlan_port} counter drop
+                }}
+                chain forward {{
+                    type filter hook forward priority raw;
+                    iifname "{interface}" counter drop
                 }}
             }}
             "#

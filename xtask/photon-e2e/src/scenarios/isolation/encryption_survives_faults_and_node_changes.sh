@@ -48,6 +48,11 @@ eventually is_healthy
 at n2 nft flush table inet prismnet_encryption
 eventually prints drop at n2 nft list table inet prismnet_encryption
 
+echo 'An ICMP error about a decrypted packet stays on the node.'
+at n2 nft 'add table inet fault; add chain inet fault input { type filter hook input priority 0; }; add rule inet fault input udp dport 4789 reject'
+fails reaches app 10.1.0.11
+unblock
+
 echo 'Traffic continues without PrismNET, and its successor keeps the key.'
 key=$(key_of n2)
 stop n2 TERM
