@@ -1,9 +1,11 @@
 //! Ownership of host names. Pure.
 //!
-//! The longest domain grant owns a name. Outside every grant, the project with the oldest resource that uses it does. Uses are derived
-//! from load balancers, listeners and certificates, so an upgrade or a restore needs no migration and a deletion frees the name.
+//! The longest domain grant owns a name. Outside every grant, the project with the oldest resource that uses
+//! it does. Uses are derived from load balancers, listeners and certificates, so an upgrade or a restore
+//! needs no migration and a deletion frees the name.
 //!
-//! The editor refuses new conflicts. A conflict from an earlier release or a later grant keeps serving, and is reported.
+//! The editor refuses new conflicts. A conflict from an earlier release or a later grant keeps serving, and
+//! is reported.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

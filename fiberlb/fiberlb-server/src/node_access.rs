@@ -1,4 +1,5 @@
-//! Reports this node's bound ports to PrismNET, which opens them to guests, and the subnets that members use, which it then keeps.
+//! Reports this node's bound ports to PrismNET, which opens them to guests, and the subnets that members use,
+//! which it then keeps.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 

@@ -28,8 +28,8 @@ pub(crate) struct Isolation {
 }
 
 impl Isolation {
-    /// Applies a write, or with `None` a deletion, and returns whether anything changed. Nodes report after every new plan, so a report
-    /// with the same addresses must not count as a change.
+    /// Applies a write, or with `None` a deletion, and returns whether anything changed. Nodes report after
+    /// every new plan, so a report with the same addresses must not count as a change.
     pub(super) fn apply(&mut self, key: &str, value: Option<&[u8]>) -> Result<bool, StoreError> {
         if let Some(node) = key.strip_prefix(keys::MACHINES) {
             let addresses = read::<MachineRecord>(key, value)?.map(|report| report.node_addresses);

@@ -1,4 +1,5 @@
-//! Budgets for host names, pool addresses, certificate orders and connections. Only growth is checked, so existing usage always stays.
+//! Budgets for host names, pool addresses, certificate orders and connections. Only growth is checked, so
+//! existing usage always stays.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -1,7 +1,7 @@
 //! Refuses changes that use another project's host name.
 //!
-//! The check runs once, after a change is decided. Every checked change rewrites one shared record, so two projects cannot take a name
-//! concurrently.
+//! The check runs once, after a change is decided. Every checked change rewrites one shared record, so two
+//! projects cannot take a name concurrently.
 
 use std::{collections::BTreeSet, sync::Arc};
 

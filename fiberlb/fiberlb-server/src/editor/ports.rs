@@ -1,7 +1,7 @@
 //! Port allocation. A port has at most one default listener, and any number of listeners with host names.
 //!
-//! On ports 80 and 443 these may belong to different projects, so no project can occupy them. On other ports, a default listener excludes
-//! other projects.
+//! On ports 80 and 443 these may belong to different projects, so no project can occupy them. On other ports,
+//! a default listener excludes other projects.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! Edits the request head that a member gets: its path, forwarding headers and header rules. Pure. Only a head that changes is copied.
+//! Edits the request head that a member gets: its path, forwarding headers and header rules. Pure. Only a
+//! head that changes is copied.
 
 use std::{borrow::Cow, io::IoSlice, net::SocketAddr};
 

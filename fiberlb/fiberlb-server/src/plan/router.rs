@@ -1,6 +1,7 @@
 //! Selects a port's listener by host name. Pure.
 //!
-//! An exact name comes before a wildcard, and that before the default listener. A request for an exact name costs one hash lookup.
+//! An exact name comes before a wildcard, and that before the default listener. A request for an exact name
+//! costs one hash lookup.
 
 use std::{borrow::Cow, collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 

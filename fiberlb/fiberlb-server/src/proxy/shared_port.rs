@@ -1,7 +1,7 @@
 //! Hands a new connection on a shared port to its listener.
 //!
-//! The TLS server name or the first `Host` is read with `MSG_PEEK`. The listener then gets an untouched socket, and applies its own TLS
-//! settings, session tickets and limits as on an exclusive port.
+//! The TLS server name or the first `Host` is read with `MSG_PEEK`. The listener then gets an untouched
+//! socket, and applies its own TLS settings, session tickets and limits as on an exclusive port.
 
 use std::{future::poll_fn, io, net::SocketAddr, os::fd::AsRawFd as _, rc::Rc, time::Duration};
 

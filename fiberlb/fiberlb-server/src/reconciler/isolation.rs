@@ -1,4 +1,5 @@
-//! Exchanges isolation state with the other services: domain grants, host names in use, and PrismNET's verdict on members.
+//! Exchanges isolation state with the other services: domain grants, host names in use, and PrismNET's
+//! verdict on members.
 //!
 //! Results are stored as records, so nodes keep enforcing them while those services are down.
 

@@ -75,7 +75,8 @@ pub(super) struct Add {
     /// Do not listen on port 80.
     #[arg(long)]
     https_only: bool,
-    /// Listen only on this address, which other sites may have too. Operators only. Default: all addresses of every node.
+    /// Listen only on this address, which other sites may have too. Operators only. Default: all addresses of
+    /// every node.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     /// Accept forwarding headers from this CIDR, such as a CDN's. Repeatable or comma-separated.

@@ -1,7 +1,8 @@
 //! Requests whose `Host` belongs to another listener than their connection.
 //!
-//! A plaintext connection moves to that listener, because proxies reuse connections across hosts. A TLS connection was authenticated for
-//! one listener, so the client gets 421 and opens a new one (RFC 9110 section 15.5.20).
+//! A plaintext connection moves to that listener, because proxies reuse connections across hosts. A TLS
+//! connection was authenticated for one listener, so the client gets 421 and opens a new one (RFC 9110
+//! section 15.5.20).
 
 use std::rc::Rc;
 

@@ -1,4 +1,5 @@
-//! FiberLB on a shared port, compared with FiberLB on an exclusive one. The target is at most 1.1 times the CPU per keep-alive request.
+//! FiberLB on a shared port, compared with FiberLB on an exclusive one. The target is at most 1.1 times the
+//! CPU per keep-alive request.
 
 use std::path::Path;
 

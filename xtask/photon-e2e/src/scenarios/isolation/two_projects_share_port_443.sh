@@ -1,5 +1,6 @@
 #!/bin/bash
-# Two projects serve HTTPS sites on one address and port, with certificates from Pebble. Neither can take the other's name.
+# Two projects serve HTTPS sites on one address and port, with certificates from Pebble. Neither can take the
+# other's name.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../balancing/site.sh"
 
