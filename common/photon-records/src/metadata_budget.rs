@@ -9,6 +9,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use futures::future::try_join_all;
@@ -100,18 +101,22 @@ struct Estimate {
     added: Size,
 }
 
+/// The start and result of a project's last scan. It is locked during the next one.
+type LastScan = Arc<tokio::sync::Mutex<Option<(Instant, Size)>>>;
+
 /// Enforces the metadata budgets of one service. Clones share their estimates.
 #[derive(Debug, Clone)]
 pub struct MetadataBudget {
     prefix: &'static str,
     collections: &'static [&'static str],
     estimates: Arc<Mutex<HashMap<String, Estimate>>>,
+    scans: Arc<Mutex<HashMap<String, LastScan>>>,
 }
 
 impl MetadataBudget {
     /// Counts the records under `{prefix}{collection}/{project}/` for each of the collections.
     pub fn new(prefix: &'static str, collections: &'static [&'static str]) -> Self {
-        Self { prefix, collections, estimates: Arc::default() }
+        Self { prefix, collections, estimates: Arc::default(), scans: Arc::default() }
     }
 
     /// Measures a project's records and bytes, in that order.
@@ -206,12 +211,25 @@ impl MetadataBudget {
         *estimate
     }
 
+    /// Concurrent callers share a scan, but only one that started after their call.
     async fn measure(&self, store: &LazyStore, project: &str) -> Result<Size, StoreError> {
+        let requested = Instant::now();
+        let mut last_scan = self.last_scan(project).lock_owned().await;
+        if let Some((_, size)) = last_scan.filter(|(started, _)| *started > requested) {
+            return Ok(size);
+        }
+        let started = Instant::now();
         let scans = self.prefixes(project).into_iter().map(|prefix| record_sizes(store, prefix));
         let sizes = try_join_all(scans).await?;
         let mut total = Size::default();
         total.add_records(sizes.into_iter().flatten());
+        *last_scan = Some((started, total));
         Ok(total)
+    }
+
+    fn last_scan(&self, project: &str) -> LastScan {
+        let mut scans = self.scans.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(scans.entry(project.to_owned()).or_default())
     }
 
     fn prefixes(&self, project: &str) -> Vec<String> {

@@ -117,3 +117,16 @@ fn initial_limit_is_not_below_existing_usage() {
     assert_eq!(MetadataKind::Records.initial_limit(250_000), 250_000);
     assert_eq!(MetadataKind::Records.initial_limit(400_000), 500_000);
 }
+
+#[tokio::test]
+async fn waiting_caller_shares_a_later_scan() {
+    let budget = MetadataBudget::new("/shop/", &["items"]);
+    let unopened = LazyStore::default();
+    let size = Size { records: 1, bytes: 7 };
+    let mut running = budget.last_scan("a").lock_owned().await;
+    let finish = async move {
+        *running = Some((Instant::now() + crate::examples::TIMEOUT, size));
+    };
+    let (measured, ()) = tokio::join!(budget.measure(&unopened, "a"), finish);
+    assert_eq!(measured.unwrap(), size);
+}
