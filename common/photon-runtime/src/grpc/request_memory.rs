@@ -18,8 +18,8 @@ use crate::{Budget, BudgetPermit};
 const UNIT_BYTES: usize = 64 << 10;
 /// Shared by all projects.
 const CAPACITY_BYTES: usize = 512 << 20;
-/// Above the default message limit, so that an oversized message gets the decoder's error.
-const CHARGE_BYTES_MAX: usize = 32 << 20;
+/// Above every service's default message limit, so that an oversized message gets the decoder's error.
+const CHARGE_BYTES_MAX: usize = 128 << 20;
 
 /// The charge of one call. It lasts until the call has its response and the request body is dropped.
 pub(super) struct Charge {

@@ -89,4 +89,4 @@ eventually prints 192.0.2.1 bystander_dig www.a.example
 for budgets in ${BUDGETS:-metadata dns storage lb net vm control}; do
     . "$here/budgets/$budgets.sh"
 done
-echo "$(wc -l < exhausted) budgets were exhausted: $(paste -sd, exhausted | sed 's/,/, /g')" > notes
+echo "$(wc -l < exhausted) budgets were exhausted: $(paste -sd';' exhausted | sed 's/;/; /g')" > notes
