@@ -33,7 +33,8 @@ const REPORT_POLL: Duration = Duration::from_millis(200);
 impl Api {
     /// Refuses to delete a subnet, or its network, while load balancers have members at its addresses.
     ///
-    /// No commit spans both services. A member that is created at the same moment reaches nothing, because the hosts' port stays in its network.
+    /// No commit spans both services. A member that is created at the same moment reaches nothing, because
+    /// the hosts' port stays in its network.
     pub(super) async fn ensure_no_members(
         &self,
         kind: Kind,

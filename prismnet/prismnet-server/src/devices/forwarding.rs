@@ -1,7 +1,8 @@
 //! Enables IPv4 forwarding per interface, and remembers in the kernel where PrismNET did so.
 //!
-//! Any nonzero value enables forwarding, and PrismNET writes 2. On those interfaces, its firewall forwards only replies to guests. When the
-//! operator or Docker sets `ip_forward`, the kernel resets all interfaces to 1, and the restriction ends.
+//! Any nonzero value enables forwarding, and PrismNET writes 2. On those interfaces, its firewall forwards
+//! only replies to guests. When the operator or Docker sets `ip_forward`, the kernel resets all interfaces to
+//! 1, and the restriction ends.
 
 use std::{collections::BTreeSet, fs, io, path::PathBuf};
 

@@ -1,6 +1,7 @@
-//! Removes guests' entries from the host's connection table once their flows have ended.
+//! Removes guests' entries from the host's connection table after their flows expire.
 //!
-//! Budgets count the program's flows. The host would keep its own entry for up to five days longer, even after the port is deleted.
+//! Budgets count the program's flows. The host would keep its own entry for up to five days longer, even
+//! after the port is deleted.
 
 use std::{
     collections::BTreeMap,
