@@ -92,11 +92,13 @@ fn reopen(file: &File) -> io::Result<File> {
 
 impl Hypervisor {
     /// Boots a guest, and makes it a template in this folder, where its disk is already. On return, it does not run any more.
+    /// The boot is abandoned when `cancelled` completes.
     pub(crate) async fn make_template(
         &self,
         order: &GuestSpec,
         ready_text: &str,
         folder: &Path,
+        cancelled: impl Future<Output = ()>,
     ) -> Result<(), HypervisorError> {
         let memory = memory::blank(u64::from(order.memory_mib) << 20)?;
         let given = Memory { file: memory.try_clone()?, is_given: true };
@@ -106,6 +108,7 @@ impl Hypervisor {
             tokio::select! {
                 biased;
                 ready = guest.prepare(ready_text) => ready?,
+                () = cancelled => return Err(HypervisorError::Ended),
                 _ending = guest.ended() => return Err(HypervisorError::Ended),
             }
             let kept = self.keep(&guest, memory, folder).await;

@@ -48,8 +48,8 @@ struct Known {
     loaded: BTreeMap<Uuid, (Arc<Template>, Instant)>,
     /// Those that were needed, and were not there.
     missing: BTreeSet<Uuid>,
-    /// A guest that boots to become one.
-    booting: Option<Uuid>,
+    /// The guest of each template that is being built.
+    booting: BTreeMap<Uuid, Uuid>,
     /// The templates that the disks of instances are copied from, until the instances are started.
     begun: BTreeMap<Uuid, Arc<Template>>,
     /// Instances that have booted, although they have templates.
@@ -122,7 +122,7 @@ impl Templates {
 
     /// Whether this is no instance's guest, but one that becomes a template.
     pub(super) fn is_booting(&self, guest: Uuid) -> bool {
-        self.known().booting == Some(guest)
+        self.known().booting.values().any(|booting| *booting == guest)
     }
 
     /// The instance is gone.

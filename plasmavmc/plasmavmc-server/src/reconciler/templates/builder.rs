@@ -1,9 +1,10 @@
-//! Builds this node's templates by booting each once, in turn.
+//! Builds this node's templates by booting each once. A project builds one at a time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, ErrorKind},
+    panic::resume_unwind,
     path::PathBuf,
     sync::Arc,
     time::Duration,
@@ -12,6 +13,7 @@ use std::{
 use metadata_store::Version;
 use tokio::{
     sync::watch,
+    task::JoinSet,
     time::{sleep, timeout},
 };
 use uuid::Uuid;
@@ -35,18 +37,23 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const SAY_AGAIN: Duration = Duration::from_secs(2);
 /// How long the machine's copy of the records may take to have what was just written.
 const KNOWN_WITHIN: Duration = Duration::from_secs(10);
+/// Concurrent builds on a node. The scheduler reserves no memory for them.
+const BUILDS_MAX: usize = 4;
 
 /// Makes templates.
+#[derive(Clone)]
 pub(in crate::reconciler) struct Nursery {
     tools: Arc<Tools>,
     plans: watch::Receiver<Arc<Plan>>,
     /// The project whose template was built last.
     last_project: String,
+    /// The project of each template that is being built.
+    building: BTreeMap<Uuid, String>,
 }
 
 impl Nursery {
     pub(in crate::reconciler) fn new(tools: Arc<Tools>, plans: watch::Receiver<Arc<Plan>>) -> Self {
-        Self { tools, plans, last_project: String::new() }
+        Self { tools, plans, last_project: String::new(), building: BTreeMap::new() }
     }
 
     /// Goes on for as long as it is polled.
@@ -54,20 +61,33 @@ impl Nursery {
         // Before that, it would take all templates for deleted.
         drop(self.plans.wait_for(|plan| plan.version > Version::ABSENT).await);
         let mut before: Option<BTreeSet<Uuid>> = None;
+        let mut builds = JoinSet::new();
         loop {
             let plan = Arc::clone(&self.plans.borrow_and_update());
-            let templates: BTreeSet<Uuid> = plan.templates.keys().copied().collect();
+            let templates: BTreeSet<Uuid> =
+                plan.templates.keys().chain(self.building.keys()).copied().collect();
             if before.as_ref() != Some(&templates) {
                 self.clear(&templates).await;
             }
             before = Some(templates);
-            if let Some((id, mold)) = self.choose(&plan).await {
-                self.make(id, mold).await;
+            if let Some((id, source)) = self.choose(&plan).await {
+                self.building.insert(id, self.last_project.clone());
+                let mut builder = self.clone();
+                let source = source.clone();
+                builds.spawn(async move {
+                    builder.make(id, &source).await;
+                    id
+                });
                 continue;
             }
             let (plans, templates) = (&mut self.plans, &self.tools.templates);
             tokio::select! {
                 changed = plans.changed() => if changed.is_err() { return },
+                Some(finished) = builds.join_next() => match finished {
+                    Ok(id) => drop(self.building.remove(&id)),
+                    Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+                    Err(_cancelled) => return,
+                },
                 () = templates.0.asked.notified() => {}
                 () = sleep(LOOK_EVERY) => templates.let_go(),
             }
@@ -76,14 +96,18 @@ impl Nursery {
 
     /// Chooses the next template. Projects take turns, because a boot lasts as long as its guest wants.
     async fn choose<'a>(&mut self, plan: &'a Plan) -> Option<(Uuid, &'a TemplateSource)> {
+        if self.building.len() >= BUILDS_MAX {
+            return None;
+        }
         let mut oldest = BTreeMap::new();
         for (id, source) in &plan.templates {
-            if self.is_next(*id, source) {
+            if !self.building.contains_key(id) && self.is_next(*id, source) {
                 // A failed lookup affects only the order.
                 let project = self.tools.editor.home(*id).await.ok().flatten().unwrap_or_default();
                 oldest.entry(project).or_insert((*id, source));
             }
         }
+        oldest.retain(|project, _| !self.building.values().any(|busy| busy == project));
         round_robin(oldest, &mut self.last_project)
     }
 
@@ -109,7 +133,7 @@ impl Nursery {
             self.say(id, TemplateState::Wanted, String::new()).await;
         }
         let made = if is_there { Ok(()) } else { self.boot(id, mold).await };
-        self.templates().known().booting = None;
+        self.templates().known().booting.remove(&id);
         match made {
             Ok(()) => self.say(id, TemplateState::Ready, String::new()).await,
             Err(Failure { why, .. }) => {
@@ -135,9 +159,11 @@ impl Nursery {
         let arguments = image.kernel_arguments.clone();
         let boot = kernel.map_or(Boot::Disk, |kernel| Boot::Kernel { kernel, initrd, arguments });
         let order = order(mold, Some((boot, disk)));
-        self.templates().known().booting = Some(order.id);
+        self.templates().known().booting.insert(id, order.id);
         tracing::info!(template = %id, guest = %order.id, "a template boots");
-        tools.hypervisor.make_template(&order, &template.ready_text, &new).await?;
+        let mut plans = self.plans.clone();
+        let deleted = async move { drop(plans.wait_for(|plan| !plan.templates.contains_key(&id)).await) };
+        tools.hypervisor.make_template(&order, &template.ready_text, &new, deleted).await?;
         // Nobody reads the last one meanwhile.
         let _turn = self.templates().0.turn.lock().await;
         remove(place.clone()).await?;
@@ -173,11 +199,13 @@ impl Nursery {
     async fn clear(&self, templates: &BTreeSet<Uuid>) {
         self.templates().known().loaded.retain(|id, _| templates.contains(id));
         let (folder, stay) = (self.templates().0.folder.clone(), templates.clone());
+        let in_progress: Vec<_> = self.building.keys().map(|id| format!("{id}.new")).collect();
         let cleared = apart(move || {
             for entry in fs::read_dir(folder)? {
                 let path = entry?.path();
                 let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-                if !name.parse().is_ok_and(|id: Uuid| stay.contains(&id)) {
+                let is_in_progress = in_progress.iter().any(|folder| folder == name);
+                if !is_in_progress && !name.parse().is_ok_and(|id: Uuid| stay.contains(&id)) {
                     fs::remove_dir_all(path)?;
                 }
             }
