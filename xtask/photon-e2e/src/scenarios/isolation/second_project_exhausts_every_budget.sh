@@ -1,6 +1,7 @@
 #!/bin/bash
 # Project b exhausts the budgets of the security model in turn, while project a and the operator keep working.
 # Each service has its cases in budgets/. BUDGETS selects some of those files.
+# METADATA=chainfire keeps the records in ChainFire.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 here=$(dirname "$0")
@@ -22,6 +23,11 @@ start_holder() {
 }
 # hold NAMESPACE ADDRESS PORT COUNT: opens idle TCP connections, until `release`.
 hold() { start_holder "$1" hold.py "${@:2}"; }
+# in_background NAMESPACE COMMAND...: runs until `release`, for at most five minutes.
+in_background() {
+    nsenter "--net=/run/netns/$1" timeout 300 "${@:2}" &
+    holders+=($!)
+}
 release() {
     kill "${holders[@]}" 2> /dev/null || true
     wait "${holders[@]}" || true
@@ -35,6 +41,14 @@ bystander_s3() {
 }
 bystander_dig() { at a-web dig +short +tries=1 @169.254.169.254 "$@"; }
 bystander_site() { prints 'site of a' at pc curl -fsS -m 20 http://192.168.1.10:8001/; }
+
+# Applies changes to n1/config.
+restart() {
+    stop n1 TERM
+    up
+    eventually bystander_site
+    eventually prints 192.0.2.1 bystander_dig www.a.example
+}
 
 # unaffected BUDGET: each check must pass at its first attempt.
 unaffected() {
@@ -62,7 +76,7 @@ unaffected() {
     echo "$1" >> exhausted
 }
 
-up
+start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10 --metadata "${METADATA:-flaredb}"
 serve far 80
 for project in a b; do
     tenant $project
@@ -86,7 +100,9 @@ as a dns record create a.example www A 192.0.2.1
 eventually bystander_site
 eventually prints 192.0.2.1 bystander_dig www.a.example
 
-for budgets in ${BUDGETS:-metadata dns storage lb net vm control}; do
+all_budgets="metadata dns storage lb net vm vm_capacity vm_ec2 vm_sessions vm_templates
+    net_tunnels lb_streams lb_log openstack dns_slots control"
+for budgets in ${BUDGETS:-$all_budgets}; do
     . "$here/budgets/$budgets.sh"
 done
 echo "$(wc -l < exhausted) budgets were exhausted: $(paste -sd';' exhausted | sed 's/;/; /g')" > notes
