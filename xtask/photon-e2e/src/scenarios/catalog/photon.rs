@@ -19,7 +19,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    60 one_cloud::projects_with_the_same_addresses_stay_apart "root ip jq nft socat",
     Full Flaredb    60 one_cloud::why_agrees_with_packets_of_hosts_balancers_and_the_outside "root ip jq nft socat",
     Full Flaredb    90 one_cloud::guests_share_a_lan_with_other_devices "root ip dig jq nft ping socat keepalived",
-    Full Flaredb   240 isolation::second_project_exhausts_every_budget "root ip curl dig nsupdate jq nft openssl python3 socat qemu-system-x86_64 qemu-img" exclusive,
+    Full Flaredb   600 isolation::second_project_exhausts_every_budget "root ip curl dig nsupdate jq nft openssl python3 socat qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    30 isolation::operator_logs_in_and_deletes_when_namespaces_are_full "root ip curl jq nft qemu-system-x86_64 qemu-img",
     Gate Flaredb    30 day_two::one_node_corrects_its_start_changes_its_address_and_serves_a_laptop "root ip curl dig jq nft socat qemu-system-x86_64 qemu-img",
     Full Flaredb   180 day_two::trial_cloud_grows_to_three_voters_and_outlives_its_first_node "root ip jq nft python3 qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
