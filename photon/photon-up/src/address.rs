@@ -80,7 +80,7 @@ fn change(place: &Paths, node: &Machine) -> Result<()> {
     );
     let (_lock, old) = (deployment::lock(&place.data)?, plan(place, None)?);
     ensure!(
-        !old.databases.iter().any(|store| readiness::answers(store.admin_port)),
+        !old.databases.iter().any(|store| readiness::is_listening(store.admin_port)),
         "stop the cloud before you change its address: photon down"
     );
     let new = node.layout(old);

@@ -184,7 +184,7 @@ impl Admin {
 
     /// Whether this node's FlareDB runs, ready or not.
     pub fn is_running(&self) -> bool {
-        self.layout.databases.iter().any(|node| readiness::answers(node.admin_port))
+        self.layout.databases.iter().any(|node| readiness::is_listening(node.admin_port))
     }
 
     /// Starts this node's FlareDB alone, until the operator is dropped.

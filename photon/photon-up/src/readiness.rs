@@ -1,7 +1,7 @@
 //! Asks a process whether it is ready, as an orchestrator would: `GET /readyz` on its loopback port.
 
 use std::{
-    io::{Read as _, Write as _},
+    io::{ErrorKind, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
     time::Duration,
 };
@@ -17,9 +17,14 @@ pub(crate) fn is_ready(port: u16) -> bool {
     ask(port).is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
-/// Whether the process answers at all.
-pub(crate) fn answers(port: u16) -> bool {
-    ask(port).is_ok()
+/// Whether a process listens on the port. An overloaded process counts, even if it does not respond.
+pub(crate) fn is_listening(port: u16) -> bool {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    match TcpStream::connect_timeout(&address, ANSWER_WITHIN) {
+        Ok(_) => true,
+        // On loopback, a connection times out only if the listener's backlog is full.
+        Err(error) => error.kind() == ErrorKind::TimedOut,
+    }
 }
 
 /// What it says of why it is not.
@@ -50,4 +55,24 @@ fn ask(port: u16) -> std::io::Result<String> {
     let mut answer = String::new();
     stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
     Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn unresponsive_process_counts_as_listening() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        assert!(is_listening(port));
+        assert!(!is_ready(port));
+    }
+
+    #[test]
+    fn refused_connection_means_not_listening() {
+        assert!(!is_listening(0));
+    }
 }
