@@ -14,6 +14,7 @@ use std::{
 
 use futures::future::try_join_all;
 use metadata_store::{LazyStore, Scan, StoreError};
+use photon_runtime::feature_level::FeatureGate;
 
 use crate::{CommitError, Countable, QuotaUsage, Transaction, scan_all};
 
@@ -111,12 +112,25 @@ pub struct MetadataBudget {
     collections: &'static [&'static str],
     estimates: Arc<Mutex<HashMap<String, Estimate>>>,
     scans: Arc<Mutex<HashMap<String, LastScan>>>,
+    gate: Option<FeatureGate>,
 }
 
 impl MetadataBudget {
     /// Counts the records under `{prefix}{collection}/{project}/` for each of the collections.
     pub fn new(prefix: &'static str, collections: &'static [&'static str]) -> Self {
-        Self { prefix, collections, estimates: Arc::default(), scans: Arc::default() }
+        Self { prefix, collections, estimates: Arc::default(), scans: Arc::default(), gate: None }
+    }
+
+    /// Makes the default limits wait until `gate` opens.
+    #[must_use]
+    pub fn with_gate(self, gate: FeatureGate) -> Self {
+        Self { gate: Some(gate), ..self }
+    }
+
+    /// Whether a project's default budgets apply. Its first new record after the gate opens makes that
+    /// permanent, because the gate of a restarted process stays closed while any node is down.
+    pub fn is_active<C: Countable>(&self, usage: &QuotaUsage<C>) -> bool {
+        self.gate.as_ref().is_none_or(FeatureGate::is_open) || usage.has_budgets()
     }
 
     /// Measures a project's records and bytes, in that order.
@@ -148,7 +162,13 @@ impl MetadataBudget {
         usage: &mut QuotaUsage<C>,
         is_trusted: bool,
     ) -> Result<(), CommitError> {
+        if !self.is_active(usage) {
+            return Ok(());
+        }
         let growth = self.growth(transaction, project);
+        if growth.records > 0 && self.gate.is_some() {
+            usage.activate_budgets();
+        }
         let estimate = self.record_growth(project, growth);
         if growth.records == 0 && (growth.bytes == 0 || is_trusted) {
             return Ok(());

@@ -193,6 +193,16 @@ impl<C: Countable> QuotaUsage<C> {
         self.stocks.entry(kind.name().to_owned()).or_default().limit = Some(limit);
     }
 
+    /// Records that the project's budgets apply.
+    pub(crate) fn activate_budgets(&mut self) {
+        self.stocks.entry(MetadataKind::Records.name().to_owned()).or_default();
+    }
+
+    /// Whether the budgets were activated, or an operator has set a metadata limit.
+    pub(crate) fn has_budgets(&self) -> bool {
+        self.stocks.keys().any(|name| MetadataKind::from_name(name).is_some())
+    }
+
     pub(crate) fn metadata_limit(&self, kind: MetadataKind) -> Option<u64> {
         self.stocks.get(kind.name())?.limit
     }

@@ -280,7 +280,8 @@ impl Editor {
 
     /// Applies the projects' domain grants, and refuses settings that older nodes would ignore until `gate` opens.
     pub(crate) fn with_isolation(self, projects: Projects, gate: FeatureGate) -> Self {
-        Self { projects: Some(projects), gate, ..self }
+        let metadata = self.metadata.with_gate(gate.clone());
+        Self { projects: Some(projects), gate, metadata, ..self }
     }
 
     /// Carries out a change in a project; returns what it has made, and the version of the change.

@@ -4,6 +4,7 @@
 //! own changes in memory. It sums them again only after using a fraction of the remaining budget, so a project far
 //! from its limit causes no scans. Other processes' recent writes can therefore exceed a budget slightly.
 
+mod activation;
 mod footprint;
 mod limits;
 
@@ -48,6 +49,7 @@ pub(crate) struct Budgets {
     pub(crate) gate: FeatureGate,
     projects: Mutex<HashMap<String, Arc<Project>>>,
     requests: Budget<(String, bool)>,
+    activation: Mutex<activation::Activation>,
 }
 
 #[derive(Debug, Default)]
@@ -100,7 +102,14 @@ impl Project {
 
 impl Budgets {
     pub(crate) fn new(store: ServiceStore, defaults: Defaults, gate: FeatureGate) -> Self {
-        Self { store, defaults, gate, projects: Mutex::default(), requests: Budget::default() }
+        Self {
+            store,
+            defaults,
+            gate,
+            projects: Mutex::default(),
+            requests: Budget::default(),
+            activation: Mutex::default(),
+        }
     }
 
     /// Reserves metadata for a commit, if the budget allows it.
@@ -172,15 +181,13 @@ impl Budgets {
             Some(settings) => settings,
             None => Box::pin(self.load(id)).await?,
         };
-        // Older nodes refund no charges, which could exhaust the small limit that an object quota implies.
-        let quota = if self.gate.is_open() { quota } else { Quota::default() };
-        Ok(limits.with_defaults(self.defaults, quota))
+        Ok(self.effective_limits(id, limits, quota))
     }
 
     /// Reads the limits from the store, and fills in the metadata defaults.
     pub(crate) async fn reload(&self, id: &str) -> Result<Limits, StoreError> {
         let (limits, quota) = self.load(id).await?;
-        Ok(limits.with_defaults(self.defaults, quota))
+        Ok(self.effective_limits(id, limits, quota))
     }
 
     async fn load(&self, id: &str) -> Result<(Limits, Quota), StoreError> {

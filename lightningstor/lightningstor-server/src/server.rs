@@ -116,6 +116,7 @@ impl Service for LightningStor {
             data: Data::new(blocks.clone(), commits.clone(), Hashing::start()?),
             commits,
         };
+        Arc::clone(&objects.budgets).start_activation(&context);
         start_replication(objects.clone(), is_acting.clone(), &context);
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
         context.tasks.spawn_critical("key expiry", expiry);

@@ -34,6 +34,7 @@ mod volumes;
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
 use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_runtime::feature_level::FeatureGate;
 use plasmavmc_placement::Refusals;
 use uuid::Uuid;
 
@@ -215,6 +216,11 @@ impl Editor {
             promised: host_names::Promised::default(),
             metadata: MetadataBudget::new(keys::PREFIX, keys::COLLECTIONS),
         }
+    }
+
+    /// Makes the default budgets wait until `gate` opens.
+    pub(crate) fn with_gate(self, gate: FeatureGate) -> Self {
+        Self { metadata: self.metadata.with_gate(gate), ..self }
     }
 
     /// All machines.

@@ -129,7 +129,8 @@ pub(crate) async fn start(
     photon_registry::announce(&config.registry, About::control_api(PlasmaVmc::NAME, context), context)?;
     let verdicts = Verdicts::follow(&config.registry, PlasmaVmc::NAME, context)?;
     let hosts = Hosts::follow(store, Arc::new(move |node: &str| verdicts.has(node)));
-    let editor = Editor::new(store.clone(), hosts.clone());
+    let isolation = context.feature_gate(PROJECT_ISOLATION);
+    let editor = Editor::new(store.clone(), hosts.clone()).with_gate(isolation.clone());
     let images = Images::new(config.images.as_ref(), &config.data_dir)?;
     if config.images.is_some() {
         let (remains, stopping) = (api::clear(images.clone(), store.clone()), context.tasks.shutdown());
@@ -162,7 +163,7 @@ pub(crate) async fn start(
         spot,
         backups: Targets::new(store.clone(), config),
         concurrency: Concurrency::default(),
-        isolation: context.feature_gate(PROJECT_ISOLATION),
+        isolation,
     })
 }
 

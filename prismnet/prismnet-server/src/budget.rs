@@ -66,6 +66,31 @@ impl Budget {
     }
 }
 
+/// The limits of a whole node in version 0.2, which no project's usage can have exceeded.
+const LEGACY_LIMITS: [(Budget, u64); 6] = [
+    (Budget::Flows, u64::MAX),
+    (Budget::Nat, u64::MAX),
+    (Budget::S3, 4_096),
+    // 1,024 connections and as many forwarded queries.
+    (Budget::Dns, 2_048),
+    (Budget::Metadata, 1_024),
+    (Budget::ServicePackets, u64::MAX),
+];
+
+impl BudgetsRecord {
+    /// Gives unset budgets the limits of version 0.2. Returns the CLI options that set their defaults instead.
+    pub(crate) fn fill_legacy_limits(&mut self) -> Vec<String> {
+        let mut options = Vec::new();
+        for (budget, limit) in LEGACY_LIMITS {
+            self.limits.entry(budget.name().to_owned()).or_insert_with(|| {
+                options.push(format!("--{}s {}", budget.name().replace('_', "-"), budget.limit(None)));
+                limit
+            });
+        }
+        options
+    }
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Usage {
     pub(crate) used: u64,
@@ -190,6 +215,24 @@ mod tests {
         assert_eq!(permits.each_ref().map(Vec::len), [256, 256, 128, 64, 32]);
         drop(permits);
         assert!(ledger.report().is_empty());
+    }
+
+    #[test]
+    fn legacy_project_keeps_the_node_limit_unless_set() {
+        let mut budgets = Shared::<Budgets>::default();
+        let record = budgets.edit().entry("a".to_owned()).or_default();
+        record.limits.insert(Budget::S3.name().to_owned(), 7);
+        assert_eq!(
+            record.fill_legacy_limits().join(" "),
+            "--tracked-connections 262144 --nat-connections 32768 --dns-connections 512 \
+             --metadata-connections 256 --service-packets 10000"
+        );
+        assert_eq!(Budget::S3.limit(Some(record)), 7);
+
+        let ledger = Ledger::default();
+        ledger.set_budgets(budgets);
+        let permits = ["a", "b"].map(|project| exhaust(&ledger, project));
+        assert_eq!(permits.each_ref().map(Vec::len), [1_024, 256]);
     }
 
     #[test]

@@ -32,6 +32,7 @@ use ipnet::IpNet;
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
 use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_runtime::feature_level::FeatureGate;
 use prismnet_fabric::Mac;
 use uuid::Uuid;
 
@@ -196,6 +197,11 @@ impl Editor {
             &["networks", "subnets", "ports", "groups", "rules", "address-groups", "routers", "floating-ips"];
         let metadata = MetadataBudget::new(keys::PREFIX, kinds);
         Self { runner: TransactionRunner::new(store), known, metadata, is_neutrons: false }
+    }
+
+    /// Makes the default budgets wait until `gate` opens.
+    pub(crate) fn with_gate(self, gate: FeatureGate) -> Self {
+        Self { metadata: self.metadata.with_gate(gate), ..self }
     }
 
     /// The same, as Neutron has it: several things of a kind may have the same name.

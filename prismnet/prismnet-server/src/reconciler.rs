@@ -130,7 +130,12 @@ pub(crate) fn start(
         (room, guests),
         (reports, recorder),
         drops,
-        Isolator::new(address, ledger, context.health.notice("node access")),
+        Isolator::new(
+            address,
+            ledger,
+            context.health.notice("node access"),
+            context.health.notice("budgets"),
+        ),
     );
     let (trials, attempts) = Tracer::new();
     let barrier = encryption::start(node, &config.data_dir, store, plans.clone(), context)?;

@@ -74,7 +74,8 @@ impl Service for PrismNet {
         };
         let store = ServiceStore::default();
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
-        let editor = Editor::new(store.clone(), AddressCache::follow(&store));
+        let isolation = context.feature_gate(PROJECT_ISOLATION);
+        let editor = Editor::new(store.clone(), AddressCache::follow(&store)).with_gate(isolation.clone());
         let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
         let node = config.node.as_ref();
         let witness = node
@@ -97,10 +98,15 @@ impl Service for PrismNet {
             machine,
             witness,
             peers,
-            isolation: context.feature_gate(PROJECT_ISOLATION),
+            isolation,
             dns,
             tunnels: Arc::default(),
         };
+        let activation = api.editor.clone().activate_budgets(api.isolation.clone());
+        let shutdown = context.tasks.shutdown();
+        context.tasks.spawn("budget activation", async move {
+            shutdown.run_until_cancelled(Box::pin(activation)).await;
+        });
         let publishing = api.clone();
         api.dns.spawn(&context, move || publishing.clone().dns_names());
         let projects = Arc::new(projects);

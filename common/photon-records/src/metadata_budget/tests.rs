@@ -130,3 +130,34 @@ async fn waiting_caller_shares_a_later_scan() {
     let (measured, ()) = tokio::join!(budget.measure(&unopened, "a"), finish);
     assert_eq!(measured.unwrap(), size);
 }
+
+/// Creates an item for a project without stored limits, and returns the project's new quota record.
+struct Create<'a>(&'a MetadataBudget, &'a str);
+
+impl Change for Create<'_> {
+    type Made = QuotaUsage<Items>;
+    type Error = CommitError;
+
+    async fn decide(&self, transaction: &mut Transaction<'_>) -> Result<Self::Made, CommitError> {
+        let Self(budget, name) = self;
+        let mut usage = QuotaUsage::default();
+        transaction.create(format!("/shop/items/a/{name}"), &item(name))?;
+        budget.admit(transaction, "a", &mut usage, false).await?;
+        Ok(usage)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn defaults_wait_for_the_gate_and_survive_a_restart() {
+    let dir = TempDir::new().unwrap();
+    let runner = TransactionRunner::new(store(&dir).await);
+    let [closed, open] = [FeatureGate::closed(), FeatureGate::open()]
+        .map(|gate| MetadataBudget::new("/shop/", &["items"]).with_gate(gate));
+
+    let (usage, _) = runner.edit("a", &Create(&closed, "first")).await.unwrap();
+    assert!(!closed.is_active(&usage));
+    assert!(closed.estimates().is_empty());
+
+    let (usage, _) = runner.edit("a", &Create(&open, "second")).await.unwrap();
+    assert!(closed.is_active(&usage));
+}

@@ -78,12 +78,17 @@ impl Transaction<'_, '_> {
         }
     }
 
+    /// Defaults wait until all nodes are upgraded.
+    fn default_limit(&self, limit: u64) -> u64 {
+        if self.editor.metadata.is_active(&self.held) { limit } else { u64::MAX }
+    }
+
     pub(super) async fn charge_order(&mut self) -> Result<(), EditError> {
         let (version, budgets) = self.budgets().await?;
         let mut budgets = budgets.on_current_day();
         budgets.acme_orders += 1;
         self.charged = Some((version, budgets));
-        let limit = budgets.acme_orders_max.unwrap_or(ACME_ORDERS_DEFAULT);
+        let limit = budgets.acme_orders_max.unwrap_or_else(|| self.default_limit(ACME_ORDERS_DEFAULT));
         ensure_within(budgets.acme_orders, limit, "certificate orders per day", "--acme-orders")
     }
 
@@ -91,7 +96,7 @@ impl Transaction<'_, '_> {
         let (_, budgets) = self.budgets().await?;
         ensure_within(
             count,
-            budgets.host_names_max.unwrap_or(HOST_NAMES_DEFAULT),
+            budgets.host_names_max.unwrap_or_else(|| self.default_limit(HOST_NAMES_DEFAULT)),
             "host names",
             "--host-names",
         )
@@ -113,7 +118,7 @@ impl Transaction<'_, '_> {
             (None, Some((_, pool))) if !self.reach.is_operator => {
                 let count = addresses.range(pool.first..=pool.last).count() as u64;
                 let half = u64::try_from(pool.span() / 2 + 1).unwrap_or(u64::MAX);
-                ensure_within(count, half, "addresses from this pool", "--lb-addresses")
+                ensure_within(count, self.default_limit(half), "addresses from this pool", "--lb-addresses")
             }
             (None, _) => Ok(()),
         }

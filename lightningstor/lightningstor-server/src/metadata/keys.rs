@@ -23,6 +23,7 @@
 //! /lightningstor/orphans                     written with each orphan that is recovered or discarded
 //! /lightningstor/project-quotas/<id>         how much all buckets of a project may hold
 //! /lightningstor/project-budgets/<id>        a project's limits on metadata, retention and requests
+//! /lightningstor/budgets-active              all nodes were upgraded, so the default limits apply
 //! /lightningstor/replications/<id>           the target and progress of a bucket's replication
 //! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
 //! ```
@@ -47,6 +48,7 @@ pub(crate) const DEAD: &str = "/lightningstor/dead/";
 pub(crate) const RETAINED: &str = "/lightningstor/retained/";
 pub(crate) const MISSED: &str = "/lightningstor/missed/";
 pub(crate) const REPLICATIONS: &str = "/lightningstor/replications/";
+pub(crate) const BUDGETS_ACTIVE: &str = "/lightningstor/budgets-active";
 pub(crate) const ORPHANS: &str = "/lightningstor/orphans";
 pub(crate) const ENDED_UPLOADS: &str = "/lightningstor/ended-uploads/";
 

@@ -145,6 +145,9 @@ pub(crate) struct BucketRecord {
     /// Object Lock was enabled by a release that limits retention by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_retention_limit: bool,
+    /// The bucket was created by a release that limits a project's concurrent requests by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_request_limit: bool,
     /// Images and backups have moved from here to the system project. A late upload of one would be lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) rejects_system_objects: bool,

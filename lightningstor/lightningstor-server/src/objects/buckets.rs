@@ -60,6 +60,7 @@ impl Objects {
             versioning: is_locked.then_some(Versioning::Enabled),
             lock: is_locked.then(BucketLock::default),
             has_retention_limit: is_locked,
+            has_request_limit: true,
             ..settings
         };
         let change = Change {

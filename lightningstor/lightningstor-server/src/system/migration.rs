@@ -46,6 +46,7 @@ pub(super) async fn was_created_by_plasmavmc(
         project: bucket.project.clone(),
         account: bucket.account.clone(),
         created_unix_ms: bucket.created_unix_ms,
+        has_request_limit: bucket.has_request_limit,
         // Operators set these to protect the images.
         encrypts: bucket.encrypts,
         replication: bucket.replication,

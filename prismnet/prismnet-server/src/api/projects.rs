@@ -21,7 +21,10 @@ impl Api {
     async fn held(&self, project: String, held: &QuotaUsage) -> Result<Response<Project>, EditError> {
         let store = self.editor.store();
         let stored = photon_records::read::<BudgetsRecord>(store, &keys::budgets(&project)).await?;
-        let (_, record) = stored.unwrap_or_default();
+        let (_, mut record) = stored.unwrap_or_default();
+        if self.editor.is_legacy(&project).await? {
+            record.fill_legacy_limits();
+        }
         let nodes = self.machines.living().await?;
         let quota = |name: &str, used, limit| Quota { resource: name.to_owned(), used, limit };
         let mut budgets = Vec::new();

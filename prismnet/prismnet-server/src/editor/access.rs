@@ -1,7 +1,10 @@
 //! Reads and changes the policy for guests' access to the nodes.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use metadata_store::{MetadataStore as _, Scan, StoreError, Version};
 use photon_records::{read, scan_all};
+use photon_runtime::feature_level::FeatureGate;
 
 use super::{Change, EditError, Editor, transaction::Transaction};
 use crate::{
@@ -11,11 +14,13 @@ use crate::{
         isolation::AccessRecord,
         keys::{self, Kind},
     },
+    quota::QuotaUsage,
     spec::Invalid,
 };
 
 /// The limit for exceptions, and for blocked prefixes.
 pub(crate) const ACCESS_ENTRIES_MAX: usize = 256;
+const ACTIVATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The stored policy. Without one, a cloud is open only if it has networks, whose guests may rely on that.
 async fn policy(store: &ServiceStore) -> Result<(Version, AccessRecord), StoreError> {
@@ -26,7 +31,40 @@ async fn policy(store: &ServiceStore) -> Result<(Version, AccessRecord), StoreEr
     Ok((Version::ABSENT, AccessRecord { is_closed: networks.records.is_empty(), ..AccessRecord::default() }))
 }
 
+/// The projects that have networks or ports.
+async fn active_projects(store: &ServiceStore) -> Result<BTreeSet<String>, StoreError> {
+    let prefix = keys::project("");
+    let scan = Scan::under(prefix.clone());
+    let projects: Vec<(String, QuotaUsage)> =
+        scan_all(store, &scan, |record| Ok((record.key.clone(), record.decode()?))).await?;
+    let active = projects.iter().filter(|(_, usage)| usage.of(Kind::Network).0 + usage.of(Kind::Port).0 > 0);
+    Ok(active.filter_map(|(key, _)| key.strip_prefix(&prefix)).map(str::to_owned).collect())
+}
+
 impl Editor {
+    /// Once all nodes are upgraded, records the existing projects, so that later ones get the default budgets.
+    pub(crate) async fn activate_budgets(self, gate: FeatureGate) {
+        gate.opened().await;
+        while let Err(error) = self.store_legacy_projects().await {
+            tracing::debug!(%error, "could not activate the default budgets yet");
+            tokio::time::sleep(ACTIVATION_INTERVAL).await;
+        }
+    }
+
+    async fn store_legacy_projects(&self) -> Result<(), StoreError> {
+        let (version, mut policy) = policy(self.store()).await?;
+        if version == Version::ABSENT && !policy.is_closed {
+            policy.legacy_projects = Some(active_projects(self.store()).await?);
+            self.store().compare_and_set(keys::ACCESS, version, metadata_store::encode(&policy)?).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn is_legacy(&self, project: &str) -> Result<bool, StoreError> {
+        let (_, policy) = policy(self.store()).await?;
+        Ok(policy.is_legacy(project))
+    }
+
     /// The policy with its version, and the nodes. Load balancers are left out.
     pub(crate) async fn access(&self) -> Result<(Version, AccessState), StoreError> {
         let (version, policy) = policy(self.store()).await?;
@@ -44,8 +82,9 @@ impl Change for CloseNewCloud {
     type Made = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (version, policy) = policy(transaction.records.store()).await?;
+        let (version, mut policy) = policy(transaction.records.store()).await?;
         if version == Version::ABSENT && policy.is_closed {
+            policy.legacy_projects = Some(BTreeSet::new());
             transaction.records.create(keys::ACCESS.to_owned(), &policy)?;
         }
         Ok(())
@@ -69,6 +108,9 @@ impl Change for UpdateAccess {
             || !self.remove.blocked.is_subset(&policy.blocked)
         {
             return Err(EditError::Conflict("the policy has no such entry; see photon net access show"));
+        }
+        if version == Version::ABSENT {
+            policy.legacy_projects = Some(active_projects(transaction.records.store()).await?);
         }
         policy.is_closed = self.is_closed.unwrap_or(policy.is_closed);
         policy.exceptions = &(&policy.exceptions - &self.remove.exceptions) | &self.add.exceptions;

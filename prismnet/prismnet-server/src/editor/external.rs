@@ -100,7 +100,8 @@ impl Transaction<'_, '_> {
                 continue;
             }
             let used = count_addresses(self.records.store(), subnet.id, self.project).await?;
-            if new > old && used + new - old > limit {
+            let is_enforced = self.has_default_budgets || budgets.limits.contains_key(EXTERNAL_ADDRESS);
+            if is_enforced && new > old && used + new - old > limit {
                 return Err(EditError::AddressBudget { subnet: subnet.record.cidr, used });
             }
             if used > limit && !budgets.limits.contains_key(EXTERNAL_ADDRESS) {

@@ -27,6 +27,8 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) is_neutrons: bool,
     /// An operator has the router of a single node share that node's address.
     pub(super) may_share_node_address: bool,
+    /// False while the default budgets wait for all nodes to be upgraded.
+    pub(super) has_default_budgets: bool,
     /// What the project has after the change.
     pub(super) held: QuotaUsage,
     /// What it has before, and the version of that.
@@ -51,6 +53,7 @@ impl<'a, 's> Transaction<'a, 's> {
             known: &editor.known,
             is_neutrons: editor.is_neutrons,
             may_share_node_address: false,
+            has_default_budgets: editor.metadata.is_active(&before.1),
             held: before.1.clone(),
             before,
             depends_on_held: false,

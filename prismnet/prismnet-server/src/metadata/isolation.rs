@@ -10,12 +10,21 @@ use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The operator's policy. Clouds that had networks before this record existed have none, and are open.
+/// The operator's policy. Clouds that had networks before this record existed start open.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AccessRecord {
     pub(crate) is_closed: bool,
     pub(crate) exceptions: BTreeSet<Exception>,
     pub(crate) blocked: BTreeSet<IpNet>,
+    /// The projects that had networks or ports before budgets existed. `None` until the policy is stored.
+    pub(crate) legacy_projects: Option<BTreeSet<String>>,
+}
+
+impl AccessRecord {
+    /// Whether the project keeps the limits of version 0.2 where it has no budget.
+    pub(crate) fn is_legacy(&self, project: &str) -> bool {
+        self.legacy_projects.as_ref().map_or(!self.is_closed, |projects| projects.contains(project))
+    }
 }
 
 impl Entity for AccessRecord {

@@ -37,6 +37,8 @@ pub(super) struct Isolator {
     pub(super) ledger: Ledger,
     /// Warns the operator of open nodes.
     notice: Condition,
+    /// Warns of projects that still have the limits of version 0.2.
+    budget_notice: Condition,
     /// This node as last surveyed. The stored record lags, and does not change without the database.
     host: HostRecord,
     surveyed: Option<Instant>,
@@ -51,11 +53,12 @@ pub(super) struct Isolator {
 }
 
 impl Isolator {
-    pub(super) fn new(address: IpAddr, ledger: Ledger, notice: Condition) -> Self {
+    pub(super) fn new(address: IpAddr, ledger: Ledger, notice: Condition, budget_notice: Condition) -> Self {
         Self {
             isolation: Isolation::default(),
             ledger,
             notice,
+            budget_notice,
             host: HostRecord { address, links: None },
             surveyed: None,
             access: Shared::default(),
@@ -82,8 +85,9 @@ impl Isolator {
         }
         if has_new_access || !is_settled || !self.budgets.is(&plan.budgets) {
             self.budgets = plan.budgets.clone();
-            self.ledger.set_budgets(plan.budgets.clone());
-            self.compile_ports(plan, arranged);
+            let budgets = self.effective_budgets(plan);
+            self.compile_ports(plan, arranged, &budgets);
+            self.ledger.set_budgets(budgets);
         }
         if plan.access.policy.is_closed || plan.fabric.networks.is_empty() {
             self.notice.ok();
@@ -134,7 +138,28 @@ impl Isolator {
         self.isolation.closed_through_nodes = access.closed_through_nodes;
     }
 
-    fn compile_ports(&mut self, plan: &Plan, arranged: &Arranged) {
+    /// Adds the limits of this node's legacy projects to the stored budgets, and reports the first such project.
+    fn effective_budgets(&self, plan: &Plan) -> Shared<Budgets> {
+        let policy = &plan.access.policy;
+        let projects: BTreeSet<_> = plan.plugs().filter_map(|(id, _)| plan.projects.get(&id)).collect();
+        let mut budgets = plan.budgets.clone();
+        let mut fix = None;
+        for project in projects.into_iter().filter(|project| policy.is_legacy(project)) {
+            let options = budgets.edit().entry(project.to_string()).or_default().fill_legacy_limits();
+            if fix.is_none() && !options.is_empty() && policy.legacy_projects.is_some() {
+                fix = Some(format!("photon project limit {project} {}", options.join(" ")));
+            }
+        }
+        match fix {
+            Some(fix) => self
+                .budget_notice
+                .warn("a project from before the upgrade can use all of a node's connections", fix),
+            None => self.budget_notice.ok(),
+        }
+        budgets
+    }
+
+    fn compile_ports(&mut self, plan: &Plan, arranged: &Arranged, budgets: &Budgets) {
         // The other half is the host's own.
         let host_flows_shared = conntrack::capacity().map_or(u32::MAX, |capacity| capacity / 2);
         self.isolation.ports.clear();
@@ -146,7 +171,7 @@ impl Isolator {
                 policy.kind = if project.is_some() { PortKind::Vip } else { PortKind::Host };
             }
             if let Some(project) = project {
-                let budgets = plan.budgets.get(project.as_str());
+                let budgets = budgets.get(project.as_str());
                 let limit = |budget: Budget| u32::try_from(budget.limit(budgets)).unwrap_or(u32::MAX);
                 let exceptions =
                     self.exceptions.get(project.as_str()).or_else(|| self.exceptions.get(ALL_PROJECTS));
@@ -156,7 +181,8 @@ impl Isolator {
                     *self.numbers.entry(Arc::clone(project)).or_insert_with(|| account_number(project));
                 policy.flows_max = limit(Budget::Flows);
                 policy.host_flows_max = limit(Budget::Nat);
-                policy.host_flows_shared = host_flows_shared;
+                let is_unlimited = Budget::Nat.limit(budgets) == u64::MAX;
+                policy.host_flows_shared = if is_unlimited { u32::MAX } else { host_flows_shared };
                 policy.service_packets_per_s = limit(Budget::ServicePackets);
                 policy.bandwidth_mbps = bandwidths.filter(|limit| *limit > 0).min().unwrap_or(0);
             }

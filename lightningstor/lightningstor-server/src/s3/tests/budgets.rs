@@ -1,10 +1,18 @@
 //! Per-project budgets, and the protection of locks from scoped keys.
 
 use http::Extensions;
+use metadata_store::{MetadataStore as _, Version};
+use photon_runtime::feature_level::FeatureGate;
 use time::{Duration, format_description::well_known::Rfc3339};
 
 use super::*;
-use crate::{budgets::Limits, metadata::records::KeyScope};
+use crate::{
+    budgets::Limits,
+    metadata::{
+        keys,
+        records::{BucketRecord, KeyScope},
+    },
+};
 
 impl Owner {
     async fn limit(&self, limits: Limits) {
@@ -154,4 +162,36 @@ async fn scoped_key_sets_but_cannot_lift_a_legal_hold() {
         let answer = owner.ask_as(caller, "PUT", "/photos/a?legal-hold", (&[], &document)).await;
         assert_eq!(answer.status, status, "{hold}: {}", answer.text);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn defaults_wait_for_the_gate_and_survive_a_restart() {
+    let owner = Owner::new().await;
+    let closed = owner.site.objects_with(FeatureGate::closed()).budgets;
+    closed.refresh_activation().await.unwrap();
+    let unlimited = Limits { requests: Some(u64::MAX), retention_days: Some(u64::MAX), ..Limits::default() };
+    assert_eq!(closed.limits(DEFAULT_PROJECT).await.unwrap(), unlimited);
+
+    assert_eq!(owner.objects.budgets.refresh_activation().await.unwrap(), None);
+    closed.refresh_activation().await.unwrap();
+    let defaults = Limits { records: Some(25_000_000), record_bytes: Some(10 << 30), ..Limits::default() };
+    assert_eq!(closed.limits(DEFAULT_PROJECT).await.unwrap(), defaults);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn legacy_project_has_no_request_limit_until_set() {
+    let owner = Owner::new().await;
+    let bucket = BucketRecord { project: DEFAULT_PROJECT.to_owned(), ..BucketRecord::default() };
+    let value = metadata_store::encode(&bucket).unwrap();
+    owner.objects.store.compare_and_set(&keys::bucket("old"), Version::ABSENT, value).await.unwrap();
+    let budgets = &owner.objects.budgets;
+
+    let fix = budgets.refresh_activation().await.unwrap();
+    assert_eq!(fix.as_deref(), Some("photon project limit default --s3-requests 512"));
+    assert_eq!(budgets.limits(DEFAULT_PROJECT).await.unwrap().requests, Some(u64::MAX));
+    assert_eq!(budgets.limits("shop").await.unwrap().requests, None);
+
+    owner.limit(Limits { requests: Some(512), ..Limits::default() }).await;
+    assert_eq!(budgets.refresh_activation().await.unwrap(), None);
+    assert_eq!(budgets.limits(DEFAULT_PROJECT).await.unwrap().requests, Some(512));
 }

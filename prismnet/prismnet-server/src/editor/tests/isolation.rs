@@ -1,6 +1,7 @@
 //! The default access policy, and the limits on external and shared networks.
 
 use metadata_store::Commit;
+use photon_runtime::feature_level::FeatureGate;
 use prismnet_proto::v1::{Limit, Texts};
 
 use super::*;
@@ -62,4 +63,30 @@ async fn shared_network_admits_only_listed_projects() {
     assert_eq!(error, "the network is in use by project shop");
     edit(&editor, "default", &UpdateNetwork { id, spec: &only("*"), expected }).await.unwrap();
     port(&editor, "bank", id).await.unwrap();
+}
+
+#[tokio::test]
+async fn default_budgets_wait_for_the_upgrade_and_spare_existing_projects() {
+    let cloud = Cloud::new().await;
+    let gate = FeatureGate::closed();
+    let editor = cloud.editor().with_gate(gate.clone());
+    let spec = NetworkSpec { shared: Some(true), ..NetworkSpec::default() };
+    let (lan, _) = network(&editor, "default", &spec, &["192.0.2.0/29"]).await;
+    assert!(!editor.is_legacy("default").await.unwrap());
+
+    delete_key(&cloud, keys::ACCESS).await;
+    for _ in 0..4 {
+        port(&editor, "shop", lan).await.unwrap();
+    }
+    assert!(editor.is_legacy("bank").await.unwrap());
+
+    gate.force_open();
+    editor.clone().activate_budgets(gate.clone()).await;
+    assert!(matches!(port(&editor, "shop", lan).await, Err(EditError::AddressBudget { used: 4, .. })));
+    port(&editor, "bank", lan).await.unwrap();
+    editor.clone().activate_budgets(gate).await;
+    for (project, is_legacy) in [("default", true), ("shop", true), ("bank", false)] {
+        assert_eq!(editor.is_legacy(project).await.unwrap(), is_legacy, "{project}");
+    }
+    assert!(!editor.access().await.unwrap().1.policy.is_closed);
 }
