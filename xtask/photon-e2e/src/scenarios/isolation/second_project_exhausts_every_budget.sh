@@ -101,7 +101,7 @@ eventually bystander_site
 eventually prints 192.0.2.1 bystander_dig www.a.example
 
 all_budgets="metadata dns storage lb net vm vm_capacity vm_ec2 vm_sessions vm_templates
-    net_tunnels lb_streams lb_log openstack dns_slots control"
+    net_tunnels lb_streams lb_log lb_checks lb_lookups lb_orders openstack dns_imports dns_slots control net_tables"
 for budgets in ${BUDGETS:-$all_budgets}; do
     . "$here/budgets/$budgets.sh"
 done
