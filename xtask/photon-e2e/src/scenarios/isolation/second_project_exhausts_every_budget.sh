@@ -46,8 +46,17 @@ bystander_site() { prints 'site of a' at pc curl -fsS -m 20 http://192.168.1.10:
 restart() {
     stop n1 TERM
     up
+    wait_for_bystander
+}
+# A restarted service can serve traffic before it has read the projects' tokens.
+wait_for_bystander() {
     eventually bystander_site
     eventually prints 192.0.2.1 bystander_dig www.a.example
+    eventually as a lb list
+    eventually as a net list
+    eventually as a vm list
+    eventually as a dns zone list
+    eventually as a storage bucket list
 }
 
 # unaffected BUDGET: each check must pass at its first attempt.

@@ -13,8 +13,7 @@ release
 stop n1 TERM
 sed -i '/^\[server\]/a requests_max = 32\nconnections_max = 48\nrequest_timeout_ms = 300000' n1/config/flashdns*.toml
 up
-eventually bystander_site
-eventually prints 192.0.2.1 bystander_dig www.a.example
+wait_for_bystander
 eventually as b dns zone list
 
 # hold_calls RPC COUNT BODY

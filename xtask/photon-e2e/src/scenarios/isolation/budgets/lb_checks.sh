@@ -9,8 +9,7 @@ checks_visit() { at pc curl -fsS -m 20 http://192.168.1.10:8005/; }
 checks_max=256
 stop n1 TERM
 start n1 prlimit --nofile=$((checks_max * 8)) "$PHOTON" up --data n1 --name n1 --address 192.168.1.10
-eventually bystander_site
-eventually prints 192.0.2.1 bystander_dig www.a.example
+wait_for_bystander
 touch site/health
 as a lb create checked --listen 8005 --member 10.1.0.10:8080@shop --check http:/health --check-interval-ms 500 --fail-open false
 eventually checks_visit
