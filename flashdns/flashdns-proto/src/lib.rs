@@ -3,7 +3,7 @@
 //! Start from the protobuf files; their comments are the documentation.
 
 /// Version 1 of the API.
-#[expect(missing_docs, clippy::all, reason = "generated; documented in the protobuf files")]
+#[expect(clippy::all, reason = "generated")]
 pub mod v1 {
     tonic::include_proto!("photon.flashdns.v1");
 }

@@ -3,7 +3,6 @@
 //! Start from the protobuf files; their comments are the documentation.
 
 /// Version 1 of the API.
-#[expect(missing_docs, reason = "generated; documented in the protobuf files")]
 pub mod v1 {
     tonic::include_proto!("photon.lightningstor.v1");
 }
