@@ -13,7 +13,7 @@ use crate::{
 
 /// A service that owns a namespace.
 pub trait NamespaceOwner: 'static {
-    /// Its namespace and key prefix.
+    /// The service's namespace and key prefix.
     const NAMESPACE: Namespace;
 }
 

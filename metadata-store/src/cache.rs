@@ -1,12 +1,12 @@
-//! The list-watch cache: a local copy of the records under a prefix, kept as the store has them.
+//! The list-watch cache: a local copy of the records under a prefix, kept in sync with the store.
 //!
-//! It is fed by [`Follow`]. Readers take a [`Snapshot`], which is one whole revision and never changes; new revisions
-//! are swapped in whole. While the store is away readers go on with what there is, and [`Cache::staleness`] says how
-//! old it is; what has to be listed anew is listed beside the old snapshot. Only the watch writes the cache: a writer that wants to read its own write waits for its
-//! version ([`Cache::wait_for`]).
+//! [`Follow`] feeds the cache. Readers take a [`Snapshot`], an immutable view of one revision; new revisions
+//! are swapped in atomically. While the store is unreachable or a relist is in progress, readers keep using
+//! the last snapshot, and [`Cache::staleness`] reports its age. Only the watch updates the cache, so a writer
+//! that needs to read its own write waits for its version ([`Cache::wait_for`]).
 //!
-//! Memory is bounded: what is beyond [`CacheLimits`] is not taken, the cache stays at the last snapshot that fits and
-//! says so.
+//! Memory is bounded: if the records exceed [`CacheLimits`], the cache keeps the last snapshot that fit and
+//! reports that it is full.
 
 mod snapshot;
 
@@ -24,17 +24,17 @@ use futures::FutureExt as _;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 pub use self::snapshot::{CacheLimits, Snapshot};
-use self::snapshot::{Full, SnapshotBuilder};
-use crate::{Follow, MetadataStore, Page, Update, Version, error::chain};
+use self::snapshot::{LimitExceeded, SnapshotBuilder};
+use crate::{Follow, MetadataStore, Page, Update, Version, error::error_chain};
 
-/// Updates that are swapped in together when several are there at once.
+/// Maximum number of pending updates that are batched into one snapshot.
 const UPDATES_MAX: usize = 256;
 
 /// A local copy of the records under a prefix. It follows the store until it is dropped.
 #[derive(Debug)]
 pub struct Cache {
     shared: Arc<Shared>,
-    /// Ends when it is dropped.
+    /// The updater task, aborted on drop.
     _task: JoinSet<()>,
 }
 
@@ -42,27 +42,27 @@ pub struct Cache {
 struct Shared {
     snapshot: ArcSwap<Snapshot>,
     version: watch::Sender<Version>,
-    contact: Mutex<Staleness>,
-    /// There are more records than the cache takes.
+    staleness: Mutex<Staleness>,
+    /// True while the records exceed the cache's limits.
     is_full: AtomicBool,
 }
 
-/// How the copy stands to the store.
+/// How far the cache may lag behind the store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Staleness {
-    /// When the copy was last known to be the store's newest; `None`: never yet.
+    /// When the cache was last known to be up to date, or `None` before the first sync.
     pub fresh_at: Option<Instant>,
-    /// Why it is not kept up at the moment.
+    /// The error that currently prevents updates, if any.
     pub problem: Option<String>,
 }
 
 impl Cache {
-    /// Starts to follow `prefix` of the store. Needs a tokio runtime.
+    /// Starts mirroring the records under `prefix`. Requires a tokio runtime.
     pub fn start(store: Arc<dyn MetadataStore>, prefix: impl Into<String>, limits: CacheLimits) -> Cache {
         let shared = Arc::new(Shared {
             snapshot: ArcSwap::default(),
             version: watch::Sender::new(Version::ABSENT),
-            contact: Mutex::default(),
+            staleness: Mutex::default(),
             is_full: AtomicBool::new(false),
         });
         let follow = Follow::new(store, prefix.into());
@@ -71,7 +71,7 @@ impl Cache {
         Cache { shared, _task: task }
     }
 
-    /// The newest revision that is here, whole. Empty, at version 0, before the first list.
+    /// Returns the latest snapshot. It is empty, at version 0, until the initial list completes.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.shared.snapshot.load_full()
     }
@@ -81,123 +81,124 @@ impl Cache {
         *self.shared.version.borrow()
     }
 
-    /// Tells of each new version, after its snapshot is here.
+    /// Subscribes to version changes. Each version is sent after its snapshot is published.
     pub fn versions(&self) -> watch::Receiver<Version> {
         self.shared.version.subscribe()
     }
 
-    /// Waits until `version` is here, at most for `limit`; whether it is.
+    /// Waits up to `limit` for the cache to reach `version`. Returns false on timeout.
     pub async fn wait_for(&self, version: Version, limit: Duration) -> bool {
         let mut versions = self.versions();
-        let reached = versions.wait_for(|here| *here >= version && *here > Version::ABSENT);
+        let reached = versions.wait_for(|current| *current >= version && *current > Version::ABSENT);
         matches!(timeout(limit, reached).await, Ok(Ok(_)))
     }
 
-    /// Whether there are more records than the cache takes. The snapshot stays as it was then, for as long as that lasts: who must not
-    /// miss that a record was changed or deleted asks the store.
+    /// True while the records exceed the cache's limits. The snapshot is frozen meanwhile, so a caller that
+    /// must not miss an update or a deletion has to read from the store.
     pub fn is_full(&self) -> bool {
         self.shared.is_full.load(Ordering::Relaxed)
     }
 
-    /// How the copy stands to the store.
+    /// Reports how far the cache may lag behind the store.
     pub fn staleness(&self) -> Staleness {
-        self.shared.contact().clone()
+        self.shared.lock_staleness().clone()
     }
 }
 
 impl Shared {
-    fn contact(&self) -> MutexGuard<'_, Staleness> {
-        // Every change under the lock is one assignment, so a panic elsewhere left nothing half done.
-        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_staleness(&self) -> MutexGuard<'_, Staleness> {
+        // Every update under the lock is a single assignment, so a poisoned value is still consistent.
+        self.staleness.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// First the snapshot, then its version: who sees the version finds the snapshot.
+    /// Stores the snapshot before announcing its version, so a reader that sees the version also sees the
+    /// snapshot.
     fn publish(&self, snapshot: Snapshot) {
         let version = snapshot.version();
         self.snapshot.store(Arc::new(snapshot));
         self.is_full.store(false, Ordering::Relaxed);
         self.version.send_replace(version);
-        *self.contact() = Staleness { fresh_at: Some(Instant::now()), problem: None };
+        *self.lock_staleness() = Staleness { fresh_at: Some(Instant::now()), problem: None };
     }
 }
 
-/// Keeps the copy.
+/// The background task that applies updates to the cache.
 struct Updater {
     follow: Follow,
     limits: CacheLimits,
     shared: Arc<Shared>,
-    /// A list that is not complete.
+    /// The pages of the list in progress.
     listing: SnapshotBuilder,
-    /// What the next snapshot is made of.
+    /// The contents of the next snapshot.
     builder: SnapshotBuilder,
-    /// Whether the builder is of a later time than the snapshot.
-    is_due: bool,
+    /// True if `builder` has changes that are not yet published.
+    is_dirty: bool,
 }
 
 impl Updater {
     fn new(follow: Follow, limits: CacheLimits, shared: Arc<Shared>) -> Updater {
         let builder = || SnapshotBuilder::new(limits);
-        Updater { follow, limits, shared, listing: builder(), builder: builder(), is_due: false }
+        Updater { follow, limits, shared, listing: builder(), builder: builder(), is_dirty: false }
     }
 
     async fn run(mut self) {
         loop {
             let first = self.follow.next().await;
-            self.take(first);
+            self.apply_update(first);
             for _ in 1..UPDATES_MAX {
                 let Some(update) = self.follow.next().now_or_never() else { break };
-                self.take(update);
+                self.apply_update(update);
             }
             self.publish();
         }
     }
 
-    fn take(&mut self, update: Update) {
-        let taken = match update {
-            Update::Page(page) => self.list(page),
+    fn apply_update(&mut self, update: Update) {
+        let result = match update {
+            Update::Page(page) => self.apply_page(page),
             Update::Revision(revision) => {
-                self.is_due = true;
+                self.is_dirty = true;
                 self.builder.apply(revision)
             }
             Update::Lost(lost) => {
                 self.publish();
-                return self.give_up(&lost);
+                return self.mark_stale(&lost);
             }
         };
-        if let Err(full) = taken {
-            // The change that did not fit may be in the builder in part.
-            self.is_due = false;
+        if let Err(full) = result {
+            // The builder may hold part of the oversized change, so it must not be published.
+            self.is_dirty = false;
             self.shared.is_full.store(true, Ordering::Relaxed);
-            self.follow.list_anew();
-            self.give_up(&full);
+            self.follow.relist();
+            self.mark_stale(&full);
         }
     }
 
-    fn list(&mut self, page: Page) -> Result<(), Full> {
-        self.listing.list(page.records, page.revision)?;
+    fn apply_page(&mut self, page: Page) -> Result<(), LimitExceeded> {
+        self.listing.add_page(page.records, page.revision)?;
         if page.next.is_none() {
             self.builder = std::mem::replace(&mut self.listing, SnapshotBuilder::new(self.limits));
-            self.is_due = true;
+            self.is_dirty = true;
         }
         Ok(())
     }
 
     fn publish(&mut self) {
-        if std::mem::take(&mut self.is_due) {
+        if std::mem::take(&mut self.is_dirty) {
             self.shared.publish(self.builder.snapshot());
         }
     }
 
-    /// Until the follower goes on.
-    fn give_up(&mut self, problem: &(dyn Error + 'static)) {
+    /// Discards any partial list and records `problem` until the next successful update.
+    fn mark_stale(&mut self, problem: &(dyn Error + 'static)) {
         self.listing = SnapshotBuilder::new(self.limits);
-        let problem = chain(problem);
+        let problem = error_chain(problem);
         let prefix = self.follow.prefix();
         match self.shared.snapshot.load().version() {
-            // As at every start, until the store is open.
+            // Expected at every startup, until the store is open.
             Version::ABSENT => tracing::info!(prefix, problem, "metadata is not there yet"),
             _ => tracing::warn!(prefix, problem, "metadata is not followed; the cache gets older"),
         }
-        self.shared.contact().problem = Some(problem);
+        self.shared.lock_staleness().problem = Some(problem);
     }
 }

@@ -1,10 +1,11 @@
-//! The backend `chainfire`: keys of a ChainFire cluster, or of etcd, by nothing but etcd's v3 API.
+//! The `chainfire` backend: stores records in ChainFire or etcd, using only the etcd v3 API.
 //!
-//! Routing, deadlines and safe retries are the client's; here its answers get the contract's types. A version is the
-//! revision that wrote the key, which is the whole store's and so rises for every service's write. The API knows no ids
-//! of commits, so each commit under one writes a marker of it ([`markers`]) in the same transaction, and holds only if
-//! there is none yet; that makes it safe to send until its outcome is known. Where the service's records have moved, each
-//! operation meets the [`gate`], and says so.
+//! The client handles routing, deadlines and safe retries; this module converts its responses to the
+//! contract's types. A version is the key's `mod_revision`, which is cluster-wide and so advances with any
+//! service's writes. The etcd API has no idempotency IDs, so a commit with an ID writes a marker key
+//! ([`markers`]) in the same transaction and succeeds only if the marker is absent. Such a commit is safe to
+//! resend until its outcome is known. After a migration, every operation finds the [`gate`] and fails with
+//! [`StoreError::Moved`].
 
 pub(crate) mod gate;
 mod markers;
@@ -27,7 +28,7 @@ use futures::{StreamExt as _, stream};
 use self::{
     markers::{Marker, Markers},
     position::Position,
-    transaction::{Carried, Unread},
+    transaction::{PartialConflict, TxnOutcome},
 };
 use crate::{
     Commit, ConfigIssue, Conflict, Credentials, Event, IdempotencyId, MetadataStore, Namespace, OpenError,
@@ -49,10 +50,10 @@ impl fmt::Debug for ChainFireStore {
 }
 
 impl ChainFireStore {
-    /// Reaches the cluster. TLS is used when the endpoints say `https`.
+    /// Connects to the cluster, with TLS if the endpoints use `https`.
     ///
     /// # Errors
-    /// When the configuration cannot be used, or no node answers.
+    /// If the configuration is invalid or no node responds.
     pub async fn open(
         endpoints: Vec<String>,
         timeout: Duration,
@@ -62,85 +63,85 @@ impl ChainFireStore {
         Ok(ChainFireStore::over(connect(endpoints, timeout, credentials).await?, namespace))
     }
 
-    /// The service's store over a client that is there already.
+    /// Creates the service's store on an existing client.
     pub fn over(client: Client, namespace: Namespace) -> ChainFireStore {
-        let markers = Arc::new(Markers::of(client.clone(), namespace));
+        let markers = Arc::new(Markers::new(client.clone(), namespace));
         ChainFireStore { client, namespace, markers }
     }
 
-    async fn under_id(&self, commit: &Commit, id: &IdempotencyId) -> Result<TxnResponse, Error> {
+    async fn send_with_marker(&self, commit: &Commit, id: &IdempotencyId) -> Result<TxnResponse, Error> {
         let marker = self.markers.marker(id).await?;
         let lease = marker.lease;
-        match self.client.txn_repeatable(self.request(commit, Some(marker))).await {
-            // The lease has ended before its time, so nothing was written.
+        match self.client.txn_repeatable(self.txn_request(commit, Some(marker))).await {
+            // The marker's lease expired early, so nothing was written.
             Err(Error::NotFound { .. }) => {
-                self.markers.forget(lease).await;
+                self.markers.discard_lease(lease).await;
                 let marker = self.markers.marker(id).await?;
-                self.client.txn_repeatable(self.request(commit, Some(marker))).await
+                self.client.txn_repeatable(self.txn_request(commit, Some(marker))).await
             }
-            answer => answer,
+            result => result,
         }
     }
 
-    fn request(&self, commit: &Commit, marker: Option<Marker>) -> TxnRequest {
+    fn txn_request(&self, commit: &Commit, marker: Option<Marker>) -> TxnRequest {
         transaction::request(commit, gate::key(&self.namespace), marker)
     }
 
-    /// The gate as of a revision (0: the newest), and the newest revision.
-    async fn gate(&self, revision: i64) -> Result<(Option<KeyValue>, Version), StoreError> {
+    /// Returns the gate as of `revision` (0 for the latest) and the cluster's current revision.
+    async fn read_gate(&self, revision: i64) -> Result<(Option<KeyValue>, Version), StoreError> {
         let request = RangeRequest { key: gate::key(&self.namespace), revision, ..RangeRequest::default() };
-        let mut read = self.client.range(request).await.map_err(read_failed)?;
-        Ok((read.kvs.pop(), newest(read.header.as_ref())))
+        let mut response = self.client.range(request).await.map_err(read_error)?;
+        Ok((response.kvs.pop(), header_revision(response.header.as_ref())))
     }
 
-    /// Reads a page, folding nothing.
+    /// Reads a page without grouping keys by delimiter.
     async fn read_page(&self, scan: &Scan, limit: usize, token: Option<&Token>) -> Result<Page, StoreError> {
-        let (_, end) = KeyRange::prefix(scan.beginning().into_bytes()).into_request();
+        let (_, end) = KeyRange::prefix(scan.key_prefix().into_bytes()).into_request();
         let request = PageRequest {
             range: KeyRange::new(scan.start(token), end),
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
             revision: token.map_or(0, |token| revision(token.revision)),
         };
-        let page = self.client.page(request).await.map_err(read_failed)?;
+        let page = self.client.page(request).await.map_err(read_error)?;
         if token.is_none()
-            && let (Some(gate), _) = self.gate(page.revision).await?
+            && let (Some(gate), _) = self.read_gate(page.revision).await?
         {
-            return Err(gate::moved(&self.namespace, &gate));
+            return Err(gate::moved_error(&self.namespace, &gate));
         }
         let revision = version(page.revision);
-        let record = |found: KeyValue| record(KeyValue { value: scan.cut(found.value), ..found });
-        let records = page.records.into_iter().map(record).collect::<Result<_, _>>()?;
+        let to_record = |kv: KeyValue| record(KeyValue { value: scan.truncate_value(kv.value), ..kv });
+        let records = page.records.into_iter().map(to_record).collect::<Result<_, _>>()?;
         let next = page.next.map(|next| Token { revision, start: next.to_vec() });
         Ok(Page { records, revision, next, ..Page::default() })
     }
 
-    async fn carry_out(&self, commit: &Commit) -> Result<TxnResponse, Error> {
+    async fn send_commit(&self, commit: &Commit) -> Result<TxnResponse, Error> {
         match &commit.idempotency_id {
-            Some(id) if !commit.writes.is_empty() => self.under_id(commit, id).await,
-            _ => self.client.txn(self.request(commit, None)).await,
+            Some(id) if !commit.writes.is_empty() => self.send_with_marker(commit, id).await,
+            _ => self.client.txn(self.txn_request(commit, None)).await,
         }
     }
 
-    /// What compares found, with the values that the transaction's answer had no room for, as far as they can be read: that
-    /// there is a conflict is certain.
-    async fn conflict(&self, unread: Unread) -> Conflict {
-        let Unread { mut found, revision, values } = unread;
+    /// Builds the conflict, fetching the values that the transaction's response omitted. Fetching is best
+    /// effort, because the conflict itself is already certain.
+    async fn load_conflict(&self, partial: PartialConflict) -> Conflict {
+        let PartialConflict { mut found, revision, has_values } = partial;
         let mut bytes = 0;
-        for record in found.iter_mut().filter_map(|found| found.actual.as_mut()).filter(|_| !values) {
+        for record in found.iter_mut().filter_map(|found| found.actual.as_mut()).filter(|_| !has_values) {
             if bytes >= CONFLICT_BYTES_MAX {
                 break;
             }
             let key = Bytes::from(record.key.clone());
             let request = RangeRequest { key, revision, ..RangeRequest::default() };
-            let Ok(mut read) = self.client.range(request).await else { break };
-            record.value = read.kvs.pop().map(|read| read.value).unwrap_or_default();
+            let Ok(mut response) = self.client.range(request).await else { break };
+            record.value = response.kvs.pop().map(|kv| kv.value).unwrap_or_default();
             bytes += record.value.len();
         }
         Conflict { found }
     }
 }
 
-/// A client that has reached the cluster.
+/// Connects a client to the cluster.
 pub(crate) async fn connect(
     endpoints: Vec<String>,
     timeout: Duration,
@@ -150,35 +151,35 @@ pub(crate) async fn connect(
     let tls = ca_pem.and_then(|ca| Tls { ca, identity: identity_pem }.for_endpoints(&endpoints));
     let user = password.map(|(name, password)| User { name, password });
     let config = ClientConfig { endpoints, tls, user, request_timeout: timeout, ..ClientConfig::default() };
-    Client::connect(config).await.map_err(refused_config)
+    Client::connect(config).await.map_err(connect_error)
 }
 
-/// Only the configuration is judged before a node is reached.
-pub(crate) fn refused_config(error: Error) -> OpenError {
+/// Converts a connection error. Before a node is reached, only the configuration can be invalid.
+pub(crate) fn connect_error(error: Error) -> OpenError {
     match error {
         Error::Invalid { field, found, accepted } => {
             let field = if field == "tls" { "tls" } else { "endpoints" };
             OpenError::Config(ConfigIssue { field, found, accepted })
         }
-        other => OpenError::Store(read_failed(other)),
+        other => OpenError::Store(read_error(other)),
     }
 }
 
-/// What a commit's failure says. What is not understood may have happened.
-fn commit_failed(error: Error, commit: &Commit) -> StoreError {
+/// Converts a commit error. After a protocol error the commit may have been applied.
+fn commit_error(error: Error, commit: &Commit) -> StoreError {
     match error {
         Error::Indeterminate { .. } | Error::Protocol { .. } => {
             StoreError::Indeterminate { id: commit.idempotency_id.clone(), source: error.into() }
         }
         Error::TooLarge { .. } => {
-            StoreError::TooLarge { what: "writes", bytes: check::bytes(commit), bytes_max: 0 }
+            StoreError::TooLarge { what: "writes", bytes: check::commit_bytes(commit), bytes_max: 0 }
         }
-        other => read_failed(other),
+        other => read_error(other),
     }
 }
 
-/// What any other failure says; where nothing is written, what is not known did not happen.
-fn read_failed(error: Error) -> StoreError {
+/// Converts any other error. Reads change nothing, so an unknown outcome is reported as unavailable.
+fn read_error(error: Error) -> StoreError {
     match error {
         Error::Invalid { field: "revision", found, accepted } => {
             StoreError::invalid("token", found, accepted)
@@ -186,7 +187,7 @@ fn read_failed(error: Error) -> StoreError {
         Error::Invalid { field, found, accepted } => {
             StoreError::invalid("request", format!("{field}: {found}"), accepted)
         }
-        // Nobody writes records through this crate that no answer has room for.
+        // This crate never writes a record that is too large for a response.
         Error::TooLarge { .. } => StoreError::corrupt("an answer", error),
         Error::NotFound { message } => StoreError::NotFound { key: message },
         Error::NoSpace { message } => StoreError::NoSpace { what: message },
@@ -198,41 +199,43 @@ fn read_failed(error: Error) -> StoreError {
     }
 }
 
-/// A revision of etcd's, which is never negative.
+/// Converts an etcd revision, which is never negative.
 fn version(revision: i64) -> Version {
     Version(u64::try_from(revision).unwrap_or(0))
 }
 
-/// A version as etcd's; one that is beyond its numbers is none that it ever gives.
+/// Converts a version to an etcd revision. One that is out of range becomes `i64::MAX`, which etcd never
+/// assigns.
 fn revision(version: Version) -> i64 {
     i64::try_from(version.0).unwrap_or(i64::MAX)
 }
 
-fn newest(header: Option<&ResponseHeader>) -> Version {
+fn header_revision(header: Option<&ResponseHeader>) -> Version {
     version(header.map_or(0, |header| header.revision))
 }
 
-fn record(found: KeyValue) -> Result<Record, StoreError> {
-    let KeyValue { key, value, mod_revision, .. } = found;
+fn record(kv: KeyValue) -> Result<Record, StoreError> {
+    let KeyValue { key, value, mod_revision, .. } = kv;
     wire::record(&key, value, version(mod_revision).0)
 }
 
-/// Whether a version is of a time when the service's records were in FlareDB, from where they have come back.
-fn is_flaredbs(version: Version) -> bool {
+/// True if FlareDB assigned `version`, before the records were migrated back.
+fn is_flaredb_version(version: Version) -> bool {
     version.0 >= REVISION_GAP
 }
 
 fn event(event: mvccpb::Event) -> Result<Event, StoreError> {
-    let (kind, previous) = (event.r#type(), event.prev_kv.map_or(0, |before| before.mod_revision));
+    let kind = event.r#type();
+    let previous = event.prev_kv.map_or(0, |kv| kv.mod_revision);
     let kv = event.kv.unwrap_or_default();
     let is_new = kind == EventType::Put && kv.create_revision == kv.mod_revision;
     if previous == 0 && !is_new {
-        // There was a record, and history has just forgotten which: only a list says what is true now.
+        // The previous record has just been compacted away, so the caller must relist.
         let requested = version(kv.mod_revision);
         return Err(StoreError::TooOld { requested, oldest: requested.next() });
     }
     let value = (kind == EventType::Put).then_some(kv.value);
-    Ok(Event { key: wire::text(&kv.key)?, value, previous: version(previous) })
+    Ok(Event { key: wire::decode_key(&kv.key)?, value, previous: version(previous) })
 }
 
 #[async_trait]
@@ -240,17 +243,20 @@ impl MetadataStore for ChainFireStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         check::key(&self.namespace, key)?;
         let request = transaction::get(wire::key(key.to_owned()), gate::key(&self.namespace));
-        let answer = self.client.txn(request).await.map_err(read_failed)?;
-        let (is_here, newest) = (answer.succeeded, newest(answer.header.as_ref()));
-        let found = match answer.responses.into_iter().next().and_then(|answer| answer.response) {
-            Some(Response::ResponseRange(mut read)) => read.kvs.pop(),
+        let response = self.client.txn(request).await.map_err(read_error)?;
+        let is_gate_absent = response.succeeded;
+        let newest = header_revision(response.header.as_ref());
+        let found = match response.responses.into_iter().next().and_then(|response| response.response) {
+            Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
             _ => return Err(StoreError::unavailable("the response to a read is empty")),
         };
         match found {
-            Some(gate) if !is_here => Err(gate::moved(&self.namespace, &gate)),
+            Some(gate) if !is_gate_absent => Err(gate::moved_error(&self.namespace, &gate)),
             found => {
-                // Everything that was written elsewhere has come back before anybody reads here.
-                check::reached(if is_flaredbs(at_least) { Version::ABSENT } else { at_least }, newest)?;
+                // All FlareDB writes are copied back before reads resume here, so any FlareDB version is
+                // satisfied.
+                let at_least = if is_flaredb_version(at_least) { Version::ABSENT } else { at_least };
+                check::min_version(at_least, newest)?;
                 found.map(record).transpose()
             }
         }
@@ -258,7 +264,7 @@ impl MetadataStore for ChainFireStore {
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
         check::scan(&self.namespace, scan, token)?;
-        if let Some(token) = token.filter(|token| is_flaredbs(token.revision)) {
+        if let Some(token) = token.filter(|token| is_flaredb_version(token.revision)) {
             return Err(StoreError::TooOld { requested: token.revision, oldest: Version::ABSENT });
         }
         if scan.delimiter.is_none() {
@@ -272,38 +278,40 @@ impl MetadataStore for ChainFireStore {
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
         check::commit(&self.namespace, &commit)?;
-        let carried = self.carry_out(&commit).await;
-        let answer = carried.map_err(|error| commit_failed(error, &commit))?;
-        match transaction::carried(&commit, answer)? {
-            Carried::At(version) => Ok(version),
-            Carried::Moved(gate) => Err(gate::moved(&self.namespace, &gate)),
-            Carried::Refused(unread) => Err(StoreError::Conflict(self.conflict(unread).await)),
+        let result = self.send_commit(&commit).await;
+        let response = result.map_err(|error| commit_error(error, &commit))?;
+        match transaction::parse_outcome(&commit, response)? {
+            TxnOutcome::Committed(version) => Ok(version),
+            TxnOutcome::Moved(gate) => Err(gate::moved_error(&self.namespace, &gate)),
+            TxnOutcome::Conflict(partial) => Err(StoreError::Conflict(self.load_conflict(partial).await)),
         }
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         check::prefix(&self.namespace, prefix)?;
-        if is_flaredbs(from) {
-            // What has happened here since is not known by that number.
+        if is_flaredb_version(from) {
+            // A FlareDB version identifies no position in this cluster's history.
             return Err(StoreError::TooOld { requested: from, oldest: Version::ABSENT });
         }
-        let (gate, newest) = self.gate(0).await?;
-        check::follows(from, newest)?;
-        // From now on means from here on: a gate that is put a moment later must come by.
+        let (gate, newest) = self.read_gate(0).await?;
+        check::watch_start(from, newest)?;
+        // Pin "now" to the revision just read, so that the watch sees a gate written right after it.
         let from = if from == Version::ABSENT { newest.next() } else { from };
-        // What comes behind the gate is brought back from elsewhere, where it has other numbers.
+        // Writes after the gate are copied back from the other backend, where they have different versions.
         if let Some(gate) = gate.filter(|gate| from > version(gate.mod_revision)) {
-            return Err(gate::moved(&self.namespace, &gate));
+            return Err(gate::moved_error(&self.namespace, &gate));
         }
-        // All that is the service's, because the gate must come in its place.
+        // Watch the whole namespace, so that the gate arrives in revision order.
         let range = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec());
         let request = WatchRequest { range, from: revision(from), prev_kv: true };
-        let revisions = self.client.watch(request).await.map_err(read_failed)?;
-        let (namespace, prefix) = (self.namespace, prefix.to_owned());
-        let delivered = move |next: Result<_, Error>| {
-            stream::iter(gate::delivered(&namespace, &prefix, next.map_err(read_failed)))
+        let revisions = self.client.watch(request).await.map_err(read_error)?;
+        let namespace = self.namespace;
+        let prefix = prefix.to_owned();
+        let filter = move |next: Result<_, Error>| {
+            stream::iter(gate::filter_revision(&namespace, &prefix, next.map_err(read_error)))
         };
         let position = Position { store: self.clone(), next: from };
-        Ok(wire::watch(position.followed(revisions.flat_map(delivered).boxed())))
+        let revisions = revisions.flat_map(filter).boxed();
+        Ok(wire::watch(position.track(revisions)))
     }
 }

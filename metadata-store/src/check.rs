@@ -10,23 +10,23 @@ use serde::de::IgnoredAny;
 
 use crate::{Commit, Namespace, Scan, StoreError, Token, Version, Write};
 
-type Checked = Result<(), StoreError>;
+type CheckResult = Result<(), StoreError>;
 
-/// What a value that is no JSON begins with. JSON begins with none of them.
-const FORMATS: RangeInclusive<u8> = 1..=8;
+/// The valid first bytes of a binary value. JSON cannot start with any of them.
+const FORMAT_BYTES: RangeInclusive<u8> = 1..=8;
 
-pub(crate) fn bytes_max(what: &'static str, bytes: usize, bytes_max: usize) -> Checked {
+pub(crate) fn bytes_max(what: &'static str, bytes: usize, bytes_max: usize) -> CheckResult {
     if bytes > bytes_max { Err(StoreError::TooLarge { what, bytes, bytes_max }) } else { Ok(()) }
 }
 
-/// A key of the service.
-pub(crate) fn key(namespace: &Namespace, key: &str) -> Checked {
+/// Checks a key's length and that it is under the service's prefix.
+pub(crate) fn key(namespace: &Namespace, key: &str) -> CheckResult {
     bytes_max("key", key.len(), KEY_BYTES_MAX)?;
     namespace.check_key(key)
 }
 
-/// A scan of the service's keys, and where it goes on.
-pub(crate) fn scan(namespace: &Namespace, scan: &Scan, token: Option<&Token>) -> Checked {
+/// Checks a scan and its continuation token.
+pub(crate) fn scan(namespace: &Namespace, scan: &Scan, token: Option<&Token>) -> CheckResult {
     prefix(namespace, &scan.prefix)?;
     bytes_max("begins", scan.prefix.len() + scan.begins.len(), KEY_BYTES_MAX)?;
     bytes_max("from", scan.from.len(), KEY_BYTES_MAX + 1)?;
@@ -37,34 +37,36 @@ pub(crate) fn scan(namespace: &Namespace, scan: &Scan, token: Option<&Token>) ->
         Some(delimiter) => bytes_max("delimiter", delimiter.len(), KEY_BYTES_MAX)?,
         None => {}
     }
-    token.map_or(Ok(()), |found| self::token(&scan.beginning(), found))
+    token.map_or(Ok(()), |found| self::token(&scan.key_prefix(), found))
 }
 
-/// A prefix of the service's keys.
-pub(crate) fn prefix(namespace: &Namespace, prefix: &str) -> Checked {
+/// Checks a prefix's length and that it is under the service's prefix.
+pub(crate) fn prefix(namespace: &Namespace, prefix: &str) -> CheckResult {
     bytes_max("prefix", prefix.len(), KEY_BYTES_MAX)?;
     namespace.check_prefix(prefix)
 }
 
-/// A token of a scan of keys that begin with this.
-fn token(beginning: &str, token: &Token) -> Checked {
-    if token.start.starts_with(beginning.as_bytes()) && token.start.len() <= KEY_BYTES_MAX + 1 {
+/// Checks that `token` belongs to a scan of the keys that start with `key_prefix`.
+fn token(key_prefix: &str, token: &Token) -> CheckResult {
+    if token.start.starts_with(key_prefix.as_bytes()) && token.start.len() <= KEY_BYTES_MAX + 1 {
         return Ok(());
     }
-    Err(StoreError::invalid("token", "one of another scan", format!("tokens of a scan of {beginning:?}")))
+    Err(StoreError::invalid("token", "one of another scan", format!("tokens of a scan of {key_prefix:?}")))
 }
 
-/// A prefix under which there shall be nothing. Under the service's own there may be records of a move.
-fn nothing_under(namespace: &Namespace, found: &str) -> Checked {
-    prefix(namespace, found)?;
-    if found.len() > namespace.prefix.len() {
+/// Checks a prefix that must be empty. The service's whole prefix is rejected, because it may hold migration
+/// records.
+fn nothing_under(namespace: &Namespace, empty_prefix: &str) -> CheckResult {
+    prefix(namespace, empty_prefix)?;
+    if empty_prefix.len() > namespace.prefix.len() {
         return Ok(());
     }
-    Err(StoreError::invalid("nothing_under", format!("{found:?}"), "a prefix below the service's own"))
+    Err(StoreError::invalid("nothing_under", format!("{empty_prefix:?}"), "a prefix below the service's own"))
 }
 
-/// A read may ask for a revision that it knows of; no read can be behind that, so a larger one is a foreign one.
-pub(crate) fn reached(at_least: Version, revision: Version) -> Checked {
+/// Rejects an `at_least` above the read's revision. Reads are never stale, so such a version comes from
+/// another store.
+pub(crate) fn min_version(at_least: Version, revision: Version) -> CheckResult {
     if at_least <= revision {
         return Ok(());
     }
@@ -75,15 +77,15 @@ pub(crate) fn reached(at_least: Version, revision: Version) -> Checked {
     ))
 }
 
-/// Whoever was delivered everything before `from` goes on there. If the store's newest revision is before that, it has
-/// gone back, as one does that is restored from a backup, and what it does until it gets there would be missed.
-pub(crate) fn follows(from: Version, newest: Version) -> Checked {
+/// Checks that a watch can resume at `from`. If the store has not reached the revision before it, the store
+/// was rolled back (for example, restored from a backup), and the watch would miss all changes up to `from`.
+pub(crate) fn watch_start(from: Version, newest: Version) -> CheckResult {
     let oldest = newest.next();
     if from > oldest { Err(StoreError::TooOld { requested: from, oldest }) } else { Ok(()) }
 }
 
-/// An idempotency id: 1 to 64 bytes.
-pub(crate) fn idempotency_id(id: &[u8]) -> Checked {
+/// Checks that an idempotency id has 1 to 64 bytes.
+pub(crate) fn idempotency_id(id: &[u8]) -> CheckResult {
     if (1..=IDEMPOTENCY_ID_BYTES_MAX).contains(&id.len()) {
         return Ok(());
     }
@@ -91,8 +93,8 @@ pub(crate) fn idempotency_id(id: &[u8]) -> Checked {
     Err(StoreError::invalid("idempotency_id", format!("{} bytes", id.len()), accepted))
 }
 
-/// A commit that the store can take: everything that can be told without the state.
-pub(crate) fn commit(namespace: &Namespace, commit: &Commit) -> Checked {
+/// Runs all checks on a commit that do not need the store's state.
+pub(crate) fn commit(namespace: &Namespace, commit: &Commit) -> CheckResult {
     let operations = commit.compares.len() + commit.nothing_under.len() + commit.writes.len();
     if operations > BATCH_OPS_MAX {
         let accepted = format!("at most {BATCH_OPS_MAX} compares and writes");
@@ -108,37 +110,39 @@ pub(crate) fn commit(namespace: &Namespace, commit: &Commit) -> Checked {
             value(write.key(), put)?;
         }
     }
-    bytes_max("writes", bytes(commit), BATCH_BYTES_MAX)?;
-    written_once(&commit.writes)
+    bytes_max("writes", commit_bytes(commit), BATCH_BYTES_MAX)?;
+    unique_keys(&commit.writes)
 }
 
-/// Keys and values of a commit together.
-pub(crate) fn bytes(commit: &Commit) -> usize {
+/// The total size of a commit's keys and values.
+pub(crate) fn commit_bytes(commit: &Commit) -> usize {
     let compares = commit.compares.iter().map(|compare| compare.key.len());
     let writes = commit.writes.iter().map(|write| match write {
         Write::Put { key, value } => key.len() + value.len(),
         Write::Delete { key } => key.len(),
     });
-    let empty = commit.nothing_under.iter().map(String::len);
-    compares.chain(empty).chain(writes).sum()
+    let prefixes = commit.nothing_under.iter().map(String::len);
+    compares.chain(prefixes).chain(writes).sum()
 }
 
-fn value(key: &str, value: &Bytes) -> Checked {
+fn value(key: &str, value: &Bytes) -> CheckResult {
     bytes_max("value", value.len(), VALUE_BYTES_MAX)?;
-    if value.first().is_some_and(|first| FORMATS.contains(first)) {
+    if value.first().is_some_and(|first| FORMAT_BYTES.contains(first)) {
         return Ok(());
     }
     let accepted = "UTF-8 JSON, or bytes behind a format byte from 1 to 8";
-    let refuse = |found: String| StoreError::invalid("value", format!("{key}: {found}"), accepted);
-    let text = std::str::from_utf8(value).map_err(|error| refuse(error.to_string()))?;
-    serde_json::from_str::<IgnoredAny>(text).map(|_any| ()).map_err(|error| refuse(error.to_string()))
+    let invalid = |found: String| StoreError::invalid("value", format!("{key}: {found}"), accepted);
+    let text = std::str::from_utf8(value).map_err(|error| invalid(error.to_string()))?;
+    serde_json::from_str::<IgnoredAny>(text).map(|_any| ()).map_err(|error| invalid(error.to_string()))
 }
 
-fn written_once(writes: &[Write]) -> Checked {
+fn unique_keys(writes: &[Write]) -> CheckResult {
     let mut keys: Vec<&str> = writes.iter().map(Write::key).collect();
     keys.sort_unstable();
     match keys.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(twice) => Err(StoreError::invalid("writes", format!("{:?} twice", twice[0]), "each key once")),
+        Some(duplicate) => {
+            Err(StoreError::invalid("writes", format!("{:?} twice", duplicate[0]), "each key once"))
+        }
         None => Ok(()),
     }
 }
@@ -148,50 +152,48 @@ mod tests {
     use super::*;
     use crate::Compare;
 
-    const OURS: Namespace = Namespace { name: "fiberlb", prefix: "/fiberlb/" };
+    const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: "/fiberlb/" };
 
     fn put(key: &str, value: &'static [u8]) -> Commit {
         Commit::put(key, Bytes::from_static(value), Version::ABSENT)
     }
 
     #[test]
-    fn neighbour_whose_name_goes_on_is_outside() {
-        commit(&OURS, &put("/fiberlb/a", b"{}")).unwrap();
+    fn keys_with_a_similar_prefix_are_rejected() {
+        commit(&NAMESPACE, &put("/fiberlb/a", b"{}")).unwrap();
         for outside in ["/fiberlb2/a", "/fiberlb", "fiberlb/a", ""] {
-            let refused = commit(&OURS, &put(outside, b"{}")).unwrap_err();
-            assert!(refused.to_string().contains("\"/fiberlb/\""), "{refused}");
+            let error = commit(&NAMESPACE, &put(outside, b"{}")).unwrap_err();
+            assert!(error.to_string().contains("\"/fiberlb/\""), "{error}");
         }
-        assert!(prefix(&OURS, "/fiberlb/pool").is_err(), "would match /fiberlb/pools");
-        prefix(&OURS, "/fiberlb/pool/").unwrap();
+        assert!(prefix(&NAMESPACE, "/fiberlb/pool").is_err(), "would match /fiberlb/pools");
+        prefix(&NAMESPACE, "/fiberlb/pool/").unwrap();
     }
 
     #[test]
-    fn compare_outside_the_prefix_is_refused_too() {
+    fn compare_outside_the_prefix_is_rejected() {
         let compares = vec![Compare { key: "/flashdns/x".to_owned(), version: Version(1) }];
-        let refused = commit(&OURS, &Commit { compares, ..put("/fiberlb/a", b"1") });
-        assert!(matches!(refused, Err(StoreError::Invalid { field: "key", .. })), "{refused:?}");
+        let result = commit(&NAMESPACE, &Commit { compares, ..put("/fiberlb/a", b"1") });
+        assert!(matches!(result, Err(StoreError::Invalid { field: "key", .. })), "{result:?}");
     }
 
     #[test]
-    fn nothing_can_be_compared_to_be_under_all_of_the_services() {
-        let empty = |prefix: &str| Commit { nothing_under: vec![prefix.to_owned()], ..Commit::default() };
-        commit(&OURS, &empty("/fiberlb/a/")).unwrap();
-        for refused in ["/fiberlb/", "/fiberlb/a", "/flashdns/a/", ""] {
-            commit(&OURS, &empty(refused)).unwrap_err();
+    fn nothing_under_requires_a_subprefix() {
+        let require_empty =
+            |prefix: &str| Commit { nothing_under: vec![prefix.to_owned()], ..Commit::default() };
+        commit(&NAMESPACE, &require_empty("/fiberlb/a/")).unwrap();
+        for invalid_prefix in ["/fiberlb/", "/fiberlb/a", "/flashdns/a/", ""] {
+            commit(&NAMESPACE, &require_empty(invalid_prefix)).unwrap_err();
         }
     }
 
     #[test]
-    fn value_that_is_no_utf8_json_is_refused() {
+    fn value_must_be_json_or_have_a_format_byte() {
         for good in [&b"\x01\xff"[..], b"\x08", b" {}", b"\t1"] {
-            commit(&OURS, &put("/fiberlb/a", good)).unwrap();
+            commit(&NAMESPACE, &put("/fiberlb/a", good)).unwrap();
         }
         for bad in [&b"{"[..], b"", b"nope", b"\"\xff\"", b"{} {}", b"\x00", b"\x09\xff"] {
-            let refused = commit(&OURS, &put("/fiberlb/a", bad));
-            assert!(
-                matches!(refused, Err(StoreError::Invalid { field: "value", .. })),
-                "{bad:?}: {refused:?}"
-            );
+            let result = commit(&NAMESPACE, &put("/fiberlb/a", bad));
+            assert!(matches!(result, Err(StoreError::Invalid { field: "value", .. })), "{bad:?}: {result:?}");
         }
     }
 }

@@ -7,18 +7,19 @@ use uuid::Uuid;
 
 use crate::{StoreError, Version, check};
 
-/// An atomic batch: if every compare holds, every write takes effect, all in one revision; otherwise none does.
+/// An atomic batch: if every compare holds, every write takes effect, all in one revision; otherwise none
+/// does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Commit {
-    /// What has to be true.
+    /// The preconditions.
     pub compares: Vec<Compare>,
-    /// Prefixes, each ending with `/` and longer than the service's own, under which there must be no record. A conflict
-    /// names the first one that is there.
+    /// Prefixes that must contain no records. Each ends with `/` and is longer than the service's prefix. A
+    /// conflict reports the first record under the prefix.
     pub nothing_under: Vec<String>,
-    /// What is written, each key once.
+    /// The writes, at most one per key.
     pub writes: Vec<Write>,
-    /// A second commit under the same id answers what the first one did and writes nothing, as long as history
-    /// retains the first. What makes a commit of unknown outcome safe to send again.
+    /// Makes the commit safe to resend after an unknown outcome. A second commit with the same id writes
+    /// nothing and returns the first one's result, as long as the history retains it.
     pub idempotency_id: Option<IdempotencyId>,
 }
 
@@ -27,7 +28,7 @@ pub struct Commit {
 pub struct Compare {
     /// The record's key.
     pub key: String,
-    /// Its version; 0: it is absent.
+    /// The expected version, or 0 if the record must be absent.
     pub version: Version,
 }
 
@@ -36,30 +37,30 @@ pub struct Compare {
 pub enum Write {
     /// Creates or replaces a record.
     Put {
-        /// Its key.
+        /// The record's key.
         key: String,
-        /// Its value: UTF-8 JSON, or bytes behind a format byte from 1 to 8; at most 1 MiB.
+        /// UTF-8 JSON, or a format byte from 1 to 8 followed by binary data. At most 1 MiB.
         value: Bytes,
     },
-    /// Deletes a record. Deleting what is not there is no error and makes no event.
+    /// Deletes a record. Deleting an absent key succeeds and emits no event.
     Delete {
-        /// Its key.
+        /// The record's key.
         key: String,
     },
 }
 
 impl Commit {
-    /// One record, if it is at the expected version (0: if it is absent).
+    /// Builds a commit that writes one record if it is at version `expected` (0 for absent).
     pub fn put(key: &str, value: Bytes, expected: Version) -> Commit {
-        Commit::one(Write::Put { key: key.to_owned(), value }, expected)
+        Commit::single_write(Write::Put { key: key.to_owned(), value }, expected)
     }
 
-    /// One record gone, if it is at the expected version.
+    /// Builds a commit that deletes one record if it is at version `expected`.
     pub fn delete(key: &str, expected: Version) -> Commit {
-        Commit::one(Write::Delete { key: key.to_owned() }, expected)
+        Commit::single_write(Write::Delete { key: key.to_owned() }, expected)
     }
 
-    fn one(write: Write, version: Version) -> Commit {
+    fn single_write(write: Write, version: Version) -> Commit {
         let compare = Compare { key: write.key().to_owned(), version };
         let idempotency_id = Some(IdempotencyId::random());
         Commit { compares: vec![compare], writes: vec![write], idempotency_id, ..Commit::default() }
@@ -67,7 +68,7 @@ impl Commit {
 }
 
 impl Write {
-    /// The key that it writes.
+    /// The key that is written or deleted.
     pub fn key(&self) -> &str {
         match self {
             Write::Put { key, .. } | Write::Delete { key } => key,
@@ -75,27 +76,27 @@ impl Write {
     }
 }
 
-/// Names one commit, so that it takes effect once however often it is sent. At most 64 bytes.
+/// Identifies a commit, so that it is applied only once even if it is resent. At most 64 bytes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct IdempotencyId(Bytes);
 
 impl IdempotencyId {
-    /// A new one.
+    /// Generates a random id.
     pub fn random() -> IdempotencyId {
         IdempotencyId(Bytes::copy_from_slice(Uuid::new_v4().as_bytes()))
     }
 
-    /// One of the caller's own.
+    /// Wraps an id chosen by the caller.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] when it is empty or longer than 64 bytes.
+    /// [`StoreError::Invalid`] if `id` is empty or longer than 64 bytes.
     pub fn new(id: impl Into<Bytes>) -> Result<IdempotencyId, StoreError> {
         let id = id.into();
         check::idempotency_id(&id)?;
         Ok(IdempotencyId(id))
     }
 
-    /// Its bytes.
+    /// The id's raw bytes.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! `[metadata]`: which backend keeps a service's records, and where it is.
+//! The `[metadata]` section: which backend stores a service's records, and how to reach it.
 
 use std::path::PathBuf;
 
@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetadataConfig {
-    /// What keeps the records.
+    /// The backend that stores the records.
     pub backend: Backend,
-    /// Folder of the embedded backend.
+    /// Data directory of the embedded backend.
     pub data_dir: Option<PathBuf>,
-    /// Nodes of the flaredb backend, e.g. `https://db1:7401`, or of the chainfire backend, which may be etcd's as well,
-    /// e.g. `https://cf1:2379`; any one that is up is enough.
+    /// Endpoints of FlareDB (e.g. `https://db1:7401`), or of ChainFire or etcd (e.g. `https://cf1:2379`). One
+    /// reachable endpoint is enough.
     pub endpoints: Vec<String>,
-    /// ChainFire's nodes, by whose registry those of the flaredb backend are found, in place of `endpoints`.
+    /// ChainFire endpoints whose service registry lists the FlareDB nodes. An alternative to `endpoints`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub registry: Vec<String>,
-    /// Certificates for the nodes, where they are not those of the service itself.
+    /// TLS files for connections to the cluster, if they differ from the service's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClusterTls>,
-    /// Who the service is, where the chainfire backend's cluster asks for a password.
+    /// Credentials for a ChainFire or etcd cluster that requires a password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<ClusterUser>,
-    /// How long one operation may take.
+    /// Timeout of one operation.
     pub timeout_ms: u64,
-    /// Create the namespace where it is not there yet.
+    /// Create the namespace if it does not exist.
     pub create_namespace: bool,
 }
 
-/// What keeps the records.
+/// The database that stores the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
-    /// FlareDB's engine in the process: one machine, no database to run.
+    /// FlareDB's engine, in-process: a single node with no separate database server.
     Embedded,
     /// A FlareDB cluster.
     Flaredb,
@@ -43,7 +43,7 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// Its value in `metadata.backend`.
+    /// The backend's value in `metadata.backend`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Embedded => "embedded",
@@ -53,15 +53,15 @@ impl Backend {
     }
 }
 
-/// `[metadata.tls]`: files, all PEM.
+/// `[metadata.tls]`: paths of PEM files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterTls {
-    /// The CA whose nodes are believed.
+    /// The CA certificate used to verify the cluster's nodes.
     pub ca: PathBuf,
     /// The service's certificate chain.
     pub cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key for `cert`.
     pub key: Option<PathBuf>,
 }
 
@@ -69,9 +69,9 @@ pub struct ClusterTls {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterUser {
-    /// Its name.
+    /// The user name.
     pub name: String,
-    /// A file with its password; a line end behind it does not count.
+    /// A file that contains the password. A trailing newline is ignored.
     pub password_file: PathBuf,
 }
 
@@ -90,23 +90,23 @@ impl Default for MetadataConfig {
     }
 }
 
-/// A value of `[metadata]` that cannot be used.
+/// An invalid setting in `[metadata]`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("metadata.{field}: {found} is not accepted; accepted: {accepted}")]
 pub struct ConfigIssue {
     /// The key in `[metadata]`.
     pub field: &'static str,
-    /// What it held.
+    /// The configured value.
     pub found: String,
-    /// What it may hold.
+    /// A description of the valid values.
     pub accepted: String,
 }
 
 impl MetadataConfig {
-    /// Refuses what no backend could be opened with.
+    /// Checks that the settings are valid for the selected backend.
     ///
     /// # Errors
-    /// The first value that cannot be used.
+    /// A [`ConfigIssue`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), ConfigIssue> {
         let issue = |field, found: &str, accepted: &str| {
             Err(ConfigIssue { field, found: found.to_owned(), accepted: accepted.to_owned() })
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn backend_that_is_not_there_yet_is_refused_with_those_that_are() {
+    fn unknown_backend_error_lists_known_backends() {
         let message = parse(r#"{"backend":"zookeeper"}"#).unwrap_err().to_string();
         let known = "`embedded`, `flaredb`, `chainfire`";
         assert!(message.contains("zookeeper") && message.contains(known), "{message}");
     }
 
     #[test]
-    fn each_backend_needs_its_own_place_and_no_other() {
+    fn each_backend_accepts_only_its_own_settings() {
         let message = |json| parse(json).unwrap().validate().unwrap_err().to_string();
         assert_eq!(message("{}"), "metadata.data_dir: nothing is not accepted; accepted: a folder");
         assert!(message(r#"{"backend":"flaredb"}"#).starts_with("metadata.endpoints: none"));
@@ -169,7 +169,7 @@ mod tests {
         );
         let user =
             r#"{"backend":"flaredb","endpoints":["http://a"],"user":{"name":"a","password_file":"/p"}}"#;
-        assert!(message(user).starts_with("metadata.user: "), "FlareDB knows people by tokens");
+        assert!(message(user).starts_with("metadata.user: "), "FlareDB authenticates with tokens");
         assert!(
             message(r#"{"backend":"chainfire","registry":["http://a"]}"#).starts_with("metadata.registry: ")
         );

@@ -1,7 +1,7 @@
 //! Service discovery.
 //!
-//! What ChainFire knows of a service that keeps its records in FlareDB: where FlareDB's nodes are, by the registry, and
-//! whether the records are still in ChainFire itself.
+//! For a service on FlareDB, looks up FlareDB's nodes in ChainFire's registry and checks whether the
+//! service's records are still in ChainFire.
 
 use std::time::Duration;
 
@@ -17,16 +17,14 @@ use crate::{
 
 /// The name under which FlareDB's nodes are registered.
 const FLAREDB: &str = "flaredb";
-/// How often the registry is asked for nodes that have joined.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+/// How often the registry is polled for new nodes.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The endpoints of those that may be called now.
-///
-/// # Errors
-/// When the registry cannot be read, or holds none; both pass by themselves.
-pub(crate) async fn flaredb(chainfire: Client) -> Result<Vec<String>, OpenError> {
-    let found = Registry::new(chainfire).of_service(FLAREDB).await;
-    let (catalog, _) = found.map_err(chainfire::refused_config)?;
+/// Returns the endpoints of the available FlareDB nodes. Fails with a transient error if the registry is
+/// unreachable or lists none.
+pub(crate) async fn flaredb_endpoints(chainfire: Client) -> Result<Vec<String>, OpenError> {
+    let result = Registry::new(chainfire).of_service(FLAREDB).await;
+    let (catalog, _) = result.map_err(chainfire::connect_error)?;
     let endpoints: Vec<_> = catalog.available().map(|instance| instance.address.clone()).collect();
     match endpoints.is_empty() {
         true => Err(StoreError::unavailable("no node of FlareDB is registered that may be called").into()),
@@ -34,7 +32,8 @@ pub(crate) async fn flaredb(chainfire: Client) -> Result<Vec<String>, OpenError>
     }
 }
 
-/// FlareDB's endpoints from the registry, or else from a migration's gate. Keys that the caller may not read are skipped.
+/// FlareDB's endpoints from the registry, or else from a migration's gate. Keys that the caller may not read
+/// are skipped.
 pub(crate) async fn known_flaredb(client: &Client) -> Result<Option<Vec<String>>, OpenError> {
     let registry = Registry::new(client.clone());
     if let Some((catalog, _)) = if_permitted(registry.of_service(FLAREDB).await)? {
@@ -58,31 +57,29 @@ pub(crate) async fn known_flaredb(client: &Client) -> Result<Option<Vec<String>>
 fn if_permitted<T>(result: Result<T, Error>) -> Result<Option<T>, OpenError> {
     match result {
         Err(Error::Denied { .. }) => Ok(None),
-        result => result.map(Some).map_err(chainfire::refused_config),
+        result => result.map(Some).map_err(chainfire::connect_error),
     }
 }
 
-/// Tells a client of all nodes that are ever registered: one that began with a single node must outlive that node.
-pub(crate) async fn follow(chainfire: Client, client: RdbClient) {
+/// Keeps adding registered nodes to `client`, so that a client that started with one node survives its loss.
+pub(crate) async fn refresh_endpoints(chainfire: Client, client: RdbClient) {
     loop {
-        sleep(ASK_EVERY).await;
-        // While the registry is away, the client has the nodes that it knows.
-        flaredb(chainfire.clone()).await.iter().flatten().for_each(|endpoint| client.learn(endpoint));
+        sleep(POLL_INTERVAL).await;
+        // While the registry is unreachable, the client keeps its known nodes.
+        let endpoints = flaredb_endpoints(chainfire.clone()).await;
+        endpoints.iter().flatten().for_each(|endpoint| client.learn(endpoint));
     }
 }
 
-/// How many records of the service ChainFire has.
-///
-/// # Errors
-/// When it does not answer.
-pub(crate) async fn records(chainfire: &Client, namespace: Namespace) -> Result<i64, OpenError> {
+/// Counts the service's records in ChainFire.
+pub(crate) async fn count_records(chainfire: &Client, namespace: Namespace) -> Result<i64, OpenError> {
     let (key, range_end) = KeyRange::prefix(namespace.prefix.as_bytes().to_vec()).into_request();
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
-    Ok(chainfire.range(request).await.map_err(chainfire::refused_config)?.count)
+    Ok(chainfire.range(request).await.map_err(chainfire::connect_error)?.count)
 }
 
-/// Why a service whose records are in ChainFire does not begin with none in FlareDB.
-pub(crate) fn unmoved(error: OpenError, records: i64) -> OpenError {
+/// Rewrites a missing-namespace error to explain that the service's records are still in ChainFire.
+pub(crate) fn not_migrated_error(error: OpenError, records: i64) -> OpenError {
     match error {
         OpenError::Namespace { name, .. } => OpenError::Namespace {
             problem: format!(

@@ -1,8 +1,8 @@
-//! The backend `embedded`: FlareDB's engine in the process, for one machine without a database to run.
+//! The `embedded` backend: FlareDB's engine in-process, for a single node with no database server.
 //!
-//! Same state machine, same semantics as a cluster: a commit is the command that a replica would apply. In place of
-//! the Raft log stands RocksDB's own, synced before any commit of a batch is answered. One thread writes
-//! ([`writer`]); reads and watches go beside it, straight to the engine.
+//! It has the same state machine and semantics as a cluster: a commit is the command that a replica would
+//! apply. RocksDB's write-ahead log replaces the Raft log, and is synced before any commit in a batch is
+//! acknowledged. One thread writes ([`writer`]); reads and watches access the engine directly.
 
 mod history;
 mod raw;
@@ -27,10 +27,10 @@ use crate::{
     Version, Watch, check, wire,
 };
 
-/// The only region: nothing is sharded on one machine.
+/// The only region: the embedded store is not sharded.
 const REGION: RegionId = RegionId(1);
 
-/// A service's metadata in a folder of this machine. Clones share it.
+/// A service's metadata in a local directory. Clones share the engine.
 #[derive(Clone)]
 pub struct EmbeddedStore(Arc<Inner>);
 
@@ -38,7 +38,7 @@ struct Inner {
     namespace: Namespace,
     id: NamespaceId,
     region: Region,
-    reads: read::Gate,
+    reads: read::ReadLimiter,
     writer: Writer,
 }
 
@@ -49,40 +49,41 @@ impl fmt::Debug for EmbeddedStore {
 }
 
 impl EmbeddedStore {
-    /// Opens the store in `folder`, which is made if it is not there. One process at a time can have it open.
+    /// Opens the store in `dir`, creating the directory if needed. Only one process can have it open.
     ///
     /// # Errors
-    /// When another process has it open, it is damaged, it is another service's, or an offline copy has closed it.
+    /// If the store is open in another process, is corrupt, belongs to another service, or was fenced by an
+    /// offline copy.
     pub async fn open(
-        folder: &Path,
+        dir: &Path,
         namespace: Namespace,
         timeout: Duration,
     ) -> Result<EmbeddedStore, OpenError> {
-        let RawStore { region, reads, writer } = RawStore::open(folder, namespace, timeout).await?;
-        let info = own_namespace(&region, &writer, namespace).await?;
-        if let Some(redirect) = info.away() {
+        let RawStore { region, reads, writer } = RawStore::open(dir, namespace, timeout).await?;
+        let info = ensure_namespace(&region, &writer, namespace).await?;
+        if let Some(redirect) = info.blocking_move() {
             let to = Location::from_redirect(&redirect.endpoints);
             return Err(OpenError::Moved { service: namespace.name.to_owned(), to });
         }
         Ok(EmbeddedStore(Arc::new(Inner { namespace, id: info.id, region, reads, writer })))
     }
 
-    /// Forgets revisions up to and including `up_to`, with the idempotency ids of those. The store does it by itself
-    /// as history grows; this is for tests and operators.
+    /// Discards revisions up to and including `up_to`, and their idempotency ids. The store compacts
+    /// automatically as history grows; this method is for tests and operators.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If the write fails.
     pub async fn compact(&self, up_to: Version) -> Result<(), StoreError> {
         let newest = self.0.writer.newest();
         let up_to = up_to.min(*newest.borrow());
         let compact = CompactHistory { namespace_id: self.0.id.0, revision: up_to.0, ids_revision: None };
-        // One command frees a bounded part, and answers where the next one goes on.
-        while self.0.writer.done(Command::CompactHistory(compact), None).await? <= up_to {}
+        // Each command compacts a bounded range and returns the revision at which the next one continues.
+        while self.0.writer.execute(Command::CompactHistory(compact), None).await? <= up_to {}
         Ok(())
     }
 
     fn scan_range(scan: &Scan, token: Option<&Token>) -> ScanRange {
-        let first_bytes = scan.beginning().len();
+        let first_bytes = scan.key_prefix().len();
         let fold = scan.delimiter.clone().map(|delimiter| Fold { first_bytes, delimiter: delimiter.into() });
         ScanRange {
             start: scan.start(token).into(),
@@ -96,28 +97,32 @@ impl EmbeddedStore {
     }
 }
 
-fn open(folder: &Path) -> Result<Region, Cause> {
-    std::fs::create_dir_all(folder)?;
+fn open_region(dir: &Path) -> Result<Region, Cause> {
+    std::fs::create_dir_all(dir)?;
     let options = Options { durability: Durability::Synced, ..Options::default() };
-    let region = Engine::open(folder, options)?.region(REGION)?;
+    let region = Engine::open(dir, options)?.region(REGION)?;
     region.take_newest_format()?;
     Ok(region)
 }
 
-/// The service's namespace, made if the folder is new.
-async fn own_namespace(region: &Region, writer: &Writer, own: Namespace) -> Result<NamespaceInfo, OpenError> {
-    if region.namespace(own.name).is_none() {
+/// Returns the service's namespace, creating it in a new store.
+async fn ensure_namespace(
+    region: &Region,
+    writer: &Writer,
+    namespace: Namespace,
+) -> Result<NamespaceInfo, OpenError> {
+    if region.namespace(namespace.name).is_none() {
         let create = CreateNamespaceRequest {
-            name: own.name.to_owned(),
+            name: namespace.name.to_owned(),
             mode: NamespaceMode::Strong.into(),
-            key_prefix: own.prefix.into(),
+            key_prefix: namespace.prefix.into(),
             ..CreateNamespaceRequest::default()
         };
         writer.change_namespace(Command::CreateNamespace(create)).await?;
     }
-    let problem = |problem: String| OpenError::Namespace { name: own.name.to_owned(), problem };
-    let info = region.namespace(own.name).ok_or_else(|| problem("it was not created".to_owned()))?;
-    if info.mode != NamespaceMode::Strong || info.key_prefix != own.prefix {
+    let problem = |problem: String| OpenError::Namespace { name: namespace.name.to_owned(), problem };
+    let info = region.namespace(namespace.name).ok_or_else(|| problem("it was not created".to_owned()))?;
+    if info.mode != NamespaceMode::Strong || info.key_prefix != namespace.prefix {
         let prefix = String::from_utf8_lossy(&info.key_prefix);
         return Err(problem(format!(
             "found {:?} with keys under {prefix:?}; it is not this service's",
@@ -131,22 +136,24 @@ async fn own_namespace(region: &Region, writer: &Writer, own: Namespace) -> Resu
 impl MetadataStore for EmbeddedStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         check::key(&self.0.namespace, key)?;
-        let (store, wanted) = (Arc::clone(&self.0), key.to_owned());
+        let store = Arc::clone(&self.0);
+        let owned_key = key.to_owned();
         let (found, revision) =
-            self.0.reads.run(move || store.region.get(store.id, wanted.as_bytes())).await?;
-        check::reached(at_least, Version(revision))?;
+            self.0.reads.run(move || store.region.get(store.id, owned_key.as_bytes())).await?;
+        check::min_version(at_least, Version(revision))?;
         found.map(|found| wire::record(key.as_bytes(), found.value, found.version)).transpose()
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
         check::scan(&self.0.namespace, scan, token)?;
-        let (store, range) = (Arc::clone(&self.0), Self::scan_range(scan, token));
+        let store = Arc::clone(&self.0);
+        let range = Self::scan_range(scan, token);
         let page = self.0.reads.run(move || store.region.scan(store.id, range)).await?;
         let revision = Version(page.revision);
         let records =
             page.records.into_iter().map(|found| wire::record(&found.key, found.value, found.version));
         let next = page.next.map(|start| Token { revision, start: start.to_vec() });
-        let folded = page.folded.iter().map(|folded| wire::text(folded)).collect::<Result<_, _>>()?;
+        let folded = page.folded.iter().map(|folded| wire::decode_key(folded)).collect::<Result<_, _>>()?;
         Ok(Page { records: records.collect::<Result<_, _>>()?, folded, revision, next })
     }
 
@@ -160,7 +167,7 @@ impl MetadataStore for EmbeddedStore {
             idempotency_id: wire::id(idempotency_id.as_ref()),
             ..CasCommit::default()
         };
-        self.0.writer.done(Command::CasCommit(command), idempotency_id).await
+        self.0.writer.execute(Command::CasCommit(command), idempotency_id).await
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {

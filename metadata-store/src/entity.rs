@@ -1,11 +1,11 @@
-//! Typed records: JSON that says what it is and in which form, so that a later program can read what an earlier one
-//! wrote.
+//! Typed records: JSON tagged with a kind and a schema version, so that newer releases can read older
+//! records.
 //!
 //! ```json
 //! {"kind": "Zone", "schema": 1, "record": {"name": "example.org.", …}}
 //! ```
-//! A program reads every schema up to its own, by [`Entity::upgrade`], and refuses a newer one instead of losing
-//! fields of it.
+//! A release reads every schema up to its own with [`Entity::upgrade`], and rejects newer schemas instead of
+//! dropping their fields.
 
 use std::borrow::Cow;
 
@@ -17,15 +17,17 @@ use crate::{Cause, StoreError};
 
 /// A record type of a service.
 pub trait Entity: Serialize + DeserializeOwned {
-    /// What it is called in the store. Never changes.
+    /// The type's name in the store. It must never change.
     const KIND: &'static str;
-    /// The form that this program writes, from 1. Rises when an earlier program would misread it.
+    /// The schema version that this release writes, starting at 1. Increment it if an older release would
+    /// misread the record.
     const SCHEMA: u32;
 
-    /// Brings a record of the earlier schema `from` to schema `from + 1`; called until it is of [`Self::SCHEMA`].
+    /// Upgrades a record from schema `from` to `from + 1`. Called repeatedly until it reaches
+    /// [`Self::SCHEMA`].
     ///
     /// # Errors
-    /// When it cannot be done, as for every schema unless overridden.
+    /// If the record cannot be upgraded. The default implementation always fails.
     fn upgrade(from: u32, record: Value) -> Result<Value, UpgradeError> {
         drop(record);
         Err(UpgradeError(format!("no migration from schema {from} of {}", Self::KIND)))
@@ -38,13 +40,13 @@ pub trait Entity: Serialize + DeserializeOwned {
 pub struct UpgradeError(pub String);
 
 #[derive(Serialize)]
-struct Outgoing<'a, E> {
+struct Envelope<'a, E> {
     kind: &'static str,
     schema: u32,
     record: &'a E,
 }
 
-/// What a value says about itself; read before the rest, whose form depends on it.
+/// A value's kind and schema. Parsed first, because the record's layout depends on them.
 #[derive(Deserialize)]
 struct Head<'a> {
     #[serde(borrow)]
@@ -57,32 +59,32 @@ struct Body<T> {
     record: T,
 }
 
-/// What is wrong with a stored record.
+/// A mismatch between a stored record and the requested type.
 #[derive(Debug, thiserror::Error)]
-enum Misfit {
+enum DecodeError {
     #[error("it is a {found}, not a {expected}")]
     Kind { found: String, expected: &'static str },
     #[error("it has schema {found}, this program knows up to {known}; use a newer one")]
-    Newer { found: u32, known: u32 },
+    NewerSchema { found: u32, known: u32 },
 }
 
-/// The value of a record.
+/// Serializes a record with its kind and schema.
 ///
 /// # Errors
-/// [`StoreError::Invalid`] when the type is one that JSON cannot hold.
+/// [`StoreError::Invalid`] if the record cannot be represented in JSON.
 pub fn encode<E: Entity>(record: &E) -> Result<Bytes, StoreError> {
-    let outgoing = Outgoing { kind: E::KIND, schema: E::SCHEMA, record };
-    serde_json::to_vec(&outgoing).map(Bytes::from).map_err(unrepresentable)
+    let envelope = Envelope { kind: E::KIND, schema: E::SCHEMA, record };
+    serde_json::to_vec(&envelope).map(Bytes::from).map_err(encode_error)
 }
 
-fn unrepresentable(error: serde_json::Error) -> StoreError {
+fn encode_error(error: serde_json::Error) -> StoreError {
     StoreError::invalid("value", error.to_string(), "a value that JSON can represent")
 }
 
-/// The record in the value of `key`.
+/// Deserializes the value of `key`, upgrading it if necessary.
 ///
 /// # Errors
-/// [`StoreError::Corrupt`] when it is none of this kind, or of a schema that this program does not know.
+/// [`StoreError::Corrupt`] if the value is malformed, or has another kind or an unknown schema.
 pub fn decode<E: Entity>(key: &str, value: &[u8]) -> Result<E, StoreError> {
     read(value).map_err(|source| StoreError::corrupt(key, source))
 }
@@ -92,7 +94,8 @@ fn read<E: Entity>(value: &[u8]) -> Result<E, Cause> {
     Ok(serde_json::from_slice::<Body<E>>(&current)?.record)
 }
 
-/// Checks a value's kind and upgrades it if necessary. Returns text, so that each record type needs only one deserializer.
+/// Checks a value's kind and upgrades it if necessary. Returns text, so that each record type needs only one
+/// deserializer.
 fn in_current_schema<'a>(
     value: &'a [u8],
     expected_kind: &'static str,
@@ -101,17 +104,17 @@ fn in_current_schema<'a>(
 ) -> Result<Cow<'a, [u8]>, Cause> {
     let Head { kind, schema } = serde_json::from_slice(value)?;
     if kind != expected_kind {
-        return Err(Misfit::Kind { found: kind.into_owned(), expected: expected_kind }.into());
+        return Err(DecodeError::Kind { found: kind.into_owned(), expected: expected_kind }.into());
     }
     if schema > current_schema {
-        return Err(Misfit::Newer { found: schema, known: current_schema }.into());
+        return Err(DecodeError::NewerSchema { found: schema, known: current_schema }.into());
     }
     if schema == current_schema {
         return Ok(Cow::Borrowed(value));
     }
     let Body { record } = serde_json::from_slice::<Body<Value>>(value)?;
     let record = (schema..current_schema).try_fold(record, |record, from| upgrade(from, record))?;
-    let upgraded = Outgoing { kind: expected_kind, schema: current_schema, record: &record };
+    let upgraded = Envelope { kind: expected_kind, schema: current_schema, record: &record };
     Ok(Cow::Owned(serde_json::to_vec(&upgraded)?))
 }
 
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn record_is_read_back_and_says_what_it_is() {
+    fn record_round_trips_with_kind_and_schema() {
         let pool = Pool { name: "web".to_owned(), members: vec!["a".to_owned()] };
         let value = encode(&pool).unwrap();
         assert_eq!(&value[..], br#"{"kind":"Pool","schema":3,"record":{"name":"web","members":["a"]}}"#);
@@ -154,13 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn record_of_an_earlier_schema_is_upgraded_step_by_step() {
+    fn older_schema_is_upgraded_stepwise() {
         let old = br#"{"kind":"Pool","schema":1,"record":{"name":"web"}}"#;
         assert_eq!(decode::<Pool>("/x/1", old).unwrap().members, ["a"]);
     }
 
     #[test]
-    fn record_of_a_newer_schema_or_another_kind_is_refused() {
+    fn newer_schema_or_wrong_kind_is_rejected() {
         let newer = message(r#"{"kind":"Pool","schema":4,"record":{}}"#);
         assert_eq!(
             newer,

@@ -4,162 +4,161 @@ use std::{error::Error, fmt, path::PathBuf};
 
 use crate::{ConfigIssue, IdempotencyId, Location, Record, Version};
 
-/// What stands behind an error.
+/// The underlying source of an error.
 pub type Cause = Box<dyn Error + Send + Sync>;
 
-/// Why an operation on the metadata store did not answer as asked.
+/// An error from a metadata store operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The request is wrong as it is. Nothing happened.
+    /// The request is invalid and had no effect.
     #[error("{field}: {found} is not accepted; accepted: {accepted}")]
     Invalid {
-        /// Which part of it.
+        /// The invalid field.
         field: &'static str,
-        /// What it held.
+        /// The field's value.
         found: String,
-        /// What it may hold.
+        /// A description of the valid values.
         accepted: String,
     },
-    /// Somebody else was first. Nothing happened; read again and decide again.
+    /// A compare failed, so nothing was written. The caller must read the records again before retrying.
     #[error("{0}")]
     Conflict(Conflict),
-    /// It is not there.
+    /// A required resource, such as the namespace, does not exist.
     #[error("{key}: not found")]
     NotFound {
-        /// What was asked for.
+        /// The missing key or resource.
         key: String,
     },
-    /// A write may or may not have happened. Sent again under the same id, it happens once.
+    /// The write may have been committed. Resending it with the same idempotency id applies it exactly once.
     #[error("the outcome of the commit is not known; send it again under the same idempotency id")]
     Indeterminate {
         /// The commit's id.
         id: Option<IdempotencyId>,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: Cause,
     },
-    /// It did not happen, and may be tried again.
+    /// The request had no effect and can be retried.
     #[error("the metadata store is unavailable")]
     Unavailable {
-        /// Why.
+        /// The underlying error.
         #[source]
         source: Cause,
     },
-    /// A value, key or batch is larger than the store takes. Nothing happened.
-    #[error("{what}: {bytes} bytes, accepted are {}", bound(*bytes_max))]
+    /// A value, key or batch exceeds the store's size limit. Nothing was written.
+    #[error("{what}: {bytes} bytes, accepted are {}", describe_limit(*bytes_max))]
     TooLarge {
-        /// Which part of the request.
+        /// The oversized part of the request.
         what: &'static str,
-        /// Its size.
+        /// The actual size.
         bytes: usize,
-        /// The bound; 0: not known, less than this.
+        /// The limit, or 0 if it is unknown.
         bytes_max: usize,
     },
-    /// A quota is used up, or the disk is full. Nothing happened.
+    /// A quota is exhausted or the disk is full. Nothing was written.
     #[error("no space: {what}")]
     NoSpace {
-        /// Which bound was met.
+        /// The limit that was reached.
         what: String,
     },
-    /// The revision has left the retained history, or is of another one, because the store was restored: list again.
-    #[error("{}; list again", too_old_words(*requested, *oldest))]
+    /// The revision was compacted, or was lost when the store was restored. The caller must list again.
+    #[error("{}; list again", too_old_message(*requested, *oldest))]
     TooOld {
-        /// The revision that was asked for.
+        /// The requested revision.
         requested: Version,
-        /// The oldest that is retained; 0: not known.
+        /// The oldest retained revision, or 0 if it is unknown.
         oldest: Version,
     },
-    /// The service's records are in another store; nothing happened here.
+    /// The service's records were migrated to another store. The request had no effect.
     #[error("the records of {service} are in {to}")]
     Moved {
-        /// Whose records.
+        /// The service's name.
         service: String,
-        /// Where they are.
+        /// The store that now holds the records.
         to: Location,
     },
-    /// The caller may not do this.
+    /// The caller is not authenticated or lacks permission.
     #[error("denied: {what}")]
     Denied {
-        /// What the store said.
+        /// The store's error message.
         what: String,
     },
-    /// What was read is not what this program writes.
+    /// Stored data cannot be decoded.
     #[error("{key}: the stored record cannot be read")]
     Corrupt {
-        /// Which record, or which part of the store.
+        /// The affected record or part of the store.
         key: String,
-        /// What is wrong with it.
+        /// The underlying error.
         #[source]
         source: Cause,
     },
 }
 
 impl StoreError {
-    /// A request that can never succeed as it is.
+    /// Creates a [`StoreError::Invalid`].
     pub fn invalid(field: &'static str, found: impl Into<String>, accepted: impl Into<String>) -> StoreError {
         StoreError::Invalid { field, found: found.into(), accepted: accepted.into() }
     }
 
-    /// It did not happen, for this reason.
+    /// Creates a [`StoreError::Unavailable`].
     pub fn unavailable(source: impl Into<Cause>) -> StoreError {
         StoreError::Unavailable { source: source.into() }
     }
 
-    /// A record that cannot be read.
+    /// Creates a [`StoreError::Corrupt`].
     pub fn corrupt(key: impl Into<String>, source: impl Into<Cause>) -> StoreError {
         StoreError::Corrupt { key: key.into(), source: source.into() }
     }
 
-    /// Whether a write may have happened in spite of the error.
+    /// Whether the write may have been committed despite the error.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, StoreError::Indeterminate { .. })
     }
 
-    /// Whether the same request may succeed later, without a change of it. A commit is only to be sent again under
-    /// the same idempotency id.
-    pub fn is_passing(&self) -> bool {
+    /// Whether retrying the same request may succeed. A commit must be retried with the same idempotency id.
+    pub fn is_transient(&self) -> bool {
         matches!(self, StoreError::Indeterminate { .. } | StoreError::Unavailable { .. })
     }
 }
 
-fn too_old_words(requested: Version, oldest: Version) -> String {
+fn too_old_message(requested: Version, oldest: Version) -> String {
     if requested < oldest || oldest == Version::ABSENT {
         return format!("revision {requested} is older than the retained history, which starts at {oldest}");
     }
     format!("revision {requested} does not belong to this history, which continues at {oldest}")
 }
 
-fn bound(bytes_max: usize) -> String {
+fn describe_limit(bytes_max: usize) -> String {
     if bytes_max == 0 { "fewer".to_owned() } else { bytes_max.to_string() }
 }
 
-/// An error with everything behind it.
-pub(crate) fn chain(error: &(dyn Error + 'static)) -> String {
+/// Formats an error and its sources, separated by colons.
+pub(crate) fn error_chain(error: &(dyn Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error: &&dyn Error| (*error).source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Which compares of a commit did not hold, and what was there.
+/// The failed compares of a commit, with the current records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
-    /// One for each compare that did not hold; at least one.
+    /// One entry per failed compare. Never empty.
     pub found: Vec<Found>,
 }
 
-/// What a compare found instead of what it expected.
+/// A failed compare and the record that it found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
     /// The compared key.
     pub key: String,
-    /// The version that was expected; 0: absent.
+    /// The expected version, or 0 for absent.
     pub expected: Version,
-    /// What was there; `None`: nothing.
+    /// The current record, if it exists.
     pub actual: Option<Record>,
 }
 
 impl Found {
-    /// The version that was there; 0: absent.
+    /// The record's current version, or 0 if it is absent.
     pub fn version(&self) -> Version {
         self.actual.as_ref().map_or(Version::ABSENT, |record| record.version)
     }
@@ -180,27 +179,27 @@ impl fmt::Display for Conflict {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The configuration cannot be used.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigIssue),
-    /// The folder of the embedded store cannot be used.
+    /// The embedded store's directory cannot be opened.
     #[error("{}: cannot be opened as a metadata store", path.display())]
     Folder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: Cause,
     },
-    /// The namespace is not as it has to be.
+    /// The namespace is missing or has the wrong settings.
     #[error("namespace {name}: {problem}")]
     Namespace {
-        /// Which.
+        /// The namespace's name.
         name: String,
-        /// What is wrong, and what to do about it.
+        /// The problem and how to fix it.
         problem: String,
     },
-    /// The store did not answer as needed.
+    /// A request to the store failed.
     #[error("the metadata store cannot be used")]
     Store(#[from] StoreError),
     /// The store is empty, and the service's records are in another.

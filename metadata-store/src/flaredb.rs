@@ -1,7 +1,8 @@
-//! The backend `flaredb`: a Strong namespace of a FlareDB cluster.
+//! The `flaredb` backend: a Strong namespace in a FlareDB cluster.
 //!
-//! Routing, deadlines and safe retries are the client's; here its answers get the contract's types. A commit under an
-//! idempotency id is asked for again by the client until it is known; one without is told as it is.
+//! The client handles routing, deadlines and safe retries; this module converts its responses to the
+//! contract's types. The client resends a commit with an idempotency id until its outcome is known. Without
+//! an id, an unknown outcome is returned to the caller.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -26,8 +27,8 @@ use crate::{
 pub struct FlareDbStore {
     client: RdbClient,
     namespace: Namespace,
-    /// What tells the client of new nodes. It ends with the last clone.
-    _following: Arc<JoinSet<()>>,
+    /// The task that adds newly registered nodes to the client. Aborted when the last clone is dropped.
+    _discovery: Arc<JoinSet<()>>,
 }
 
 impl fmt::Debug for FlareDbStore {
@@ -44,14 +45,14 @@ pub(crate) async fn connect(
     let Credentials { ca_pem, identity_pem, token, .. } = credentials;
     let tls = ca_pem.map(|ca| Tls { ca, identity: identity_pem });
     let config = ClientConfig { endpoints, tls, token, request_timeout: timeout, ..ClientConfig::default() };
-    RdbClient::connect(config).await.map_err(refused_config)
+    RdbClient::connect(config).await.map_err(connect_error)
 }
 
 impl FlareDbStore {
-    /// Reaches the cluster and finds the service's namespace there, or creates it.
+    /// Connects to the cluster and opens the service's namespace, creating it if `create` is set.
     ///
     /// # Errors
-    /// When the configuration cannot be used, no node answers, or the namespace is not the service's.
+    /// If the configuration is invalid, no node responds, or the namespace is not the service's.
     pub async fn open(
         endpoints: Vec<String>,
         timeout: Duration,
@@ -62,82 +63,87 @@ impl FlareDbStore {
         FlareDbStore::over(connect(endpoints, timeout, credentials).await?, namespace, create).await
     }
 
-    /// The service's store over a client that is there already.
+    /// Opens the service's store on an existing client.
     ///
     /// # Errors
-    /// When no node answers, or the namespace is not the service's.
+    /// If no node responds, or the namespace is not the service's.
     pub async fn over(
         client: RdbClient,
         namespace: Namespace,
         create: bool,
     ) -> Result<FlareDbStore, OpenError> {
-        let found = find(&client, namespace, create).await?;
-        if found.mode() != NamespaceMode::Strong || found.key_prefix != namespace.prefix {
-            let prefix = String::from_utf8_lossy(&found.key_prefix);
-            let mode = found.mode().as_str_name();
+        let info = ensure_namespace(&client, namespace, create).await?;
+        if info.mode() != NamespaceMode::Strong || info.key_prefix != namespace.prefix {
+            let prefix = String::from_utf8_lossy(&info.key_prefix);
+            let mode = info.mode().as_str_name();
             let problem = format!("found {mode} with keys under {prefix:?}; it is not this service's");
             return Err(OpenError::Namespace { name: namespace.name.to_owned(), problem });
         }
-        Ok(FlareDbStore { client, namespace, _following: Arc::default() })
+        Ok(FlareDbStore { client, namespace, _discovery: Arc::default() })
     }
 
-    /// The same store, which also calls the nodes that are registered in this ChainFire later.
-    pub(crate) fn following(self, chainfire: chainfire_client::Client) -> Self {
+    /// Keeps discovering new FlareDB nodes through the registry in `chainfire`.
+    pub(crate) fn with_discovery(self, chainfire: chainfire_client::Client) -> Self {
         let mut task = JoinSet::new();
-        task.spawn(crate::discovery::follow(chainfire.following_members(), self.client.clone()));
-        Self { _following: Arc::new(task), ..self }
+        task.spawn(crate::discovery::refresh_endpoints(chainfire.following_members(), self.client.clone()));
+        Self { _discovery: Arc::new(task), ..self }
     }
 
-    /// Reads a page; `None`: it was to be folded, which the node that answered does not know yet.
+    /// Reads a page. Returns `None` if the scan has a delimiter and the node is too old to support that.
     async fn read_page(&self, scan: &Scan, token: Option<&Token>) -> Result<Option<Page>, StoreError> {
-        let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let fold = scan.delimiter.clone().map(|delimiter| Fold {
-            first_bytes: number(scan.beginning().len()),
+            first_bytes: to_u32(scan.key_prefix().len()),
             delimiter: delimiter.into(),
         });
-        let folds = fold.is_some();
+        let has_delimiter = fold.is_some();
         let request = ScanRequest {
             namespace: self.namespace.name.to_owned(),
             start_key: scan.start(token).into(),
             end_key: scan.end().unwrap_or_default().into(),
-            limit: number(scan.records_max()),
+            limit: to_u32(scan.records_max()),
             revision: token.map_or(0, |token| token.revision.0),
             keys_only: scan.value_bytes_max == Some(0),
-            value_bytes_max: scan.value_bytes_max.map_or(0, number),
+            value_bytes_max: scan.value_bytes_max.map_or(0, to_u32),
             fold,
             ..ScanRequest::default()
         };
-        let page = self.client.scan_page(request).await.map_err(read_failed)?;
-        if folds && !page.folds {
+        let page = self.client.scan_page(request).await.map_err(read_error)?;
+        if has_delimiter && !page.folds {
             return Ok(None);
         }
         let revision = Version(page.revision);
-        let record = |found: v1::Record| record(v1::Record { value: scan.cut(found.value), ..found });
-        let records = page.records.into_iter().map(record).collect::<Result<_, _>>()?;
-        let folded = page.folded.iter().map(|folded| wire::text(folded)).collect::<Result<_, _>>()?;
+        let to_record =
+            |found: v1::Record| record(v1::Record { value: scan.truncate_value(found.value), ..found });
+        let records = page.records.into_iter().map(to_record).collect::<Result<_, _>>()?;
+        let folded = page.folded.iter().map(|folded| wire::decode_key(folded)).collect::<Result<_, _>>()?;
         let next = (!page.next_key.is_empty()).then(|| Token { revision, start: page.next_key.to_vec() });
         Ok(Some(Page { records, folded, revision, next }))
     }
 }
 
-/// Only the configuration is judged before a node is reached.
-fn refused_config(error: Error) -> OpenError {
+/// Converts a connection error. Before a node is reached, only the configuration can be invalid.
+fn connect_error(error: Error) -> OpenError {
     match error {
         Error::Invalid { field, found, accepted } => {
             let field = if field == "tls" { "tls" } else { "endpoints" };
             OpenError::Config(ConfigIssue { field, found, accepted })
         }
-        other => OpenError::Store(read_failed(other)),
+        other => OpenError::Store(read_error(other)),
     }
 }
 
-/// The namespace, made where it is not there and may be made. Another process may make it at the same time.
-async fn find(client: &RdbClient, namespace: Namespace, create: bool) -> Result<v1::Namespace, OpenError> {
+/// Returns the namespace, creating it if it is missing and `create` is set. Tolerates concurrent creation.
+async fn ensure_namespace(
+    client: &RdbClient,
+    namespace: Namespace,
+    create: bool,
+) -> Result<v1::Namespace, OpenError> {
     let problem = |problem: String| OpenError::Namespace { name: namespace.name.to_owned(), problem };
     match client.namespaces().describe(namespace.name).await {
         Err(Error::NotFound { .. }) if create => {}
         Err(Error::NotFound { message }) => return Err(problem(format!("{message}; create it first"))),
-        other => return other.map_err(|error| OpenError::Store(read_failed(error))),
+        other => return other.map_err(|error| OpenError::Store(read_error(error))),
     }
     let request = CreateNamespaceRequest {
         name: namespace.name.to_owned(),
@@ -151,26 +157,26 @@ async fn find(client: &RdbClient, namespace: Namespace, create: bool) -> Result<
             .namespaces()
             .describe(namespace.name)
             .await
-            .map_err(|error| OpenError::Store(read_failed(error))),
+            .map_err(|error| OpenError::Store(read_error(error))),
         Err(Error::Denied { message }) => Err(problem(format!(
             "it does not exist and may not be created ({message}); create it as an operator"
         ))),
-        Err(other) => Err(OpenError::Store(read_failed(other))),
+        Err(other) => Err(OpenError::Store(read_error(other))),
     }
 }
 
-/// What a commit's failure says. What is not understood may have happened.
-fn commit_failed(error: Error, id: Option<IdempotencyId>) -> StoreError {
+/// Converts a commit error. After a protocol error the commit may have been applied.
+fn commit_error(error: Error, id: Option<IdempotencyId>) -> StoreError {
     match error {
         Error::Indeterminate { .. } | Error::Protocol { .. } => {
             StoreError::Indeterminate { id, source: error.into() }
         }
-        other => read_failed(other),
+        other => read_error(other),
     }
 }
 
-/// What any other failure says; where nothing is written, what is not known did not happen.
-fn read_failed(error: Error) -> StoreError {
+/// Converts any other error. Reads change nothing, so an unknown outcome is reported as unavailable.
+fn read_error(error: Error) -> StoreError {
     match error {
         Error::Invalid { field, found, accepted } => {
             StoreError::invalid("request", format!("{field}: {found}"), accepted)
@@ -208,16 +214,16 @@ fn revision(response: WatchResponse) -> Result<Revision, StoreError> {
 
 fn event(event: WatchEvent) -> Result<Event, StoreError> {
     let WatchEvent { key, value, previous_version } = event;
-    Ok(Event { key: wire::text(&key)?, value, previous: Version(previous_version) })
+    Ok(Event { key: wire::decode_key(&key)?, value, previous: Version(previous_version) })
 }
 
 #[async_trait]
 impl MetadataStore for FlareDbStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         check::key(&self.namespace, key)?;
-        let read = self.client.get(self.namespace.name, key).await.map_err(read_failed)?;
-        check::reached(at_least, Version(read.revision))?;
-        read.record.map(record).transpose()
+        let response = self.client.get(self.namespace.name, key).await.map_err(read_error)?;
+        check::min_version(at_least, Version(response.revision))?;
+        response.record.map(record).transpose()
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
@@ -225,9 +231,9 @@ impl MetadataStore for FlareDbStore {
         match self.read_page(scan, token).await? {
             Some(page) => Ok(page),
             None => {
-                let whole = &Scan { delimiter: None, limit: SCAN_RECORDS_MAX, ..scan.clone() };
+                let flat_scan = &Scan { delimiter: None, limit: SCAN_RECORDS_MAX, ..scan.clone() };
                 let read = |token: Option<Token>| async move {
-                    let page = self.read_page(whole, token.as_ref()).await?;
+                    let page = self.read_page(flat_scan, token.as_ref()).await?;
                     page.ok_or_else(|| StoreError::unavailable("an ungrouped scan page got no response"))
                 };
                 fold::page(scan, token, read).await
@@ -244,13 +250,14 @@ impl MetadataStore for FlareDbStore {
             writes: wire::writes(writes),
             idempotency_id: wire::id(id.as_ref()),
         };
-        self.client.commit(request).await.map(Version).map_err(|error| commit_failed(error, id))
+        self.client.commit(request).await.map(Version).map_err(|error| commit_error(error, id))
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         check::prefix(&self.namespace, prefix)?;
-        let revisions = self.client.watch(self.namespace.name, prefix, from.0).await.map_err(read_failed)?;
-        Ok(wire::watch(revisions.map(|next| next.map_err(read_failed).and_then(revision))))
+        let revisions = self.client.watch(self.namespace.name, prefix, from.0).await.map_err(read_error)?;
+        let revisions = revisions.map(|next| next.map_err(read_error).and_then(revision));
+        Ok(wire::watch(revisions))
     }
 }
 
@@ -260,19 +267,19 @@ mod tests {
 
     use super::*;
 
-    fn node() -> NodeError {
+    fn node_error() -> NodeError {
         NodeError { endpoint: "http://db".to_owned(), message: "gone".to_owned() }
     }
 
     #[test]
-    fn only_a_commit_of_unknown_outcome_may_have_happened() {
-        let unknown = || Error::Indeterminate { source: node() };
-        assert!(commit_failed(unknown(), None).may_have_happened());
-        assert!(commit_failed(Error::Protocol { source: node() }, None).may_have_happened());
-        assert!(matches!(read_failed(unknown()), StoreError::Unavailable { .. }));
-        let away = commit_failed(Error::Unavailable { source: node() }, None);
-        assert!(matches!(away, StoreError::Unavailable { .. }) && away.is_passing());
-        let denied = commit_failed(Error::Denied { message: "no".to_owned() }, None);
-        assert!(matches!(denied, StoreError::Denied { .. }) && !denied.is_passing());
+    fn only_commits_can_be_indeterminate() {
+        let unknown = || Error::Indeterminate { source: node_error() };
+        assert!(commit_error(unknown(), None).may_have_happened());
+        assert!(commit_error(Error::Protocol { source: node_error() }, None).may_have_happened());
+        assert!(matches!(read_error(unknown()), StoreError::Unavailable { .. }));
+        let unavailable = commit_error(Error::Unavailable { source: node_error() }, None);
+        assert!(matches!(unavailable, StoreError::Unavailable { .. }) && unavailable.is_transient());
+        let denied = commit_error(Error::Denied { message: "no".to_owned() }, None);
+        assert!(matches!(denied, StoreError::Denied { .. }) && !denied.is_transient());
     }
 }

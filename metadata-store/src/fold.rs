@@ -1,12 +1,14 @@
-//! Folding for stores that do not fold by themselves: a page is read in parts, and what lies under a beginning that has been
-//! told is passed over by the next part. So a page costs a question for each beginning at most, however much lies there.
+//! Client-side folding (grouping keys into common prefixes by a delimiter) for backends that lack it.
+//!
+//! A page is built from several reads, each of which skips the keys under the last common prefix. It
+//! therefore costs at most one request per prefix, however many keys the prefix has.
 
 use flaredb_proto::prefix_end;
 
 use crate::{Page, Record, Scan, StoreError, Token};
 
-/// A page of a scan that folds, made of pages that `read` answers for the same scan without folding: of the first part when
-/// there is no token, and otherwise from where the token says.
+/// Builds one page of a delimited scan. `read` returns pages of the same scan without the delimiter, starting
+/// at the given token or else at the beginning.
 pub(crate) async fn page<F>(
     scan: &Scan,
     token: Option<&Token>,
@@ -15,42 +17,41 @@ pub(crate) async fn page<F>(
 where
     F: Future<Output = Result<Page, StoreError>>,
 {
-    let mut folding = Folding { scan, page: Page::default(), passed: None, next: None };
+    let mut builder = PageBuilder { scan, page: Page::default(), last_prefix: None, next: None };
     let mut token = token.cloned();
     loop {
         let part = read(token).await?;
-        folding.page.revision = part.revision;
-        let is_full = !part.records.into_iter().all(|record| folding.take(record));
-        token = part.next.filter(|_| !is_full).and_then(|next| folding.behind(next));
+        builder.page.revision = part.revision;
+        let is_full = !part.records.into_iter().all(|record| builder.push(record));
+        token = part.next.filter(|_| !is_full).and_then(|next| builder.skip_prefix(next));
         if token.is_none() {
-            return Ok(folding.done());
+            return Ok(builder.finish());
         }
     }
 }
 
-/// A page in the making.
-struct Folding<'a> {
+struct PageBuilder<'a> {
     scan: &'a Scan,
     page: Page,
-    /// The last beginning that was told.
-    passed: Option<String>,
-    /// The first key that there was no room for.
+    /// The last common prefix added to the page.
+    last_prefix: Option<String>,
+    /// The first key that did not fit on the page.
     next: Option<String>,
 }
 
-impl Folding<'_> {
-    /// Takes a record, or what it is folded to; false: there was no room for it.
-    fn take(&mut self, record: Record) -> bool {
-        if self.passed.as_ref().is_some_and(|passed| record.key.starts_with(passed)) {
+impl PageBuilder<'_> {
+    /// Adds a record or its common prefix. Returns false if the page is full.
+    fn push(&mut self, record: Record) -> bool {
+        if self.last_prefix.as_ref().is_some_and(|prefix| record.key.starts_with(prefix)) {
             return true;
         }
         if self.page.records.len() + self.page.folded.len() >= self.scan.records_max() {
             self.next = Some(record.key);
             return false;
         }
-        match self.scan.fold(&record.key) {
+        match self.scan.common_prefix(&record.key) {
             Some(folded) => {
-                self.passed = Some(folded.to_owned());
+                self.last_prefix = Some(folded.to_owned());
                 self.page.folded.push(folded.to_owned());
             }
             None => self.page.records.push(record),
@@ -58,15 +59,16 @@ impl Folding<'_> {
         true
     }
 
-    /// Where the next part starts, if not where the last one ended; `None`: there is nothing more.
-    fn behind(&self, next: Token) -> Option<Token> {
-        match self.passed.as_ref().filter(|passed| next.start.starts_with(passed.as_bytes())) {
-            Some(passed) => Some(Token { start: prefix_end(passed.as_bytes())?, ..next }),
+    /// Advances `next` past the last common prefix if it points inside it. Returns `None` if no keys can
+    /// follow.
+    fn skip_prefix(&self, next: Token) -> Option<Token> {
+        match self.last_prefix.as_ref().filter(|prefix| next.start.starts_with(prefix.as_bytes())) {
+            Some(prefix) => Some(Token { start: prefix_end(prefix.as_bytes())?, ..next }),
             None => Some(next),
         }
     }
 
-    fn done(self) -> Page {
+    fn finish(self) -> Page {
         let revision = self.page.revision;
         let next = self.next.map(|key| Token { revision, start: key.into_bytes() });
         Page { next, ..self.page }
@@ -84,7 +86,7 @@ mod tests {
 
     const REVISION: Version = Version(7);
 
-    /// A store of these keys, which answers two of them at a time and counts how often.
+    /// A fake store that returns its keys two per page and counts the requests.
     struct Store(Vec<String>, Cell<usize>);
 
     impl Store {
@@ -98,10 +100,12 @@ mod tests {
             Ok(Page { records, revision: REVISION, next, ..Page::default() })
         }
 
-        /// What every page tells, of so many entries each.
-        async fn folded(&self, limit: usize) -> (Vec<String>, Vec<String>) {
+        /// Collects all keys and common prefixes, in pages of `limit` entries.
+        async fn scan_all(&self, limit: usize) -> (Vec<String>, Vec<String>) {
             let scan = Scan { delimiter: Some("/".to_owned()), limit, ..Scan::under("/x/") };
-            let (mut token, mut keys, mut folded) = (None, Vec::new(), Vec::new());
+            let mut token = None;
+            let mut keys = Vec::new();
+            let mut folded = Vec::new();
             loop {
                 let page = page(&scan, token.as_ref(), |token| self.page(&scan, token)).await.unwrap();
                 assert!((1..=limit).contains(&(page.records.len() + page.folded.len())), "{page:?}");
@@ -116,21 +120,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_beginning_is_told_once_whatever_the_size_of_a_page() {
+    async fn each_prefix_is_returned_once_at_any_page_size() {
         let names = ["a", "b/1", "b/2", "b/3", "b/4", "b/5", "b/6", "b0", "c/", "d/x/y", "e", "\u{10ffff}/x"];
         let store = Store(names.iter().map(|name| format!("/x/{name}")).collect(), Cell::default());
         for limit in 1..=8 {
-            let (keys, folded) = store.folded(limit).await;
+            let (keys, folded) = store.scan_all(limit).await;
             assert_eq!(keys, ["/x/a", "/x/b0", "/x/e"]);
             assert_eq!(folded, ["/x/b/", "/x/c/", "/x/d/", "/x/\u{10ffff}/"]);
         }
     }
 
     #[tokio::test]
-    async fn what_lies_under_a_beginning_is_passed_over() {
+    async fn keys_under_a_common_prefix_are_skipped() {
         let names = (0..1_000).map(|number| format!("/x/{}/{number:03}", number / 500));
         let store = Store(names.collect(), Cell::default());
-        assert_eq!(store.folded(10).await.1, ["/x/0/", "/x/1/"]);
+        assert_eq!(store.scan_all(10).await.1, ["/x/0/", "/x/1/"]);
         assert!(store.1.get() <= 3, "{} parts were read", store.1.get());
     }
 }

@@ -1,10 +1,9 @@
-//! The list-watch: how a copy of the records under a prefix is kept as the store has them.
+//! List and watch: the stream of updates that keeps a copy of a prefix in sync with the store.
 //!
-//! It lists, then watches from there on, for as long as it is asked. What goes wrong is told and waited out with
-//! growing pauses: the watch is resumed after the last revision that was delivered, and where the store has forgotten
-//! what was missed, has gone back behind it, or had no records of the service for a moment, everything is listed anew. What
-//! the records mean, and what is served meanwhile, is the follower's business; so it keeps no records itself, and holds at
-//! most one page.
+//! [`Follow`] lists the records, then watches from the list's revision. It reports errors and retries with
+//! exponential backoff, resuming the watch after the last delivered revision. It relists if that revision was
+//! compacted, the store was rolled back, or the namespace was temporarily missing. The caller interprets the
+//! records and decides what to serve meanwhile, so `Follow` buffers at most one page.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -13,175 +12,178 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{MetadataStore, Page, Revision, StoreError, Token, Version, Watch};
 
-/// First and longest pause after the store could not be followed.
-const PAUSE_MS: (u64, u64) = (50, 2_000);
+/// The initial and maximum retry delay.
+const BACKOFF_MS: (u64, u64) = (50, 2_000);
 
-/// Backends say at least every few seconds that they are there; a watch that is silent for longer is taken for dead.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// Backends send a progress notification every few seconds, so a watch that is idle this long is considered
+/// dead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What happened to the records under the prefix.
+/// An update to the records under the prefix.
 #[derive(Debug)]
 pub enum Update {
-    /// The next page of a list; with the one that has no `next`, the list is complete and all else is gone. A list
-    /// begins with the first page ever, and with the first after [`Update::Lost`] or [`Follow::list_anew`]: pages
-    /// of one that was not complete by then are void.
+    /// The next page of a list. A page without `next` completes the list, which replaces all earlier records.
+    /// A new list starts with the very first page, and with the first page after [`Update::Lost`] or
+    /// [`Follow::relist`]. The caller must then discard any incomplete list.
     Page(Page),
-    /// A revision, whole, after the complete list or the revision before; progress too. Versions never go back.
+    /// The next whole revision after a complete list, or a progress notification. Versions never decrease.
     Revision(Revision),
-    /// The store is not followed at the moment. It goes on by itself, after a pause.
+    /// The list or watch failed. It is retried automatically after a delay.
     Lost(Lost),
 }
 
-/// Why the store is not followed.
+/// The reason that a list or watch was interrupted.
 #[derive(Debug, thiserror::Error)]
 pub enum Lost {
-    /// It could not be listed or watched.
+    /// The store returned an error.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It ended the watch.
+    /// The store closed the watch.
     #[error("the watch ended")]
     Ended,
-    /// The watch said nothing for so long that it is taken for dead.
+    /// The watch delivered nothing, not even progress, within the idle timeout.
     #[error("the watch timed out")]
     Silent,
 }
 
-/// Follows a prefix of a store.
+/// Lists and watches a prefix of a store, retrying after errors.
 pub struct Follow {
     store: Arc<dyn MetadataStore>,
     prefix: Arc<str>,
-    /// Everything up to it was delivered; `None`: list first.
+    /// The last delivered revision, or `None` until a list completes.
     version: Option<Version>,
     step: Step,
-    pause_ms: u64,
-    silence_max: Duration,
+    backoff_ms: u64,
+    idle_timeout: Duration,
 }
 
-/// What is waited for. Everything is kept here, so that a [`Follow::next`] which is dropped loses nothing.
+/// The pending operation. Storing it here makes [`Follow::next`] cancel safe.
 enum Step {
     Listing(BoxFuture<'static, Result<Page, StoreError>>),
     Opening(BoxFuture<'static, Result<Watch, StoreError>>),
-    /// With the time from which on its next revision was waited for: a follower that is busy is no silence.
+    /// Holds the time at which the wait for the next revision began, so that a slow caller causes no idle
+    /// timeout.
     Watching(Watch, Option<Instant>),
-    /// Until then.
-    Pausing(Instant),
+    /// Waiting until this time before retrying.
+    BackingOff(Instant),
 }
 
 impl fmt::Debug for Follow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Follow { prefix, version, pause_ms, .. } = self;
+        let Follow { prefix, version, backoff_ms, .. } = self;
         let mut debug = f.debug_struct("Follow");
-        debug.field("prefix", prefix).field("version", version).field("pause_ms", pause_ms);
+        debug.field("prefix", prefix).field("version", version).field("backoff_ms", backoff_ms);
         debug.finish_non_exhaustive()
     }
 }
 
-/// What was waited for came.
-enum Came {
+/// The result of a completed [`Step`].
+enum StepOutput {
     Page(Page),
     Watch(Watch),
     Revision(Revision),
-    EndOfPause,
+    BackoffElapsed,
 }
 
 impl Follow {
-    /// Follows `prefix`, which ends with `/`. Nothing is asked before [`Follow::next`] is.
+    /// Follows `prefix`, which must end with `/`. No request is sent before the first [`Follow::next`].
     pub fn new(store: Arc<dyn MetadataStore>, prefix: impl Into<Arc<str>>) -> Follow {
         let prefix = prefix.into();
         let step = list(Arc::clone(&store), Arc::clone(&prefix), None);
-        Follow { store, prefix, version: None, step, pause_ms: PAUSE_MS.0, silence_max: SILENCE_MAX }
+        Follow { store, prefix, version: None, step, backoff_ms: BACKOFF_MS.0, idle_timeout: IDLE_TIMEOUT }
     }
 
-    /// What is followed.
+    /// The watched prefix.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// Waits for the next update. There is always one more, and a call that is dropped loses none.
+    /// Waits for the next update. The stream never ends, and this method is cancel safe.
     pub async fn next(&mut self) -> Update {
         loop {
-            match self.step.wait(self.silence_max).await {
-                Ok(came) => {
-                    if let Some(update) = self.take(came) {
+            match self.step.wait(self.idle_timeout).await {
+                Ok(output) => {
+                    if let Some(update) = self.advance(output) {
                         return update;
                     }
                 }
-                Err(lost) => return self.lose(lost),
+                Err(lost) => return self.handle_failure(lost),
             }
         }
     }
 
-    /// What was delivered could not be taken: lists everything anew, after a pause.
-    pub fn list_anew(&mut self) {
+    /// Restarts with a full list after a delay. Call it if an update could not be applied.
+    pub fn relist(&mut self) {
         self.version = None;
-        self.pause();
+        self.back_off();
     }
 
-    fn take(&mut self, came: Came) -> Option<Update> {
-        match came {
-            Came::Page(page) => {
+    fn advance(&mut self, output: StepOutput) -> Option<Update> {
+        match output {
+            StepOutput::Page(page) => {
                 self.version = page.next.is_none().then_some(page.revision);
-                self.step = self.go_on(page.next.clone());
+                self.step = self.next_step(page.next.clone());
                 Some(Update::Page(page))
             }
-            Came::Watch(watch) => {
+            StepOutput::Watch(watch) => {
                 self.step = Step::Watching(watch, None);
                 None
             }
-            Came::Revision(mut revision) => {
-                // Progress of a replica that is behind.
+            StepOutput::Revision(mut revision) => {
+                // A lagging replica may report progress at an older revision.
                 revision.version = self.version.map_or(revision.version, |known| known.max(revision.version));
                 self.version = Some(revision.version);
-                self.pause_ms = PAUSE_MS.0;
+                self.backoff_ms = BACKOFF_MS.0;
                 Some(Update::Revision(revision))
             }
-            Came::EndOfPause => {
-                self.step = self.go_on(None);
+            StepOutput::BackoffElapsed => {
+                self.step = self.next_step(None);
                 None
             }
         }
     }
 
-    /// From the revision that is known, or else with the page of `token`.
-    fn go_on(&self, token: Option<Token>) -> Step {
-        let (store, prefix) = (Arc::clone(&self.store), Arc::clone(&self.prefix));
+    /// Watches from the last delivered revision or, if there is no complete list, reads the page at `token`.
+    fn next_step(&self, token: Option<Token>) -> Step {
+        let store = Arc::clone(&self.store);
+        let prefix = Arc::clone(&self.prefix);
         match self.version {
             Some(version) => watch(store, prefix, version.next()),
             None => list(store, prefix, token),
         }
     }
 
-    fn lose(&mut self, lost: Lost) -> Update {
-        // What is not there is made anew, or restored, before it is there again; whatever it is then, it is not known here.
+    fn handle_failure(&mut self, lost: Lost) -> Update {
+        // A missing namespace returns only by being recreated or restored, so it needs a new list too.
         if let Lost::Store(StoreError::TooOld { .. } | StoreError::NotFound { .. }) = lost {
             self.version = None;
         }
-        self.pause();
+        self.back_off();
         Update::Lost(lost)
     }
 
-    fn pause(&mut self) {
-        self.step = Step::Pausing(Instant::now() + Duration::from_millis(self.pause_ms));
-        self.pause_ms = (self.pause_ms * 2).min(PAUSE_MS.1);
+    fn back_off(&mut self) {
+        self.step = Step::BackingOff(Instant::now() + Duration::from_millis(self.backoff_ms));
+        self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS.1);
     }
 }
 
 impl Step {
-    /// May be dropped and called again until it has answered; then another step has to follow.
-    async fn wait(&mut self, silence_max: Duration) -> Result<Came, Lost> {
+    /// Waits for the step to complete. Cancel safe, but a completed step must be replaced before the next
+    /// call.
+    async fn wait(&mut self, idle_timeout: Duration) -> Result<StepOutput, Lost> {
         match self {
-            Step::Listing(page) => Ok(Came::Page(page.await?)),
-            Step::Opening(watch) => Ok(Came::Watch(watch.await?)),
-            Step::Watching(watch, silent_since) => {
-                let silent_after = *silent_since.get_or_insert_with(Instant::now) + silence_max;
-                let revision =
-                    timeout_at(silent_after, watch.next()).await.map_err(|_elapsed| Lost::Silent)?;
-                *silent_since = None;
-                Ok(Came::Revision(revision.ok_or(Lost::Ended)??))
+            Step::Listing(page) => Ok(StepOutput::Page(page.await?)),
+            Step::Opening(watch) => Ok(StepOutput::Watch(watch.await?)),
+            Step::Watching(watch, idle_since) => {
+                let deadline = *idle_since.get_or_insert_with(Instant::now) + idle_timeout;
+                let revision = timeout_at(deadline, watch.next()).await.map_err(|_elapsed| Lost::Silent)?;
+                *idle_since = None;
+                Ok(StepOutput::Revision(revision.ok_or(Lost::Ended)??))
             }
-            Step::Pausing(until) => {
+            Step::BackingOff(until) => {
                 sleep_until(*until).await;
-                Ok(Came::EndOfPause)
+                Ok(StepOutput::BackoffElapsed)
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Keeps a service from starting on an empty store while its records are in another.
 //!
-//! A store is accepted if it has resources, or if the process used it last time. Otherwise the guard looks
-//! into the previous store and into the cloud's clusters. Data directories of earlier releases name no
-//! previous store; there, local data shows that records exist. A refused cluster is left unchanged.
+//! A store is accepted if it has resources, or if the process used it last time. Otherwise the guard checks
+//! the previous store and the cloud's clusters. Data directories from earlier releases record no previous
+//! store; for them, local data is the evidence that records exist. A rejected cluster is left unchanged.
 
 mod contents;
 mod last_store;
@@ -23,7 +23,7 @@ use tokio::{
 use self::{contents::Contents, last_store::LastStore};
 use crate::{
     Backend, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, StoreError, Version,
-    error::chain, lazy::PAUSE,
+    error::error_chain, lazy::OPEN_BACKOFF,
 };
 
 /// If a service's data directory has a file of this name, its next start accepts an empty store.
@@ -32,8 +32,8 @@ pub const ACCEPT_EMPTY_FILE: &str = "accept-empty-metadata";
 /// The longest wait for a cluster that the process is not known to have used.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Opened = Result<Arc<dyn MetadataStore>, OpenError>;
-type Waiting<'a> = &'a (dyn Fn(&OpenError) + Sync);
+type OpenResult = Result<Arc<dyn MetadataStore>, OpenError>;
+type WaitCallback<'a> = &'a (dyn Fn(&OpenError) + Sync);
 
 /// Opens a service's store at start-up, unless it is empty and the records are elsewhere.
 pub struct StoreGuard {
@@ -84,45 +84,46 @@ impl StoreGuard {
         &self.config
     }
 
-    /// Opens the store through `open`. It waits for unavailable stores, and passes the reason to `waiting`.
+    /// Opens the store through `open`. While a store is unavailable, it retries and passes the error to
+    /// `on_wait`.
     ///
     /// # Errors
     /// [`OpenError::EmptyStore`] or [`OpenError::Moved`] if the records are elsewhere, and the permanent
     /// errors of `open`.
-    pub async fn open<F: Future<Output = Opened>>(
+    pub async fn open<F: Future<Output = OpenResult>>(
         &self,
         open: impl Fn(MetadataConfig, Credentials) -> F,
         credentials: &Credentials,
-        waiting: impl Fn(&OpenError) + Sync,
-    ) -> Opened {
-        let mut pause = PAUSE.0;
+        on_wait: impl Fn(&OpenError) + Sync,
+    ) -> OpenResult {
+        let mut delay = OPEN_BACKOFF.0;
         loop {
-            match Box::pin(self.attempt(&open, credentials, &waiting)).await {
-                Err(error @ (OpenError::Store(_) | OpenError::Unverified { .. })) => waiting(&error),
+            match Box::pin(self.try_open(&open, credentials, &on_wait)).await {
+                Err(error @ (OpenError::Store(_) | OpenError::Unverified { .. })) => on_wait(&error),
                 result => return result,
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
+            sleep(delay).await;
+            delay = (delay * 2).min(OPEN_BACKOFF.1);
         }
     }
 
-    async fn attempt<F: Future<Output = Opened>>(
+    async fn try_open<F: Future<Output = OpenResult>>(
         &self,
         open: &impl Fn(MetadataConfig, Credentials) -> F,
         credentials: &Credentials,
-        waiting: Waiting<'_>,
-    ) -> Opened {
+        on_wait: WaitCallback<'_>,
+    ) -> OpenResult {
         let read_only = MetadataConfig { create_namespace: false, ..self.config.clone() };
         let mut existing = if_exists(open(read_only.clone(), credentials.clone()).await)?;
-        let mut contents = self.inspect(existing.as_ref(), waiting).await?;
-        if let Err(refusal) = self.check(contents, credentials).await {
+        let mut contents = self.inspect(existing.as_ref(), on_wait).await?;
+        if let Err(error) = self.check(contents, credentials).await {
             // Two configurations can name one store, which another process may have just written to.
             if existing.is_none() {
                 existing = if_exists(open(read_only, credentials.clone()).await)?;
             }
-            contents = self.inspect(existing.as_ref(), waiting).await?;
+            contents = self.inspect(existing.as_ref(), on_wait).await?;
             if !contents.has_resources {
-                return Err(refusal);
+                return Err(error);
             }
         }
         let store = match existing {
@@ -141,17 +142,17 @@ impl StoreGuard {
     async fn inspect(
         &self,
         store: Option<&Arc<dyn MetadataStore>>,
-        waiting: Waiting<'_>,
+        on_wait: WaitCallback<'_>,
     ) -> Result<Contents, OpenError> {
         let Some(store) = store else { return Ok(Contents::default()) };
         loop {
             match Contents::read(store.as_ref(), self.namespace).await {
                 Err(error @ OpenError::Store(StoreError::Moved { .. } | StoreError::Unavailable { .. })) => {
-                    waiting(&error);
+                    on_wait(&error);
                 }
                 result => return result,
             }
-            sleep(PAUSE.0).await;
+            sleep(OPEN_BACKOFF.0).await;
         }
     }
 
@@ -170,7 +171,7 @@ impl StoreGuard {
         self.check_previous(&last, contents, credentials).await
     }
 
-    /// Looks into the cloud's clusters of other backends. A cluster that does not answer is no evidence.
+    /// Searches the cloud's other backends for the records. Unreachable clusters are ignored.
     async fn check_clusters(&self, credentials: &Credentials) -> Result<(), OpenError> {
         let registry = if self.registry.is_empty() { &self.config.registry } else { &self.registry };
         if registry.is_empty() {
@@ -185,7 +186,7 @@ impl StoreGuard {
             if cluster.backend != self.config.backend
                 && let Ok(Ok(true)) = timeout(PROBE_TIMEOUT, self.has_resources(&cluster, credentials)).await
             {
-                return Err(self.records_are_in(&cluster));
+                return Err(self.empty_store_error(&cluster));
             }
         }
         Ok(())
@@ -198,7 +199,7 @@ impl StoreGuard {
         credentials: &Credentials,
     ) -> Result<(), OpenError> {
         let error = match self.has_resources(&last.metadata, credentials).await {
-            Ok(true) => return Err(self.records_are_in(&last.metadata)),
+            Ok(true) => return Err(self.empty_store_error(&last.metadata)),
             Ok(false) => return Ok(()),
             Err(OpenError::Moved { to, .. }) if to.is_same_store(&self.config.location()) => return Ok(()),
             Err(error) => error,
@@ -211,14 +212,17 @@ impl StoreGuard {
             return Err(error);
         }
         // A service without resources whose store has a new address.
-        if last.metadata.backend == self.config.backend && !last.had_resources && !self.local_data().await {
+        if last.metadata.backend == self.config.backend
+            && !last.had_resources
+            && !self.local_data_exists().await
+        {
             return Ok(());
         }
         let previous = describe(&last.metadata);
         let reason = format!(
             "it last used {previous}, which cannot be checked ({}). Make that store available, or correct \
              [metadata]",
-            chain(&error)
+            error_chain(&error)
         );
         Err(OpenError::Unverified { message: self.message(&reason) })
     }
@@ -226,7 +230,7 @@ impl StoreGuard {
     async fn check_local_data(&self, contents: Contents) -> Result<(), OpenError> {
         // Local data can outlive its records. ChainFire's revision also counts other services' writes.
         let has_history = self.config.backend != Backend::Chainfire && contents.revision > Version::ABSENT;
-        if contents.has_records || has_history || !self.local_data().await {
+        if contents.has_records || has_history || !self.local_data_exists().await {
             return Ok(());
         }
         let reason = format!(
@@ -237,12 +241,12 @@ impl StoreGuard {
         Err(OpenError::EmptyStore { message: self.message(&reason) })
     }
 
-    async fn local_data(&self) -> bool {
+    async fn local_data_exists(&self) -> bool {
         let exists = Arc::clone(&self.has_local_data);
         spawn_blocking(move || exists()).await.unwrap_or(true)
     }
 
-    /// Looks into another store without creating it.
+    /// Checks another store for resources without creating it.
     async fn has_resources(
         &self,
         config: &MetadataConfig,
@@ -252,12 +256,12 @@ impl StoreGuard {
             crate::open::require_store(dir)?;
         }
         let config = MetadataConfig { create_namespace: false, ..config.clone() };
-        let opened = Box::pin(crate::open(&config, self.namespace, credentials.clone())).await;
-        let Some(store) = if_exists(opened)? else { return Ok(false) };
+        let result = Box::pin(crate::open(&config, self.namespace, credentials.clone())).await;
+        let Some(store) = if_exists(result)? else { return Ok(false) };
         Ok(Contents::read(store.as_ref(), self.namespace).await?.has_resources)
     }
 
-    fn records_are_in(&self, other: &MetadataConfig) -> OpenError {
+    fn empty_store_error(&self, other: &MetadataConfig) -> OpenError {
         let service = self.namespace.name;
         let command = match (other.backend, self.config.backend) {
             (Backend::Chainfire, Backend::Flaredb) => format!("run {service}"),
@@ -288,10 +292,10 @@ impl fmt::Debug for StoreGuard {
     }
 }
 
-fn if_exists(opened: Opened) -> Result<Option<Arc<dyn MetadataStore>>, OpenError> {
-    match opened {
+fn if_exists(result: OpenResult) -> Result<Option<Arc<dyn MetadataStore>>, OpenError> {
+    match result {
         Err(OpenError::Namespace { .. }) => Ok(None),
-        opened => opened.map(Some),
+        result => result.map(Some),
     }
 }
 

@@ -1,7 +1,7 @@
 //! A store that is usable before its backend is connected.
 //!
-//! A service starts, and serves what it knows, also while its database is away. Until the backend is open, and whenever it is
-//! out of reach, every operation answers [`StoreError::Unavailable`].
+//! It lets a service start and serve its local state while its database is down. Until the backend is open,
+//! and whenever it is unreachable, every operation returns [`StoreError::Unavailable`].
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -13,60 +13,60 @@ use crate::{
     Token, Version, Watch,
 };
 
-/// First and longest pause after the backend could not be opened.
-pub(crate) const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The initial and maximum delay between attempts to open the backend.
+pub(crate) const OPEN_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
-/// What a service reads and writes through, whatever stands behind it. Clones are of the same store.
+/// A service's handle to a backend that may not be open yet. Clones share the backend.
 #[derive(Clone, Default)]
 pub struct LazyStore(Arc<SetOnce<Arc<dyn MetadataStore>>>);
 
-/// The store was asked before it was opened.
+/// The store was used before it was opened.
 #[derive(Debug, thiserror::Error)]
 #[error("it is not open yet")]
 struct NotOpen;
 
 impl LazyStore {
-    /// A store whose backend is there already.
+    /// Wraps a backend that is already open.
     pub fn over(backend: Arc<dyn MetadataStore>) -> Self {
         let store = Self::default();
         store.attach(backend);
         store
     }
 
-    /// Puts the backend behind this store and all of its clones. The first one stays.
+    /// Sets the backend of this store and all its clones. Later calls are ignored.
     pub fn attach(&self, backend: Arc<dyn MetadataStore>) {
         if self.0.set(backend).is_err() {
             tracing::error!("a metadata store was opened twice; the first one is used");
         }
     }
 
-    /// Opens the backend that the configuration names. While that does not answer, it tries again, and tells `away` why.
+    /// Opens the configured backend. While it is unavailable, retries and passes each error to `on_retry`.
     ///
     /// # Errors
-    /// When it can never be opened.
+    /// Any [`OpenError`] except [`OpenError::Store`], which is retried.
     pub async fn open(
         &self,
         config: &MetadataConfig,
         namespace: Namespace,
         credentials: &Credentials,
-        away: impl Fn(&OpenError),
+        on_retry: impl Fn(&OpenError),
     ) -> Result<(), OpenError> {
-        let mut pause = PAUSE.0;
+        let mut delay = OPEN_BACKOFF.0;
         loop {
             match crate::open(config, namespace, credentials.clone()).await {
                 Ok(backend) => {
                     self.attach(backend);
                     return Ok(());
                 }
-                Err(error @ OpenError::Store(_)) => away(&error),
+                Err(error @ OpenError::Store(_)) => on_retry(&error),
                 Err(error) => return Err(error),
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
+            sleep(delay).await;
+            delay = (delay * 2).min(OPEN_BACKOFF.1);
         }
     }
 
-    /// Waits until a backend is there.
+    /// Waits until a backend is attached.
     pub async fn opened(&self) {
         self.0.wait().await;
     }

@@ -1,25 +1,29 @@
-//! The metadata store: the one trait behind which services keep their records, and what stands behind it.
+//! The metadata store: the trait through which services store their records, and its backends.
 //!
-//! Start at [`MetadataStore`]; [`open()`] makes one from a service's `[metadata]` section. A service names its
-//! [`Namespace`], writes typed records ([`Entity`]) by atomic [`Commit`]s, and follows them by a [`Cache`], or by
-//! [`Follow`] into a copy of its own. It holds a [`LazyStore`], so that it starts without its database.
+//! Start at [`MetadataStore`]; [`open()`] creates one from a service's `[metadata]` section. A service
+//! declares its [`Namespace`], writes typed records ([`Entity`]) with atomic [`Commit`]s, and mirrors them in
+//! a [`Cache`] or, with [`Follow`], in its own data structure. It holds a [`LazyStore`], so that it can start
+//! while its database is down.
 //!
 //! # The contract
-//! - Keys are paths inside the namespace's prefix; a key outside it is refused before it leaves the process.
-//! - Values are of at most 1 MiB: UTF-8 JSON, or bytes behind a format byte from 1 to 8, with which no JSON begins.
-//! - A [`Version`] is the revision that wrote a record. It rises with every commit and never repeats, not even after
-//!   a record was deleted and created again; 0 is "absent".
-//! - Pages of one scan are of one revision. A watch delivers whole revisions, once, in order.
-//! - A [`StoreError`] tells "it did not happen" from "it may have happened".
+//! - Keys are paths under the namespace's prefix. Other keys are rejected before a request is sent.
+//! - A value is at most 1 MiB: either UTF-8 JSON, or a format byte from 1 to 8 (which cannot start JSON)
+//!   followed by binary data.
+//! - A [`Version`] is the revision that wrote a record. It increases with every commit and never repeats,
+//!   even if a record is deleted and recreated. 0 means absent.
+//! - All pages of a scan are read at one revision. A watch delivers whole revisions, exactly once and in
+//!   order.
+//! - A [`StoreError`] distinguishes a definite failure from an unknown outcome.
 //!
-//! A service's records may be moved from ChainFire to FlareDB while it works: [`migrate`]. What [`open()`] returns follows them.
-//! [`migrate::offline`] copies between any two backends, and [`StoreGuard`] refuses a store that lacks the records.
+//! [`migrate`] moves a running service's records from ChainFire to FlareDB, and the store returned by
+//! [`open()`] follows the migration. [`migrate::offline`] copies between any two backends, and [`StoreGuard`]
+//! rejects a store that lacks the records.
 //!
-//! Every backend passes the suite in [`conformance`], and the suite fails every backend of `tests/it/broken` that
-//! breaks one promise.
+//! Every backend passes the [`conformance`] suite. The suite fails every backend in `tests/it/broken`, each
+//! of which violates one guarantee.
 //!
-//! # What it refuses to do
-//! It retries no write of unknown outcome by itself, and it has no store that forgets at the end of the process.
+//! # Non-goals
+//! The crate does not automatically retry a write whose outcome is unknown, and it has no in-memory store.
 
 mod bound;
 mod cache;
@@ -76,6 +80,6 @@ pub use scan::Scan;
 pub use store::{MetadataStore, Watch};
 pub use token::{MalformedToken, Token};
 
-// Released names.
+// Aliases for names from earlier releases.
 #[doc(hidden)]
 pub use self::{LazyStore as LateStore, Location as Place};

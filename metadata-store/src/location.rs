@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Backend, MetadataConfig};
 
-/// A cluster that keeps a service's records.
+/// Identifies the store that holds a service's records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
-    /// What kind of cluster.
+    /// The kind of store.
     pub backend: Backend,
-    /// Some of its nodes, or the directory of an embedded store.
+    /// Endpoints of some of the cluster's nodes, or the directory of an embedded store.
     pub endpoints: Vec<String>,
 }
 
@@ -25,10 +25,12 @@ impl Location {
 
     /// Whether both have the same backend and an endpoint in common.
     pub(crate) fn is_same_store(&self, other: &Self) -> bool {
-        self.backend == other.backend && self.endpoints.iter().any(|own| other.endpoints.contains(own))
+        self.backend == other.backend
+            && self.endpoints.iter().any(|endpoint| other.endpoints.contains(endpoint))
     }
 
-    /// The endpoints to store in a closed FlareDB namespace. All but ChainFire's are prefixed with the backend.
+    /// The endpoints to store in a closed FlareDB namespace. All but ChainFire's are prefixed with the
+    /// backend.
     pub(crate) fn to_redirect(&self) -> Vec<String> {
         if self.backend == Backend::Chainfire {
             return self.endpoints.clone();

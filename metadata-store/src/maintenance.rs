@@ -31,10 +31,10 @@ pub trait RestoreTarget: Send + Sync {
     /// Makes the store unavailable to its service.
     async fn fence(&self) -> Result<(), StoreError>;
 
-    /// Reads some records in key order, starting at `from`. Returns none only at the end.
+    /// Reads a batch of records in key order, starting at `from`. An empty batch marks the end.
     async fn read(&self, from: Bytes) -> Result<Vec<Record>, StoreError>;
 
-    /// Commits writes behind the fence.
+    /// Commits writes while the store is fenced.
     async fn write(&self, writes: Vec<Write>) -> Result<(), StoreError>;
 
     /// Compacts the history and lifts the fence.

@@ -1,28 +1,33 @@
-//! Moves a service's records from ChainFire, or from etcd, to FlareDB, while the service goes on reading and writing.
+//! Online migration of a service's records from ChainFire or etcd to FlareDB, while the service keeps reading
+//! and writing.
 //!
-//! Start at [`Migration`]. Nothing but the two clusters remembers how far a move is: its [`Phase`] follows from a key beside
-//! the records in the one, the *gate*, and from the state of the namespace in the other. So [`Migration::run`] is a
-//! reconciler: it looks where the records are, does what comes next, and looks again, whoever began and wherever that one
-//! stopped.
+//! Start at [`Migration`]. All migration state is in the two clusters: the [`Phase`] is derived from a key in
+//! the service's ChainFire prefix (the *gate*) and the state of its FlareDB namespace. [`Migration::run`] is
+//! therefore a reconciler. It reads that state and runs the next step in a loop, so it can resume any
+//! interrupted migration.
 //!
 //! | phase | the gate in ChainFire | the namespace in FlareDB | the service reads and writes |
 //! | --- | --- | --- | --- |
-//! | untouched | absent | absent, or gone back | ChainFire |
+//! | untouched | absent | absent, or gone after a rollback | ChainFire |
 //! | copying | absent | arriving | ChainFire |
-//! | closed | there | arriving | neither: it waits |
-//! | moved | there | here | FlareDB; ChainFire is kept up to date |
-//! | returning | there | gone | neither: it waits |
-//! | completed | there, and nothing is brought back any more | here | FlareDB |
+//! | closed | present | arriving | neither: it waits |
+//! | moved | present | here | FlareDB; ChainFire is kept up to date |
+//! | returning | present | gone | neither: it waits |
+//! | completed | present, with no rollback position | here | FlareDB |
 //!
 //! # Invariants
-//! - A record keeps its version and a change its revision, so versions and positions of watches stay true.
-//! - No write is taken by both clusters, and none by neither that was acknowledged: the gate is put by a transaction that
-//!   every write of the service is ordered with, and the namespace opens when everything before the gate is there.
-//! - Whoever moves records holds a lock in ChainFire, which every step names on both sides.
-//! - Records that were opened in FlareDB are forgotten there only by who has seen that they are all back.
+//! - Records keep their versions and changes keep their revisions, so versions and watch positions stay
+//!   valid.
+//! - No write is accepted by both clusters, and no acknowledged write is lost. The transaction that writes
+//!   the gate is ordered with all of the service's writes, and the namespace opens only after every earlier
+//!   write is copied.
+//! - The migrator holds a lock in ChainFire, which fences every step on both clusters.
+//! - Once FlareDB has served the records, only a migrator that has seen them all copied back may discard
+//!   them.
 //!
-//! One thing is left to who runs a move: records that have gone back are not to be moved again while the service still asks
-//! what became of a commit to FlareDB. The ids of commits go with the records, and it would be told of a conflict with itself.
+//! The operator must ensure one thing: after a rollback, do not migrate again while the service is still
+//! retrying a commit that it sent to FlareDB. Idempotency ids are discarded with the records, so the commit
+//! would conflict with itself.
 
 mod digest;
 mod error;
@@ -61,27 +66,28 @@ pub use self::{
 use self::{
     lock::Lock,
     monitor::Monitor,
-    source::{Closed, Source},
+    source::{GateInfo, Source},
     steps::Observer,
     target::Target,
 };
 use crate::{Backend, Location, Namespace, chainfire::gate};
 
-/// After a cluster was away, before it is asked again.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The delay before retrying after a transient error.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The move of one service's records. Any number of them may look; one works.
+/// The migration of one service's records. Any number of instances may inspect it, but only the lock holder
+/// runs it.
 #[derive(Debug, Clone)]
 pub struct Migration {
     source: Source,
     target: Target,
     observer: Observer,
-    pulse: Arc<Monitor>,
+    monitor: Arc<Monitor>,
 }
 
 impl Migration {
-    /// The move of a service's records between two clusters. The endpoints are what each of them tells the service about the
-    /// other one.
+    /// Creates a migration between two clusters. Each client comes with the endpoints to which the other
+    /// cluster redirects the service.
     pub fn new(
         namespace: Namespace,
         source: (Client, Vec<String>),
@@ -91,33 +97,38 @@ impl Migration {
             source: Source::new(source.0, namespace, target.1),
             target: Target::new(target.0, namespace, source.1),
             observer: Observer::default(),
-            pulse: Arc::default(),
+            monitor: Arc::default(),
         }
     }
 
-    /// How far the move is.
+    /// Returns the current phase.
     ///
     /// # Errors
-    /// When one of the clusters does not answer, or what they say does not fit.
+    /// If a cluster does not respond, or the clusters' states are inconsistent.
     pub async fn phase(&self) -> Result<Phase, MigrateError> {
-        Ok(self.look().await?.phase)
+        Ok(self.read_state().await?.phase)
     }
 
-    async fn look(&self) -> Result<Seen, MigrateError> {
+    async fn read_state(&self) -> Result<ObservedState, MigrateError> {
         loop {
-            // In this order: the namespace is never behind what the gate says.
-            let closed = self.source.gate().await?;
+            // Read the gate first, so that the namespace's state is at least as recent.
+            let gate_info = self.source.gate().await?;
             let namespace = self.target.describe().await?;
-            let phase = match Phase::of(closed.as_ref(), namespace.as_ref()) {
-                // The records have arrived between the two looks.
+            let phase = match Phase::from_state(gate_info.as_ref(), namespace.as_ref()) {
+                // The cutover happened between the two reads.
                 Err(MigrateError::Occupied { .. }) if self.source.gate().await?.is_some() => continue,
                 phase => phase?,
             };
-            let known = namespace.and_then(|namespace| namespace.r#move);
-            if let (Phase::Copying | Phase::Closed | Phase::Returning, Some(known)) = (phase, &known) {
-                self.reject_third_store(&known.endpoints, closed.is_some()).await?;
+            let last_move = namespace.and_then(|namespace| namespace.r#move);
+            if let (Phase::Copying | Phase::Closed | Phase::Returning, Some(last_move)) = (phase, &last_move)
+            {
+                self.reject_third_store(&last_move.endpoints, gate_info.is_some()).await?;
             }
-            return Ok(Seen { phase, closed, opened_at: known.map_or(0, |known| known.opened_at) });
+            return Ok(ObservedState {
+                phase,
+                gate_info,
+                opened_at: last_move.map_or(0, |last_move| last_move.opened_at),
+            });
         }
     }
 
@@ -138,54 +149,55 @@ impl Migration {
         }))
     }
 
-    /// How far the move is, in numbers.
+    /// Returns the phase with progress figures.
     ///
     /// # Errors
-    /// As [`Migration::phase`].
+    /// The same as [`Migration::phase`].
     pub async fn status(&self) -> Result<Status, MigrateError> {
         let phase = self.phase().await?;
-        let (source, revision) = self.source.count().await?;
-        let (paused, report) = self.source.reported().await?;
+        let (source_records, revision) = self.source.count().await?;
+        let (paused, report) = self.source.read_report().await?;
         let target = self.target.describe().await?.unwrap_or_default();
-        let left = if phase == Phase::Copying { source.saturating_sub(target.keys) } else { 0 };
+        let remaining = if phase == Phase::Copying { source_records.saturating_sub(target.keys) } else { 0 };
         let rate = report.as_ref().map_or(0, |report| report.records_per_s);
         Ok(Status {
             service: self.source.namespace.name.to_owned(),
             phase,
             paused,
-            left_ms: (1_000 * left).checked_div(rate),
+            left_ms: (1_000 * remaining).checked_div(rate),
             report,
-            source_records: source,
+            source_records,
             source_revision: revision,
             target_records: target.keys,
             target_revision: target.revision,
         })
     }
 
-    /// Moves the records, and then keeps ChainFire up to date, until the move is completed or taken back. What another one
-    /// has begun is gone on with. A cluster that is away is waited for.
+    /// Migrates the records, then replicates changes back to ChainFire until the migration is completed or
+    /// rolled back. Resumes an interrupted migration, and waits for unavailable clusters.
     ///
     /// # Errors
-    /// When somebody else does it, or something is in the way that does not pass by itself. The service then goes on where it
-    /// was.
+    /// If another migrator holds the lock, or on a permanent failure. The service then continues on its
+    /// current cluster.
     pub async fn run(&self) -> Result<Phase, MigrateError> {
-        let mut wanted = Goal::InFlareDb;
-        let done = self.work(&mut wanted).await;
-        let has_failed = !matches!(done, Ok(_) | Err(MigrateError::Locked { .. }));
-        if has_failed && wanted == Goal::InFlareDb {
-            wanted = Goal::WhereTheyAre;
-            // ChainFire may be closed already.
-            if let Err(error) = self.work(&mut wanted).await {
+        let mut goal = Goal::InFlareDb;
+        let result = self.reconcile(&mut goal).await;
+        let has_failed = !matches!(result, Ok(_) | Err(MigrateError::Locked { .. }));
+        if has_failed && goal == Goal::InFlareDb {
+            goal = Goal::CurrentCluster;
+            // The gate may already be blocking the service.
+            if let Err(error) = self.reconcile(&mut goal).await {
                 tracing::error!(%error, "the service may not have resumed");
             }
         }
-        done
+        result
     }
 
-    /// Has whoever moves the records wait until [`Migration::resume`].
+    /// Pauses the migrator until [`Migration::resume`].
     ///
     /// # Errors
-    /// When they are not being copied: the service waits for what comes next, or nothing does.
+    /// [`MigrateError::NotNow`] outside [`Phase::Copying`], where a pause would either block the service or
+    /// have no effect.
     pub async fn pause(&self) -> Result<(), MigrateError> {
         let phase = self.phase().await?;
         if phase == Phase::Copying && self.source.pause().await? {
@@ -194,150 +206,156 @@ impl Migration {
         Err(MigrateError::NotNow { verb: "paused", phase: self.phase().await? })
     }
 
-    /// Lets whoever moves the records go on.
+    /// Resumes a paused migration.
     ///
     /// # Errors
-    /// When ChainFire does not answer.
+    /// If ChainFire does not respond.
     pub async fn resume(&self) -> Result<(), MigrateError> {
         self.source.resume().await
     }
 
-    /// Has the records go back to ChainFire, with everything that was written since. Whoever runs the move finishes it, and
-    /// if nobody does, this call. Where ChainFire is closed and FlareDB not open yet, it opens ChainFire again.
+    /// Moves the records back to ChainFire, including all writes since the cutover. The running migrator
+    /// finishes the rollback if there is one; otherwise this call does. After an interrupted cutover, it
+    /// reopens ChainFire.
     ///
     /// # Errors
-    /// When the service works with ChainFire, or as [`Migration::run`].
+    /// [`MigrateError::NotNow`] if the service still uses ChainFire or the migration is completed, and the
+    /// errors of [`Migration::run`].
     pub async fn roll_back(&self) -> Result<Phase, MigrateError> {
         match self.phase().await? {
-            Phase::Moved => self.take(Step::Leave, self.target.leave()).await?,
+            Phase::Moved => self.run_step(Step::Leave, self.target.leave()).await?,
             Phase::Closed | Phase::Returning => {}
             phase => return Err(MigrateError::NotNow { verb: "rolled back", phase }),
         }
         loop {
-            let locked = match self.work(&mut Goal::InChainFire).await {
+            let lock_error = match self.reconcile(&mut Goal::InChainFire).await {
                 Ok(phase @ Phase::Completed) => {
                     return Err(MigrateError::NotNow { verb: "rolled back", phase });
                 }
                 Err(error @ MigrateError::Locked { .. }) => error,
-                done => return done,
+                result => return result,
             };
             match self.phase().await? {
                 phase @ (Phase::Untouched | Phase::Copying) => return Ok(phase),
-                // That is what whoever holds the lock is at.
+                // The lock holder is performing the rollback.
                 Phase::Returning => {}
-                _ => return Err(locked),
+                _ => return Err(lock_error),
             }
         }
     }
 
-    /// Ends the way back: ChainFire is no longer kept up to date, and its records are removed. The gate stays, so that a
-    /// service whose configuration still names ChainFire finds them.
+    /// Makes the migration final: stops reverse replication and deletes the records in ChainFire. The gate
+    /// stays, to redirect services that are still configured for ChainFire.
     ///
     /// # Errors
-    /// When the records are not in FlareDB, or as [`Migration::run`].
+    /// [`MigrateError::NotNow`] if FlareDB does not serve the records, and the errors of [`Migration::run`].
     pub async fn complete(&self) -> Result<Phase, MigrateError> {
         match self.phase().await? {
-            Phase::Moved => self.take(Step::EndWayBack, self.source.forget_way_back()).await?,
+            Phase::Moved => self.run_step(Step::EndWayBack, self.source.disable_rollback()).await?,
             Phase::Completed => {}
             phase => return Err(MigrateError::NotNow { verb: "completed", phase }),
         }
         loop {
-            match self.work(&mut Goal::WhereTheyAre).await {
+            match self.reconcile(&mut Goal::CurrentCluster).await {
                 Err(MigrateError::Locked { .. }) => {}
-                done => return done,
+                result => return result,
             }
         }
     }
 
-    /// Does what is left to do. Where the lock was lost, to a cluster that was away or to sleep, it is taken again.
-    async fn work(&self, wanted: &mut Goal) -> Result<Phase, MigrateError> {
+    /// Reconciles towards `goal`. Reacquires the lock if it is lost to an outage or a process pause.
+    async fn reconcile(&self, goal: &mut Goal) -> Result<Phase, MigrateError> {
         loop {
-            match self.hold_lock(wanted).await {
-                Err(error) if error.is_passing() || matches!(error, MigrateError::LockLost) => {
+            match self.reconcile_with_lock(goal).await {
+                Err(error) if error.is_transient() || matches!(error, MigrateError::LockLost) => {
                     tracing::warn!(%error, "the migration will continue as soon as possible");
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 
-    async fn hold_lock(&self, wanted: &mut Goal) -> Result<Phase, MigrateError> {
-        let lock = self.take(Step::Lock, Lock::take(&self.source)).await?;
-        let done = tokio::select! {
-            lost = lock.until_lost() => Err(lost),
-            lost = self.beat(&lock) => Err(lost),
-            done = self.go_on(&lock, wanted) => done,
+    async fn reconcile_with_lock(&self, goal: &mut Goal) -> Result<Phase, MigrateError> {
+        let lock = self.run_step(Step::Lock, Lock::acquire(&self.source)).await?;
+        let result = tokio::select! {
+            error = lock.until_lost() => Err(error),
+            error = self.run_monitor(&lock) => Err(error),
+            result = self.run_steps(&lock, goal) => result,
         };
-        if let Err(error) = self.take(Step::Unlock, lock.release()).await {
+        if let Err(error) = self.run_step(Step::Unlock, lock.release()).await {
             tracing::warn!(%error, "could not release the migration lock; it will expire");
         }
-        done
+        result
     }
 
-    async fn go_on(&self, lock: &Lock, wanted: &mut Goal) -> Result<Phase, MigrateError> {
+    async fn run_steps(&self, lock: &Lock, goal: &mut Goal) -> Result<Phase, MigrateError> {
         loop {
-            match Box::pin(self.step(lock, wanted)).await {
+            match Box::pin(self.step(lock, goal)).await {
                 Ok(Some(phase)) => return Ok(phase),
                 Ok(None) => {}
-                Err(error) if error.is_passing() => {
+                Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "a migration step failed, and will be retried");
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Does what comes next; the phase, if there is nothing more to do.
-    async fn step(&self, lock: &Lock, wanted: &mut Goal) -> Result<Option<Phase>, MigrateError> {
-        let seen = self.look().await?;
-        let (phase, opened_at) = (seen.phase, seen.opened_at);
+    /// Runs the next action for the current phase. Returns the final phase once nothing is left to do.
+    async fn step(&self, lock: &Lock, goal: &mut Goal) -> Result<Option<Phase>, MigrateError> {
+        let state = self.read_state().await?;
+        let phase = state.phase;
+        let opened_at = state.opened_at;
         tracing::info!(service = self.source.namespace.name, %phase, "moving records");
-        // Records that have been there go back only if somebody wants it, and then they stay.
-        if *wanted == Goal::InFlareDb && matches!(phase, Phase::Moved | Phase::Returning | Phase::Completed) {
-            *wanted = Goal::WhereTheyAre;
+        // After the cutover, records return to ChainFire only by a deliberate rollback, which must not be
+        // undone.
+        if *goal == Goal::InFlareDb && matches!(phase, Phase::Moved | Phase::Returning | Phase::Completed) {
+            *goal = Goal::CurrentCluster;
         }
-        match (phase, &seen.closed) {
-            (Phase::Moved | Phase::Completed, _) if *wanted == Goal::Served => Ok(Some(phase)),
-            (Phase::Untouched | Phase::Copying, _) if *wanted != Goal::InFlareDb => Ok(Some(phase)),
-            (Phase::Closed, _) if *wanted != Goal::InFlareDb => {
-                self.take_back(lock, opened_at).await.map(|()| None)
+        match (phase, &state.gate_info) {
+            (Phase::Moved | Phase::Completed, _) if *goal == Goal::Unblocked => Ok(Some(phase)),
+            (Phase::Untouched | Phase::Copying, _) if *goal != Goal::InFlareDb => Ok(Some(phase)),
+            (Phase::Closed, _) if *goal != Goal::InFlareDb => {
+                self.abort_cutover(lock, opened_at).await.map(|()| None)
             }
-            (Phase::Moved, _) if *wanted == Goal::InChainFire => {
-                self.take(Step::Leave, self.target.leave()).await.map(|()| None)
+            (Phase::Moved, _) if *goal == Goal::InChainFire => {
+                self.run_step(Step::Leave, self.target.leave()).await.map(|()| None)
             }
-            (Phase::Returning, Some(closed)) if closed.way_back.is_none() => {
-                self.renew_way_back(lock, closed, opened_at).await.map(|()| None)
+            (Phase::Returning, Some(gate_info)) if gate_info.rollback_position.is_none() => {
+                self.restore_rollback_position(lock, gate_info, opened_at).await.map(|()| None)
             }
-            (Phase::Moved | Phase::Returning, Some(closed)) => self.bring_back(lock, closed, opened_at).await,
+            (Phase::Moved | Phase::Returning, Some(gate_info)) => {
+                self.replicate_back(lock, gate_info, opened_at).await
+            }
             (Phase::Completed, _) => {
-                self.take(Step::Clear, self.source.clear(lock)).await.map(|()| Some(phase))
+                self.run_step(Step::Clear, self.source.clear(lock)).await.map(|()| Some(phase))
             }
             _ => {
-                self.pulse.until(false).await;
+                self.monitor.wait_for_paused(false).await;
                 tokio::select! {
-                    // What was under way is gone on with, as after a crash.
-                    () = self.pulse.until(true) => Ok(None),
-                    done = self.carry(lock, &seen) => done.map(|()| None),
+                    // On a pause, cancel the copy. It resumes later as it would after a crash.
+                    () = self.monitor.wait_for_paused(true) => Ok(None),
+                    result = self.migrate_forward(lock, &state) => result.map(|()| None),
                 }
             }
         }
     }
 }
 
-/// How far a move is.
+/// The progress of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Status {
-    /// The service.
+    /// The service's name.
     pub service: String,
-    /// The phase.
+    /// The current phase.
     pub phase: Phase,
-    /// Whether it waits to be resumed.
+    /// Whether the migration is paused.
     pub paused: bool,
-    /// What its migrator says; `None`: nobody moves the records at the moment.
+    /// The migrator's latest report, or `None` if no migrator is running.
     pub report: Option<Report>,
-    /// About how long copying still takes, in milliseconds; `None`: nothing is being copied.
+    /// The estimated remaining copy time in milliseconds, or `None` if no copy is in progress.
     pub left_ms: Option<u64>,
     /// Records in ChainFire.
     pub source_records: u64,
@@ -345,25 +363,25 @@ pub struct Status {
     pub source_revision: u64,
     /// Records in FlareDB.
     pub target_records: u64,
-    /// The revision of ChainFire's that FlareDB has reached, or its own once it serves.
+    /// The last ChainFire revision that FlareDB has imported, or FlareDB's own revision after the cutover.
     pub target_revision: u64,
 }
 
-/// Where records are to be in the end.
+/// The desired final location of the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Goal {
     InFlareDb,
     InChainFire,
-    /// Where the service works with them, or did last.
-    WhereTheyAre,
-    /// The same, without keeping ChainFire up to date afterwards.
-    Served,
+    /// The cluster that serves the records, or served them last.
+    CurrentCluster,
+    /// Like the previous variant, but returns without running reverse replication.
+    Unblocked,
 }
 
-/// What the two clusters show.
-struct Seen {
+/// The migration state read from both clusters.
+struct ObservedState {
     phase: Phase,
-    closed: Option<Closed>,
-    /// The revision of FlareDB's at which it began to serve, the last time that it did; 0: never.
+    gate_info: Option<GateInfo>,
+    /// The FlareDB revision at which the namespace was last opened, or 0 if it never was.
     opened_at: u64,
 }

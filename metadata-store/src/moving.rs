@@ -1,8 +1,8 @@
-//! The store that a service holds when its records are in a cluster: it follows them when they are moved to another one.
+//! The store for cluster backends, which follows a service's records when they are migrated.
 //!
-//! Each cluster says itself whether the records are there, in the same step in which it reads or writes; one that they have
-//! left says where they went. So what the configuration names is where to begin to ask, and a service neither stops nor
-//! restarts while its records move: an operation that meets the move waits for its end, within its own time.
+//! Each cluster checks atomically with every read or write that it still owns the records, and redirects the
+//! caller otherwise. The configured cluster is thus only a starting point, and a migration needs no service
+//! restart. An operation that hits the cutover waits for it, up to the operation's timeout.
 
 use std::{
     collections::VecDeque,
@@ -28,16 +28,16 @@ use crate::{
 #[cfg(test)]
 mod tests;
 
-/// Between two questions whether the records have arrived.
-const PAUSE: Duration = Duration::from_millis(3);
-/// A cut-over is normally over by then.
+/// The delay before following a redirect.
+const REDIRECT_DELAY: Duration = Duration::from_millis(3);
+/// A cutover normally finishes within this time.
 const WATCHDOG_DELAY: Duration = Duration::from_secs(1);
-/// Commits of unknown outcome that are remembered with the cluster that knows it.
-const DOUBTS_MAX: usize = 1_024;
+/// Maximum number of tracked commits with an unknown outcome.
+const IN_DOUBT_MAX: usize = 1_024;
 
-/// A cluster, and the service's records there.
-pub(crate) struct Home {
-    pub(crate) place: Location,
+/// The service's store on one cluster.
+pub(crate) struct ClusterStore {
+    pub(crate) location: Location,
     pub(crate) store: Arc<dyn MetadataStore>,
     pub(crate) credentials: Credentials,
 }
@@ -45,200 +45,220 @@ pub(crate) struct Home {
 struct Shared {
     namespace: Namespace,
     timeout: Duration,
-    /// For whichever cluster the configuration does not name.
+    /// Credentials for the cluster that is not in the configuration.
     credentials: Credentials,
-    home: ArcSwap<Home>,
-    /// The clusters that were asked so far, one of each kind.
-    known: tokio::sync::Mutex<Vec<Arc<Home>>>,
-    /// Only the cluster that was asked can say whether they happened, also once the records have left it.
-    doubts: Mutex<VecDeque<(IdempotencyId, Arc<Home>)>>,
-    /// Watches over a cut-over that operations wait for.
+    current: ArcSwap<ClusterStore>,
+    /// The clusters opened so far, at most one per backend.
+    clusters: tokio::sync::Mutex<Vec<Arc<ClusterStore>>>,
+    /// Commits with an unknown outcome and the cluster each was sent to. Only that cluster can resolve the
+    /// outcome, even after a migration.
+    in_doubt: Mutex<VecDeque<(IdempotencyId, Arc<ClusterStore>)>>,
+    /// The task that rolls back an abandoned cutover.
     watchdog: Mutex<JoinSet<()>>,
 }
 
-/// A service's metadata in whichever cluster it is. Clones share everything.
+/// A service's metadata, in whichever cluster currently owns it. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct MovingStore(Arc<Shared>);
 
 impl fmt::Debug for MovingStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = self.0.home.load().place.clone();
-        f.debug_struct("MovingStore").field("service", &self.0.namespace.name).field("home", &place).finish()
+        let location = self.0.current.load().location.clone();
+        f.debug_struct("MovingStore")
+            .field("service", &self.0.namespace.name)
+            .field("home", &location)
+            .finish()
     }
 }
 
 impl MovingStore {
-    /// Begins at the place that the configuration names. The credentials are for the other one.
+    /// Starts with the configured cluster. `credentials` are for the other cluster.
     pub(crate) fn new(
-        home: Home,
+        cluster: ClusterStore,
         namespace: Namespace,
         timeout: Duration,
         credentials: Credentials,
     ) -> MovingStore {
-        let home = Arc::new(home);
+        let cluster = Arc::new(cluster);
         MovingStore(Arc::new(Shared {
             namespace,
             timeout,
             credentials,
-            known: tokio::sync::Mutex::new(vec![Arc::clone(&home)]),
-            home: ArcSwap::new(home),
-            doubts: Mutex::default(),
+            clusters: tokio::sync::Mutex::new(vec![Arc::clone(&cluster)]),
+            current: ArcSwap::new(cluster),
+            in_doubt: Mutex::default(),
             watchdog: Mutex::default(),
         }))
     }
 
-    /// Asks where the records are, until the answer is none of a move.
-    async fn ask<T, F>(&self, ask: impl Fn(Arc<Home>) -> F + Send + Sync) -> Result<T, StoreError>
+    /// Runs `operation` on the current cluster, following redirects until the timeout.
+    async fn with_redirects<T, F>(
+        &self,
+        operation: impl Fn(Arc<ClusterStore>) -> F + Send + Sync,
+    ) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>> + Send,
     {
         let deadline = Instant::now() + self.0.timeout;
         loop {
-            let home = self.0.home.load_full();
-            match ask(Arc::clone(&home)).await {
+            let cluster = self.0.current.load_full();
+            match operation(Arc::clone(&cluster)).await {
                 Err(StoreError::Moved { to, service }) => {
                     // An embedded store belongs to the one process that is configured for it.
                     if to.backend == Backend::Embedded || Instant::now() >= deadline {
                         return Err(StoreError::Moved { to, service });
                     }
-                    let followed = timeout_at(deadline, self.follow(&home, to)).await;
-                    followed.map_err(StoreError::unavailable)??;
+                    let result = timeout_at(deadline, self.follow_redirect(&cluster, to)).await;
+                    result.map_err(StoreError::unavailable)??;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }
 
-    /// Goes where the records are said to be, unless another operation has gone already.
-    async fn follow(&self, from: &Arc<Home>, to: Location) -> Result<(), StoreError> {
-        if to.backend == from.place.backend {
-            return Err(StoreError::unavailable(format!("{} says that the records are in {to}", from.place)));
+    /// Switches to the redirect's target, unless another operation already has.
+    async fn follow_redirect(&self, from: &Arc<ClusterStore>, to: Location) -> Result<(), StoreError> {
+        if to.backend == from.location.backend {
+            return Err(StoreError::unavailable(format!(
+                "{} says that the records are in {to}",
+                from.location
+            )));
         }
-        // While they are on their way, each of the two names the other one.
-        sleep(PAUSE).await;
-        if Arc::ptr_eq(from, &self.0.home.load()) {
-            let home = self.home_at(to).await?;
-            self.watch_cut_over([Arc::clone(from), Arc::clone(&home)]);
-            self.0.home.compare_and_swap(from, home);
+        // During the cutover, each cluster redirects to the other.
+        sleep(REDIRECT_DELAY).await;
+        if Arc::ptr_eq(from, &self.0.current.load()) {
+            let cluster = self.open_cluster(to).await?;
+            self.start_watchdog([Arc::clone(from), Arc::clone(&cluster)]);
+            self.0.current.compare_and_swap(from, cluster);
         }
         Ok(())
     }
 
-    /// Makes sure that the cut-over ends, even if its migrator has died.
-    fn watch_cut_over(&self, mut homes: [Arc<Home>; 2]) {
+    /// Ensures that the cutover ends, even if its migrator has died.
+    fn start_watchdog(&self, mut clusters: [Arc<ClusterStore>; 2]) {
         let mut watchdog = lock(&self.0.watchdog);
         while watchdog.try_join_next().is_some() {}
         if !watchdog.is_empty() {
             return;
         }
-        homes.sort_by_key(|home| home.place.backend == Backend::Flaredb);
-        let (namespace, timeout) = (self.0.namespace, self.0.timeout);
+        clusters.sort_by_key(|cluster| cluster.location.backend == Backend::Flaredb);
+        let namespace = self.0.namespace;
+        let timeout = self.0.timeout;
         watchdog.spawn(async move {
             sleep(WATCHDOG_DELAY).await;
-            if let Err(error) = Box::pin(unblock(homes, namespace, timeout)).await {
+            if let Err(error) = Box::pin(unblock(clusters, namespace, timeout)).await {
                 tracing::warn!(service = namespace.name, %error, "could not check on a move of the records");
             }
         });
     }
 
-    async fn home_at(&self, place: Location) -> Result<Arc<Home>, StoreError> {
-        // Held while one is opened, for all who want to go there.
-        let mut known = self.0.known.lock().await;
-        if let Some(home) = known.iter().find(|home| home.place.backend == place.backend) {
-            return Ok(Arc::clone(home));
+    async fn open_cluster(&self, location: Location) -> Result<Arc<ClusterStore>, StoreError> {
+        // Hold the lock while connecting, so that concurrent operations share one connection.
+        let mut clusters = self.0.clusters.lock().await;
+        if let Some(cluster) = clusters.iter().find(|cluster| cluster.location.backend == location.backend) {
+            return Ok(Arc::clone(cluster));
         }
         let Shared { namespace, timeout, credentials, .. } = &*self.0;
-        let opened = open_at(&place, *namespace, *timeout, credentials.clone(), false).await;
-        let store = opened.map_err(|error| match error {
+        let result = open_at(&location, *namespace, *timeout, credentials.clone(), false).await;
+        let store = result.map_err(|error| match error {
             OpenError::Store(error) => error,
             other => StoreError::unavailable(other),
         })?;
-        tracing::info!(service = namespace.name, %place, "the service's records are being moved; following them");
-        let home = Arc::new(Home { place, store, credentials: credentials.clone() });
-        known.push(Arc::clone(&home));
-        Ok(home)
+        tracing::info!(service = namespace.name, "place" = %location, "the service's records are being moved; following them");
+        let cluster = Arc::new(ClusterStore { location, store, credentials: credentials.clone() });
+        clusters.push(Arc::clone(&cluster));
+        Ok(cluster)
     }
 
-    /// The clusters that may have carried out an earlier attempt, or may still do so.
-    fn doubtful(&self, id: &IdempotencyId) -> Vec<Arc<Home>> {
-        let doubts = lock(&self.0.doubts);
-        doubts.iter().filter(|(doubtful, _)| doubtful == id).map(|(_, home)| Arc::clone(home)).collect()
+    /// The clusters that may have applied an earlier attempt of this commit, or may still apply it.
+    fn in_doubt_clusters(&self, id: &IdempotencyId) -> Vec<Arc<ClusterStore>> {
+        let in_doubt = lock(&self.0.in_doubt);
+        in_doubt
+            .iter()
+            .filter(|(commit_id, _)| commit_id == id)
+            .map(|(_, cluster)| Arc::clone(cluster))
+            .collect()
     }
 
-    fn doubt(&self, id: IdempotencyId, home: Arc<Home>) {
-        let mut doubts = lock(&self.0.doubts);
-        if doubts.iter().any(|(known, at)| *known == id && Arc::ptr_eq(at, &home)) {
+    fn mark_in_doubt(&self, id: IdempotencyId, cluster: Arc<ClusterStore>) {
+        let mut in_doubt = lock(&self.0.in_doubt);
+        if in_doubt.iter().any(|(commit_id, sent_to)| *commit_id == id && Arc::ptr_eq(sent_to, &cluster)) {
             return;
         }
-        if doubts.len() >= DOUBTS_MAX {
-            doubts.pop_front();
+        if in_doubt.len() >= IN_DOUBT_MAX {
+            in_doubt.pop_front();
         }
-        doubts.push_back((id, home));
+        in_doubt.push_back((id, cluster));
     }
 
-    /// Sends a commit where earlier attempts were sent. `None`: the records have left there, and no attempt has arrived.
-    async fn commit_where_doubtful(&self, commit: &Commit) -> Option<Result<Version, StoreError>> {
-        let mut refused = None;
-        for home in self.doubtful(commit.idempotency_id.as_ref()?) {
-            match self.commit_at(home, commit).await {
+    /// Resends a commit to the clusters that received earlier attempts. Returns `None` if all of them
+    /// redirect, which means that no attempt was applied.
+    async fn resolve_in_doubt(&self, commit: &Commit) -> Option<Result<Version, StoreError>> {
+        let mut last_conflict = None;
+        for cluster in self.in_doubt_clusters(commit.idempotency_id.as_ref()?) {
+            match self.commit_at(cluster, commit).await {
                 Err(StoreError::Moved { .. }) => {}
-                // What it conflicts with may be itself, by way of another one of them.
-                Err(StoreError::Conflict(conflict)) => refused = Some(Err(StoreError::Conflict(conflict))),
-                answer => return Some(answer),
+                // The commit may conflict with its own earlier attempt on another of these clusters.
+                Err(StoreError::Conflict(conflict)) => {
+                    last_conflict = Some(Err(StoreError::Conflict(conflict)))
+                }
+                result => return Some(result),
             }
         }
-        refused
+        last_conflict
     }
 
-    async fn commit_anywhere(&self, commit: &Commit) -> Result<Version, StoreError> {
-        if let Some(answer) = self.commit_where_doubtful(commit).await {
-            return answer;
+    async fn route_commit(&self, commit: &Commit) -> Result<Version, StoreError> {
+        if let Some(result) = self.resolve_in_doubt(commit).await {
+            return result;
         }
-        match self.ask(|home| self.commit_at(home, commit)).await {
-            // An earlier attempt may have arrived since, and its record have come here with all others.
+        match self.with_redirects(|cluster| self.commit_at(cluster, commit)).await {
+            // A delayed earlier attempt may have been applied since, and then migrated to this cluster.
             Err(StoreError::Conflict(conflict)) => {
-                let answer = self.commit_where_doubtful(commit).await;
-                answer.unwrap_or(Err(StoreError::Conflict(conflict)))
+                let result = self.resolve_in_doubt(commit).await;
+                result.unwrap_or(Err(StoreError::Conflict(conflict)))
             }
-            answer => answer,
+            result => result,
         }
     }
 
-    async fn commit_at(&self, home: Arc<Home>, commit: &Commit) -> Result<Version, StoreError> {
-        let answer = home.store.commit(commit.clone()).await;
-        if let (Err(StoreError::Indeterminate { .. }), Some(id)) = (&answer, &commit.idempotency_id) {
-            self.doubt(id.clone(), home);
+    async fn commit_at(&self, cluster: Arc<ClusterStore>, commit: &Commit) -> Result<Version, StoreError> {
+        let result = cluster.store.commit(commit.clone()).await;
+        if let (Err(StoreError::Indeterminate { .. }), Some(id)) = (&result, &commit.idempotency_id) {
+            self.mark_in_doubt(id.clone(), cluster);
         }
-        answer
+        result
     }
 }
 
 async fn unblock(
-    [source, target]: [Arc<Home>; 2],
+    [source, target]: [Arc<ClusterStore>; 2],
     namespace: Namespace,
     timeout: Duration,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let (from, to) = (source.place.endpoints.clone(), target.place.endpoints.clone());
-    let keys = chainfire::connect(from.clone(), timeout, source.credentials.clone()).await?;
-    let database = flaredb::connect(to.clone(), timeout, target.credentials.clone()).await?;
-    Ok(Migration::new(namespace, (keys, from), (database, to)).unblock().await?)
+    let from = source.location.endpoints.clone();
+    let to = target.location.endpoints.clone();
+    let chainfire_client = chainfire::connect(from.clone(), timeout, source.credentials.clone()).await?;
+    let flaredb_client = flaredb::connect(to.clone(), timeout, target.credentials.clone()).await?;
+    let migration = Migration::new(namespace, (chainfire_client, from), (flaredb_client, to));
+    Ok(migration.unblock().await?)
 }
 
-/// Every change under these locks is one step, so a panic elsewhere left nothing half done.
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+/// Ignores poisoning: every update under these locks is a single step, so the data stays consistent.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A store at a place. Only the first one may make the namespace.
+/// Opens the store at `location`. Only the configured cluster may be opened with `create`.
 pub(crate) async fn open_at(
-    place: &Location,
+    location: &Location,
     namespace: Namespace,
     timeout: Duration,
     credentials: Credentials,
     create: bool,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
-    let endpoints = place.endpoints.clone();
-    Ok(match place.backend {
+    let endpoints = location.endpoints.clone();
+    Ok(match location.backend {
         Backend::Flaredb => {
             Arc::new(FlareDbStore::open(endpoints, timeout, credentials, namespace, create).await?)
         }
@@ -249,31 +269,32 @@ pub(crate) async fn open_at(
 #[async_trait]
 impl MetadataStore for MovingStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
-        self.ask(|home| async move { home.store.get(key, at_least).await }).await
+        self.with_redirects(|cluster| async move { cluster.store.get(key, at_least).await }).await
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
-        self.ask(|home| async move { home.store.page(scan, token).await }).await
+        self.with_redirects(|cluster| async move { cluster.store.page(scan, token).await }).await
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
-        let answer = self.commit_anywhere(&commit).await;
-        // Any other answer is one to this attempt alone.
-        if let (Ok(_) | Err(StoreError::Conflict(_)), Some(id)) = (&answer, &commit.idempotency_id) {
-            lock(&self.0.doubts).retain(|(doubtful, _)| doubtful != id);
+        let result = self.route_commit(&commit).await;
+        // Other errors apply only to this attempt, so earlier attempts stay in doubt.
+        if let (Ok(_) | Err(StoreError::Conflict(_)), Some(id)) = (&result, &commit.idempotency_id) {
+            lock(&self.0.in_doubt).retain(|(commit_id, _)| commit_id != id);
         }
-        answer
+        result
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
-        let watch = self.ask(|home| async move { home.store.watch(prefix, from).await }).await?;
-        let watching = Watching { store: self.clone(), prefix: prefix.to_owned(), next: from, watch };
-        Ok(stream::unfold(Some(watching), step).boxed())
+        let watch =
+            self.with_redirects(|cluster| async move { cluster.store.watch(prefix, from).await }).await?;
+        let state = MovingWatch { store: self.clone(), prefix: prefix.to_owned(), next: from, watch };
+        Ok(stream::unfold(Some(state), step).boxed())
     }
 }
 
-/// A watch that goes on where the records go.
-struct Watching {
+/// A watch that resumes on the new cluster after a migration.
+struct MovingWatch {
     store: MovingStore,
     prefix: String,
     /// The first revision that was not delivered.
@@ -282,27 +303,28 @@ struct Watching {
 }
 
 /// An error is the stream's last item.
-async fn step(watching: Option<Watching>) -> Option<(Result<Revision, StoreError>, Option<Watching>)> {
-    let mut watching = watching?;
-    match watching.next().await? {
-        Ok(revision) => Some((Ok(revision), Some(watching))),
+async fn step(state: Option<MovingWatch>) -> Option<(Result<Revision, StoreError>, Option<MovingWatch>)> {
+    let mut state = state?;
+    match state.next().await? {
+        Ok(revision) => Some((Ok(revision), Some(state))),
         Err(error) => Some((Err(error), None)),
     }
 }
 
-impl Watching {
-    /// Goes on where the records are. A cluster that they have left lets its history be watched to the end all the same, and only
-    /// a read tells that they are gone.
-    async fn follow(&mut self) -> Result<Watch, StoreError> {
-        let (prefix, next) = (&self.prefix, self.next);
+impl MovingWatch {
+    /// Reopens the watch on the owning cluster. Scans first, because the previous owner still accepts watches
+    /// of its history, and only a read is redirected.
+    async fn reopen(&mut self) -> Result<Watch, StoreError> {
+        let prefix = &self.prefix;
+        let next = self.next;
         self.store.scan(prefix, 1, None).await?;
-        self.store.ask(|home| async move { home.store.watch(prefix, next).await }).await
+        self.store.with_redirects(|cluster| async move { cluster.store.watch(prefix, next).await }).await
     }
 
     async fn next(&mut self) -> Option<Result<Revision, StoreError>> {
         loop {
             match self.watch.next().await? {
-                Err(StoreError::Moved { .. }) => match self.follow().await {
+                Err(StoreError::Moved { .. }) => match self.reopen().await {
                     Ok(watch) => self.watch = watch,
                     Err(error) => return Some(Err(error)),
                 },

@@ -2,18 +2,18 @@
 
 use crate::StoreError;
 
-/// A service's part of the metadata store: one Strong namespace of its own name, and the prefix of all of its keys.
+/// A service's part of the metadata store: a Strong namespace named after the service, and its key prefix.
 ///
-/// The prefix begins and ends with `/`, so that `/fiberlb/` is never the beginning of a key of `/fiberlb2/`.
+/// The prefix begins and ends with `/`, so that `/fiberlb/` never matches a key under `/fiberlb2/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Namespace {
-    /// The namespace's name, which is the service's.
+    /// The name of the namespace and of the service.
     pub name: &'static str,
-    /// What every key starts with.
+    /// The prefix of every key.
     pub prefix: &'static str,
 }
 
-/// The services that keep metadata, each with its namespace.
+/// The namespaces of the services that store metadata.
 pub const SERVICES: [Namespace; 5] = [
     Namespace { name: "fiberlb", prefix: "/fiberlb/" },
     Namespace { name: "flashdns", prefix: "/flashdns/" },
@@ -23,24 +23,24 @@ pub const SERVICES: [Namespace; 5] = [
 ];
 
 impl Namespace {
-    /// Refuses a key that is not the service's.
+    /// Rejects a key outside the service's prefix.
     pub(crate) fn check_key(&self, key: &str) -> Result<(), StoreError> {
         if key.starts_with(self.prefix) {
             return Ok(());
         }
-        Err(self.outside("key", key))
+        Err(self.outside_prefix_error("key", key))
     }
 
-    /// Refuses to look beyond the service's keys, or at half a path segment: a prefix that does not end with `/`
-    /// would match its neighbours' names as well.
+    /// Rejects a prefix that is outside the service's or does not end with `/`. A partial path segment would
+    /// also match sibling names.
     pub(crate) fn check_prefix(&self, prefix: &str) -> Result<(), StoreError> {
         if prefix.starts_with(self.prefix) && prefix.ends_with('/') {
             return Ok(());
         }
-        Err(self.outside("prefix", prefix))
+        Err(self.outside_prefix_error("prefix", prefix))
     }
 
-    fn outside(&self, field: &'static str, found: &str) -> StoreError {
+    fn outside_prefix_error(&self, field: &'static str, found: &str) -> StoreError {
         let end = if field == "prefix" { " and ends with \"/\"" } else { "" };
         StoreError::invalid(field, format!("{found:?}"), format!("what starts with {:?}{end}", self.prefix))
     }

@@ -1,4 +1,4 @@
-//! Opens the backend that the configuration names.
+//! Opens the configured backend.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -7,17 +7,17 @@ use crate::EmbeddedStore;
 use crate::{
     Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, Location, MetadataConfig, MetadataStore,
     Namespace, OpenError, chainfire, discovery,
-    moving::{Home, MovingStore, open_at},
+    moving::{ClusterStore, MovingStore, open_at},
 };
 
-/// How the process shows a cluster who it is. Everything is PEM as it stands in the files.
+/// Credentials for connecting to a cluster. Certificates and keys are the contents of PEM files.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    /// The CA whose servers are believed; without it, endpoints are called in plaintext.
+    /// The CA certificate used to verify servers. Without it, connections are plaintext.
     pub ca_pem: Option<Vec<u8>>,
     /// Certificate chain and private key.
     pub identity_pem: Option<(Vec<u8>, Vec<u8>)>,
-    /// A person's token, for tools.
+    /// A user's token, for command-line tools.
     pub token: Option<String>,
     /// A user's name and password, for ChainFire and etcd.
     pub password: Option<(String, String)>,
@@ -31,8 +31,8 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// What the configuration names instead of what the service has itself.
-    fn overridden(mut self, config: &MetadataConfig) -> Result<Credentials, ConfigIssue> {
+    /// Applies the overrides in `[metadata.tls]` and `[metadata.user]`.
+    fn with_overrides(mut self, config: &MetadataConfig) -> Result<Credentials, ConfigIssue> {
         if let Some(ClusterTls { ca, cert, key }) = &config.tls {
             self.ca_pem = Some(read("tls.ca", ca)?);
             let identity = cert.as_deref().zip(key.as_deref());
@@ -53,12 +53,12 @@ impl Credentials {
 }
 
 impl MetadataConfig {
-    /// Reads the files that are named, to find out whether they can be used.
+    /// Checks that the configured TLS and password files are readable.
     ///
     /// # Errors
-    /// The first one that cannot.
+    /// A [`ConfigIssue`] for the first unusable file.
     pub fn examine(&self) -> Result<(), ConfigIssue> {
-        Credentials::default().overridden(self).map(drop)
+        Credentials::default().with_overrides(self).map(drop)
     }
 }
 
@@ -73,49 +73,52 @@ fn read(field: &'static str, file: &Path) -> Result<Vec<u8>, ConfigIssue> {
 /// Opens the service's store. The embedded backend needs no credentials.
 ///
 /// # Errors
-/// When the configuration cannot be used, the folder is damaged or in use, or the cluster cannot be reached or does
-/// not let this process have the namespace. Only the last two pass by themselves.
+/// If the configuration is invalid, the data directory is corrupt or in use, or the cluster is unreachable or
+/// denies access to the namespace. Only the last two are transient.
 pub async fn open(
     config: &MetadataConfig,
     namespace: Namespace,
     credentials: Credentials,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     config.validate()?;
-    let own = credentials.clone();
-    let credentials = credentials.overridden(config)?;
-    // What the configuration names is for the clusters that it names. Any other is the cloud's own, as far as the service has
-    // credentials of that.
-    let is_own = own.ca_pem.is_some() && config.registry.is_empty();
-    let others = if is_own { own } else { credentials.clone() };
+    let own_credentials = credentials.clone();
+    let credentials = credentials.with_overrides(config)?;
+    // The overrides apply only to the configured clusters. A redirect to another cluster uses the service's
+    // own credentials, if it has any.
+    let use_own = own_credentials.ca_pem.is_some() && config.registry.is_empty();
+    let redirect_credentials = if use_own { own_credentials } else { credentials.clone() };
     let timeout = Duration::from_millis(config.timeout_ms);
     if config.backend == Backend::Embedded {
         return embedded(config, namespace, timeout).await;
     }
     if config.registry.is_empty() {
-        let place = Location { backend: config.backend, endpoints: config.endpoints.clone() };
-        let store = open_at(&place, namespace, timeout, credentials.clone(), config.create_namespace).await?;
-        return Ok(Arc::new(MovingStore::new(
-            Home { place, store, credentials },
-            namespace,
-            timeout,
-            others,
-        )));
+        let location = Location { backend: config.backend, endpoints: config.endpoints.clone() };
+        let store =
+            open_at(&location, namespace, timeout, credentials.clone(), config.create_namespace).await?;
+        let cluster = ClusterStore { location, store, credentials };
+        return Ok(Arc::new(MovingStore::new(cluster, namespace, timeout, redirect_credentials)));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
-    let left = discovery::records(&chainfire, namespace).await?;
-    let place =
-        Location { backend: Backend::Flaredb, endpoints: discovery::flaredb(chainfire.clone()).await? };
-    // A service that has records begins nowhere without them.
-    let create = config.create_namespace && left == 0;
+    let chainfire_records = discovery::count_records(&chainfire, namespace).await?;
+    let location = Location {
+        backend: Backend::Flaredb,
+        endpoints: discovery::flaredb_endpoints(chainfire.clone()).await?,
+    };
+    // Never create an empty namespace while the service has records in ChainFire.
+    let create = config.create_namespace && chainfire_records == 0;
     let store =
-        FlareDbStore::open(place.endpoints.clone(), timeout, credentials.clone(), namespace, create).await;
-    let store = store.map_err(|error| if left > 0 { discovery::unmoved(error, left) } else { error })?;
-    let store = Arc::new(store.following(chainfire));
-    Ok(Arc::new(MovingStore::new(Home { place, store, credentials }, namespace, timeout, others)))
+        FlareDbStore::open(location.endpoints.clone(), timeout, credentials.clone(), namespace, create).await;
+    let store = store.map_err(|error| {
+        if chainfire_records > 0 { discovery::not_migrated_error(error, chainfire_records) } else { error }
+    })?;
+    let store = Arc::new(store.with_discovery(chainfire));
+    let cluster = ClusterStore { location, store, credentials };
+    Ok(Arc::new(MovingStore::new(cluster, namespace, timeout, redirect_credentials)))
 }
 
-/// Opens a namespace that all services read, in FlareDB. A service on ChainFire finds FlareDB through the registry
-/// or a migration's gate. If there is no FlareDB or no such namespace, the error is [`OpenError::Namespace`].
+/// Opens a namespace that all services read, in FlareDB. A service on ChainFire finds FlareDB through the
+/// registry or a migration's gate. If there is no FlareDB or no such namespace, the error is
+/// [`OpenError::Namespace`].
 ///
 /// # Errors
 /// Those of [`open()`].
@@ -129,42 +132,45 @@ pub async fn open_shared(
         return Box::pin(open_shared_from_chainfire(config, namespace, credentials)).await;
     }
     if config.backend != Backend::Flaredb {
-        let (found, accepted) = (format!("{:?}", config.backend), "a cluster, for what services share");
+        let found = format!("{:?}", config.backend);
+        let accepted = "a cluster, for what services share";
         return Err(ConfigIssue { field: "backend", found, accepted: accepted.to_owned() }.into());
     }
-    let credentials = credentials.overridden(config)?;
+    let credentials = credentials.with_overrides(config)?;
     let timeout = Duration::from_millis(config.timeout_ms);
     let open = |endpoints| FlareDbStore::open(endpoints, timeout, credentials.clone(), namespace, false);
     if config.registry.is_empty() {
         return Ok(Arc::new(open(config.endpoints.clone()).await?));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
-    Ok(Arc::new(open(discovery::flaredb(chainfire.clone()).await?).await?.following(chainfire)))
+    let endpoints = discovery::flaredb_endpoints(chainfire.clone()).await?;
+    let store = open(endpoints).await?;
+    Ok(Arc::new(store.with_discovery(chainfire)))
 }
 
 async fn open_shared_from_chainfire(
     config: &MetadataConfig,
     namespace: Namespace,
-    own: Credentials,
+    own_credentials: Credentials,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
-    let configured = own.clone().overridden(config)?;
+    let configured = own_credentials.clone().with_overrides(config)?;
     let timeout = Duration::from_millis(config.timeout_ms);
     let chainfire = chainfire::connect(config.endpoints.clone(), timeout, configured.clone()).await?;
     let Some(endpoints) = discovery::known_flaredb(&chainfire).await? else {
         let problem = "ChainFire knows of no FlareDB cluster".to_owned();
         return Err(OpenError::Namespace { name: namespace.name.to_owned(), problem });
     };
-    // The same choice as for following a migration.
-    let credentials = if own.ca_pem.is_some() { own } else { configured };
+    // Choose the credentials as for a migration redirect.
+    let credentials = if own_credentials.ca_pem.is_some() { own_credentials } else { configured };
     let store = FlareDbStore::open(endpoints, timeout, credentials, namespace, false).await?;
-    Ok(Arc::new(store.following(chainfire)))
+    Ok(Arc::new(store.with_discovery(chainfire)))
 }
 
 /// Fails unless `dir` holds an embedded store, since opening it would create one.
 pub(crate) fn require_store(dir: &Path) -> Result<(), OpenError> {
     // Every RocksDB directory has this file.
-    let found = fs::metadata(dir.join("CURRENT"));
-    found.map(drop).map_err(|error| OpenError::Folder { path: dir.to_owned(), source: error.into() })
+    let metadata = fs::metadata(dir.join("CURRENT"));
+    metadata.map(drop).map_err(|error| OpenError::Folder { path: dir.to_owned(), source: error.into() })
 }
 
 #[cfg(feature = "embedded")]
@@ -173,9 +179,9 @@ async fn embedded(
     namespace: Namespace,
     timeout: Duration,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
-    let folder = config.data_dir.clone().unwrap_or_default();
-    let store = EmbeddedStore::open(&folder, namespace, timeout).await?;
-    crate::maintenance::serve(store, &folder)
+    let dir = config.data_dir.clone().unwrap_or_default();
+    let store = EmbeddedStore::open(&dir, namespace, timeout).await?;
+    crate::maintenance::serve(store, &dir)
 }
 
 #[cfg(not(feature = "embedded"))]
@@ -184,6 +190,7 @@ async fn embedded(
     _namespace: Namespace,
     _timeout: Duration,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
-    let (found, accepted) = ("embedded".to_owned(), "a cluster: this program is built without it".to_owned());
+    let found = "embedded".to_owned();
+    let accepted = "a cluster: this program is built without it".to_owned();
     Err(ConfigIssue { field: "backend", found, accepted }.into())
 }

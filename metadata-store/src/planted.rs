@@ -1,13 +1,13 @@
-//! A bug that the scenarios switch on by `PHOTON_PLANTED_BUG`, to prove that they would find it. Only with the feature
-//! `planted`.
+//! A deliberate bug that scenarios enable with `PHOTON_PLANTED_BUG`, to prove that they detect it. Requires
+//! the `planted` feature.
 
-/// Whether the service is let into FlareDB before ChainFire is closed to it.
+/// Whether to open FlareDB before the gate is written in ChainFire.
 #[cfg(feature = "planted")]
 pub(crate) fn skips_seal() -> bool {
     std::env::var_os("PHOTON_PLANTED_BUG").is_some_and(|bug| bug == "skip-seal")
 }
 
-/// Whether the service is let into FlareDB before ChainFire is closed to it.
+/// Always false without the `planted` feature.
 #[cfg(not(feature = "planted"))]
 pub(crate) const fn skips_seal() -> bool {
     false

@@ -7,16 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Entity, StoreError, Token};
 
-/// A revision of a namespace, and so the version of every record that it wrote; 0: absent, or no demand.
+/// A namespace revision, which is also the version of every record written in it. 0 means absent, or no
+/// minimum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Version(pub u64);
 
 impl Version {
-    /// The version of what is not there.
+    /// The version of a record that does not exist.
     pub const ABSENT: Version = Version(0);
 
-    /// The revision after this one, from which a watch goes on.
+    /// The next revision, at which a watch resumes.
     #[must_use]
     pub fn next(self) -> Version {
         Version(self.0.saturating_add(1))
@@ -29,22 +30,22 @@ impl fmt::Display for Version {
     }
 }
 
-/// One record.
+/// A key with its value and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its key.
+    /// The full key, including the service's prefix.
     pub key: String,
-    /// Its value, or as much of it as a scan asked for.
+    /// The value, truncated if the scan set `value_bytes_max`.
     pub value: Bytes,
-    /// The revision that wrote it.
+    /// The revision that last wrote the record.
     pub version: Version,
 }
 
 impl Record {
-    /// The typed record in it.
+    /// Decodes the value as a typed record.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when it is none of this kind.
+    /// [`StoreError::Corrupt`] if the value is not a valid `E`.
     pub fn decode<E: Entity>(&self) -> Result<E, StoreError> {
         crate::decode(&self.key, &self.value)
     }
@@ -53,35 +54,35 @@ impl Record {
 /// One page of a scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Its records, in the order of their keys.
+    /// The records, in key order.
     pub records: Vec<Record>,
-    /// What the keys begin with that the scan folds, in order.
+    /// The sorted common prefixes of the keys that the scan's delimiter grouped.
     pub folded: Vec<String>,
-    /// The revision that they are of, which is the same for all pages of the scan.
+    /// The revision that was read, which is the same for all pages of the scan.
     pub revision: Version,
-    /// The page after this one; `None`: this was the last.
+    /// The token for the next page, or `None` on the last page.
     pub next: Option<Token>,
 }
 
-/// One whole revision, as far as it touched the prefix that is watched.
+/// All changes of one revision under the watched prefix.
 ///
-/// Without events it is progress: everything up to `version` has been delivered. Some come while nothing happens, so
-/// that a watch that is silent for long can be taken for dead.
+/// A revision without events is a progress notification: everything up to `version` has been delivered. Idle
+/// watches receive these periodically, so a long silence means that the watch is dead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revision {
-    /// Its number.
+    /// The revision number.
     pub version: Version,
-    /// What it changed, each key once.
+    /// The changes, at most one per key.
     pub events: Vec<Event>,
 }
 
-/// What a revision did to one record.
+/// A change to one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// The record's key.
     pub key: String,
-    /// Its new value; `None`: it was deleted.
+    /// The new value, or `None` if the record was deleted.
     pub value: Option<Bytes>,
-    /// The version that it had before; 0: it was absent.
+    /// The record's previous version, or 0 if it was absent.
     pub previous: Version,
 }

@@ -1,17 +1,17 @@
-//! Records that are written anew keep what a newer process has put into them.
+//! Preserves unknown fields when a record is updated.
 //!
-//! While processes are replaced one by one, old ones change records that new ones have written. What an old one does not know it cannot
-//! decide about, so it leaves it as it is. What it would misread has another schema, and is refused before.
+//! During a rolling upgrade, old processes update records that newer ones wrote, and must not drop the fields
+//! that they do not know. An incompatible record has a newer schema, and is already rejected when it is read.
 
 use bytes::Bytes;
 use serde_json::Value;
 
 use crate::{Entity, StoreError, decode, encode};
 
-/// The value of a record, in place of the one that was read `before`.
+/// Encodes `record`, keeping the unknown fields of its previous value, `before`.
 ///
 /// # Errors
-/// When `before` is no such record.
+/// [`StoreError::Corrupt`] if `before` is not a valid `E`.
 pub fn rewrite<E: Entity>(key: &str, record: &E, before: &[u8]) -> Result<Bytes, StoreError> {
     let after = encode(record)?;
     let known = encode(&decode::<E>(key, before)?)?;
@@ -23,20 +23,22 @@ fn with_unknown_fields(key: &str, after: Bytes, known: &[u8], before: &[u8]) -> 
     if known == before {
         return Ok(after);
     }
-    let read = |value: &[u8]| {
+    let parse = |value: &[u8]| {
         serde_json::from_slice::<Value>(value).map_err(|error| StoreError::corrupt(key, error))
     };
-    let (mut whole, known, before) = (read(&after)?, read(known)?, read(before)?);
-    // What is missing in a later schema is missing on purpose.
+    let mut merged = parse(&after)?;
+    let known = parse(known)?;
+    let before = parse(before)?;
+    // Fields that a schema upgrade removed must stay removed.
     if known["schema"] != before["schema"] {
         return Ok(after);
     }
-    keep(&mut whole, &known, before);
-    Ok(whole.to_string().into())
+    merge_unknown_fields(&mut merged, &known, before);
+    Ok(merged.to_string().into())
 }
 
-/// Puts into `after` what was there `before` and is not `known`.
-fn keep(after: &mut Value, known: &Value, before: Value) {
+/// Recursively copies into `after` the fields that are in `before` but not in `known`.
+fn merge_unknown_fields(after: &mut Value, known: &Value, before: Value) {
     match (after, known, before) {
         (Value::Object(after), Value::Object(known), Value::Object(before)) => {
             for (name, value) in before {
@@ -45,16 +47,16 @@ fn keep(after: &mut Value, known: &Value, before: Value) {
                     continue;
                 };
                 if let Some(after) = after.get_mut(&name) {
-                    keep(after, known, value);
+                    merge_unknown_fields(after, known, value);
                 }
             }
         }
-        // What has an id may move within its list, and is found again by that.
+        // Match array elements by `id`, because they may have been reordered.
         (Value::Array(after), Value::Array(known), Value::Array(before)) => {
             for (known, before) in known.iter().zip(before) {
                 let Some(id) = known.get("id") else { continue };
                 if let Some(after) = after.iter_mut().find(|after| after.get("id") == Some(id)) {
-                    keep(after, known, before);
+                    merge_unknown_fields(after, known, before);
                 }
             }
         }
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_process_has_written_stays() {
+    fn unknown_fields_are_preserved() {
         let label = Label { color: "red".to_owned() };
         let item = Item { name: "a".to_owned(), label: Some(label), sizes: Vec::new() };
         let mut newer: Value = serde_json::from_slice(&encode(&item).unwrap()).unwrap();
@@ -109,14 +111,17 @@ mod tests {
         assert_eq!(written["record"]["tags"][0], "a");
         assert_eq!(written["record"]["label"]["font"], 7);
 
-        let without = Item { label: None, ..item.clone() };
-        let written: Value = serde_json::from_slice(&rewrite("/x", &without, &newer).unwrap()).unwrap();
-        assert!(written["record"]["label"].is_null(), "what is taken away goes whole");
-        assert_eq!(rewrite("/x", &without, &encode(&item).unwrap()).unwrap(), encode(&without).unwrap());
+        let unlabelled = Item { label: None, ..item.clone() };
+        let written: Value = serde_json::from_slice(&rewrite("/x", &unlabelled, &newer).unwrap()).unwrap();
+        assert!(written["record"]["label"].is_null(), "a removed object loses its unknown fields");
+        assert_eq!(
+            rewrite("/x", &unlabelled, &encode(&item).unwrap()).unwrap(),
+            encode(&unlabelled).unwrap()
+        );
     }
 
     #[test]
-    fn what_is_in_a_list_keeps_its_own_when_it_moves() {
+    fn unknown_fields_follow_reordered_elements() {
         let sizes = [1, 2, 3].map(|price| Size { id: Uuid::now_v7(), price });
         let mut item = Item { sizes: sizes.to_vec(), ..Item::default() };
         let mut newer: Value = serde_json::from_slice(&encode(&item).unwrap()).unwrap();

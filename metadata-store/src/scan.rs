@@ -5,21 +5,22 @@ use flaredb_proto::{limits::SCAN_RECORDS_MAX, prefix_end};
 
 use crate::Token;
 
-/// What to read, page by page. [`Scan::under`] reads all records under a prefix, whole.
+/// The options of a paginated scan. [`Scan::under`] reads all records under a prefix with their full values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scan {
-    /// Where the records are: a prefix of the service's, which ends with `/`.
+    /// The prefix to scan. It must be within the service's prefix and end with `/`.
     pub prefix: String,
-    /// What all keys go on with behind the prefix.
+    /// A name prefix: only keys that start with `prefix` followed by this string are returned.
     pub begins: String,
-    /// The first key, if it is not the first one of all. It need not be there, nor be text.
+    /// The inclusive start key, or empty to start at the beginning. It need not exist or be UTF-8.
     pub from: Bytes,
-    /// Most records of a page, and beginnings that stand for several; 0, or more than 1,024: 1,024.
+    /// Maximum number of records and common prefixes per page. Capped at 1,024; 0 also means 1,024.
     pub limit: usize,
-    /// So many bytes of the beginning of each value; `None`: all of it.
+    /// Truncates each value to this many bytes. `None` returns full values.
     pub value_bytes_max: Option<usize>,
-    /// Keys that have this text behind [`Scan::begins`] are not shown. What they begin with, up to the end of the first such
-    /// text, is told once, in [`Page::folded`](crate::Page::folded).
+    /// Groups keys as in an S3 listing. A key that contains the delimiter after [`Scan::begins`] is omitted,
+    /// and its prefix up to and including that delimiter is returned once in
+    /// [`Page::folded`](crate::Page::folded).
     pub delimiter: Option<String>,
 }
 
@@ -29,40 +30,40 @@ impl Scan {
         Scan { prefix: prefix.into(), ..Scan::default() }
     }
 
-    /// What all keys begin with.
-    pub(crate) fn beginning(&self) -> String {
+    /// The prefix shared by all matching keys.
+    pub(crate) fn key_prefix(&self) -> String {
         format!("{}{}", self.prefix, self.begins)
     }
 
-    /// The first key of the page that the token names; without one, of the first page.
+    /// The start key of the token's page, or of the first page if there is no token.
     pub(crate) fn start(&self, token: Option<&Token>) -> Vec<u8> {
         match token {
             Some(token) => token.start.clone(),
-            None => self.beginning().into_bytes().max(self.from.to_vec()),
+            None => self.key_prefix().into_bytes().max(self.from.to_vec()),
         }
     }
 
-    /// The first key behind all.
+    /// The exclusive end of the key range.
     pub(crate) fn end(&self) -> Option<Vec<u8>> {
-        prefix_end(self.beginning().as_bytes())
+        prefix_end(self.key_prefix().as_bytes())
     }
 
-    /// Most records of a page.
+    /// The effective page size.
     pub(crate) fn records_max(&self) -> usize {
         if self.limit == 0 { SCAN_RECORDS_MAX } else { self.limit.min(SCAN_RECORDS_MAX) }
     }
 
-    /// As much of a value as is asked for.
-    pub(crate) fn cut(&self, mut value: Bytes) -> Bytes {
+    /// Truncates a value to `value_bytes_max`.
+    pub(crate) fn truncate_value(&self, mut value: Bytes) -> Bytes {
         value.truncate(self.value_bytes_max.unwrap_or(usize::MAX));
         value
     }
 
-    /// What a key is folded to, if it is.
-    pub(crate) fn fold<'a>(&self, key: &'a str) -> Option<&'a str> {
+    /// Returns the common prefix under which `key` is grouped, if it contains the delimiter.
+    pub(crate) fn common_prefix<'a>(&self, key: &'a str) -> Option<&'a str> {
         let delimiter = self.delimiter.as_deref()?;
-        let behind = self.prefix.len() + self.begins.len();
-        let at = key.get(behind..)?.find(delimiter)?;
-        key.get(..behind + at + delimiter.len())
+        let offset = self.prefix.len() + self.begins.len();
+        let index = key.get(offset..)?.find(delimiter)?;
+        key.get(..offset + index + delimiter.len())
     }
 }

@@ -1,4 +1,4 @@
-//! The trait.
+//! The [`MetadataStore`] trait.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -6,42 +6,44 @@ use futures::stream::BoxStream;
 
 use crate::{Commit, Page, Record, Revision, Scan, StoreError, Token, Version};
 
-/// Revisions as they come. Ends after an error; go on with a new watch from the revision after the last one.
+/// A stream of revisions. It ends after an error; to resume, open a new watch after the last delivered
+/// revision.
 pub type Watch = BoxStream<'static, Result<Revision, StoreError>>;
 
-/// A service's metadata, whatever keeps it. Every operation is bounded in time by the backend.
+/// A service's metadata on any backend. The backend applies a timeout to every operation.
 #[async_trait]
 pub trait MetadataStore: Send + Sync {
-    /// The record under `key`, if there is one. It reflects every commit that was acknowledged before, to anybody,
-    /// and at least the revision `at_least`.
+    /// Returns the record at `key`, if it exists. The read reflects every commit already acknowledged to any
+    /// client, and at least revision `at_least`.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] for a key outside the service's prefix, and what the backend meets.
+    /// [`StoreError::Invalid`] for a key outside the service's prefix, or a backend error.
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError>;
 
-    /// One page of a scan, in the order of keys. The first page is of the newest revision, the pages of its tokens are of
-    /// the same one.
+    /// Returns one page of a scan, in key order. The first page reads the latest revision, and tokens
+    /// continue at that revision.
     ///
     /// # Errors
-    /// [`StoreError::TooOld`] when the revision of the token has left history, and what the backend meets.
+    /// [`StoreError::TooOld`] if the token's revision has been compacted, or a backend error.
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError>;
 
-    /// Carries out an atomic batch, durably, and answers the revision that it made. When it changed nothing (only
-    /// compares, or deletes of what is not there), the answer is the newest revision.
+    /// Applies a batch atomically and durably, and returns the new revision. If nothing changed (only
+    /// compares, or deletes of absent keys), returns the current revision.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when a compare does not hold, [`StoreError::Indeterminate`] when it may have
-    /// happened, and what the backend meets.
+    /// [`StoreError::Conflict`] if a compare fails, [`StoreError::Indeterminate`] if the outcome is unknown,
+    /// or a backend error.
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError>;
 
-    /// Every revision from `from` on (0: from now on) that touches keys under `prefix`: whole, once, in order.
+    /// Watches the keys under `prefix`, starting at revision `from` (0 for future changes only). Each
+    /// revision is delivered whole, exactly once and in order.
     ///
     /// # Errors
-    /// [`StoreError::TooOld`], here or in the stream, when `from` has left history, or lies behind the next revision: whoever
-    /// knows such a one has it from before the store was restored.
+    /// [`StoreError::TooOld`], here or in the stream, if `from` has been compacted or is greater than the
+    /// next revision. The latter means that the store was restored from a backup.
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError>;
 
-    /// One page of all records under `prefix` (which ends with `/`), whole.
+    /// Returns one page of the records under `prefix` (which must end with `/`), with full values.
     ///
     /// # Errors
     /// Those of [`MetadataStore::page`].
@@ -52,15 +54,15 @@ pub trait MetadataStore: Send + Sync {
     /// Creates a record.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when there is one, and those of [`MetadataStore::commit`].
+    /// [`StoreError::Conflict`] if it already exists, and the errors of [`MetadataStore::commit`].
     async fn create(&self, key: &str, value: Bytes) -> Result<Version, StoreError> {
         self.commit(Commit::put(key, value, Version::ABSENT)).await
     }
 
-    /// Replaces a record that is at the expected version.
+    /// Replaces a record if it is at the expected version.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when it is at another one, and those of [`MetadataStore::commit`].
+    /// [`StoreError::Conflict`] if the version differs, and the errors of [`MetadataStore::commit`].
     async fn compare_and_set(
         &self,
         key: &str,
@@ -70,21 +72,21 @@ pub trait MetadataStore: Send + Sync {
         self.commit(Commit::put(key, value, expected)).await
     }
 
-    /// Deletes a record that is at the expected version.
+    /// Deletes a record if it is at the expected version.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when it is at another one, and those of [`MetadataStore::commit`].
+    /// [`StoreError::Conflict`] if the version differs, and the errors of [`MetadataStore::commit`].
     async fn compare_and_delete(&self, key: &str, expected: Version) -> Result<Version, StoreError> {
         self.commit(Commit::delete(key, expected)).await
     }
 
-    /// The record under `key`, which has to be there.
+    /// Returns the record at `key`, which must exist.
     ///
     /// # Errors
-    /// [`StoreError::NotFound`], and those of [`MetadataStore::get`].
+    /// [`StoreError::NotFound`] if it is absent, and the errors of [`MetadataStore::get`].
     async fn fetch(&self, key: &str) -> Result<Record, StoreError> {
-        let found = self.get(key, Version::ABSENT).await?;
-        found.ok_or_else(|| StoreError::NotFound { key: key.to_owned() })
+        let record = self.get(key, Version::ABSENT).await?;
+        record.ok_or_else(|| StoreError::NotFound { key: key.to_owned() })
     }
 }
 

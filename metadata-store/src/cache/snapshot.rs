@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{Entity, Event, Record, Revision, StoreError, Version};
 
-/// How much a cache takes.
+/// The size limits of a cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CacheLimits {
-    /// Most records.
+    /// Maximum number of records.
     pub records_max: usize,
-    /// Most bytes of their keys and values.
+    /// Maximum total size of keys and values.
     pub bytes_max: usize,
 }
 
@@ -19,10 +19,10 @@ impl Default for CacheLimits {
     }
 }
 
-/// The records do not fit.
+/// The records exceed the [`CacheLimits`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{found} {what} exceed the cache's limit of {most}; the cache is unchanged")]
-pub(super) struct Full {
+pub(super) struct LimitExceeded {
     what: &'static str,
     found: usize,
     most: usize,
@@ -30,7 +30,7 @@ pub(super) struct Full {
 
 type Records = BTreeMap<Arc<str>, Arc<Record>>;
 
-/// The records of one revision, which do not change any more.
+/// An immutable view of the records at one revision.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     records: Arc<Records>,
@@ -38,43 +38,43 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// The revision that it is of; 0: nothing was listed yet.
+    /// The snapshot's revision, or 0 before the initial list.
     pub fn version(&self) -> Version {
         self.version
     }
 
-    /// The record under a key.
+    /// Returns the record stored at `key`.
     pub fn get(&self, key: &str) -> Option<&Record> {
         self.records.get(key).map(Arc::as_ref)
     }
 
-    /// The typed record under a key.
+    /// Decodes the record stored at `key`.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when what is there is none of this kind.
+    /// [`StoreError::Corrupt`] if the value is not a valid `E`.
     pub fn entity<E: Entity>(&self, key: &str) -> Result<Option<E>, StoreError> {
         self.get(key).map(Record::decode).transpose()
     }
 
-    /// The records under a prefix, in the order of keys.
+    /// Iterates over the records under `prefix` in key order.
     pub fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Record> {
-        let from =
+        let entries =
             self.records.range::<str, _>((std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded));
-        from.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, record)| record.as_ref())
+        entries.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, record)| record.as_ref())
     }
 
-    /// How many there are.
+    /// The number of records.
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether there are none.
+    /// True if the snapshot has no records.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 }
 
-/// The next snapshot.
+/// Accumulates the changes for the next snapshot.
 #[derive(Debug)]
 pub(super) struct SnapshotBuilder {
     records: Arc<Records>,
@@ -88,20 +88,21 @@ impl SnapshotBuilder {
         SnapshotBuilder { records: Arc::default(), version: Version::ABSENT, bytes: 0, limits }
     }
 
-    /// As it is now. The next change copies the map (not the records), unless nobody holds this any more.
+    /// Snapshots the current state. The next change clones the map (not the records) if the snapshot is still
+    /// in use.
     pub(super) fn snapshot(&self) -> Snapshot {
         Snapshot { records: Arc::clone(&self.records), version: self.version }
     }
 
-    /// Takes a page of the first list.
-    pub(super) fn list(&mut self, page: Vec<Record>, revision: Version) -> Result<(), Full> {
+    /// Adds a page of the initial list.
+    pub(super) fn add_page(&mut self, page: Vec<Record>, revision: Version) -> Result<(), LimitExceeded> {
         page.into_iter().for_each(|record| self.put(record));
         self.version = revision;
-        self.fits()
+        self.check_limits()
     }
 
-    /// Takes a revision of the watch. When it does not fit, the builder is spoilt.
-    pub(super) fn apply(&mut self, revision: Revision) -> Result<(), Full> {
+    /// Applies a revision from the watch. After an error the builder must be discarded.
+    pub(super) fn apply(&mut self, revision: Revision) -> Result<(), LimitExceeded> {
         let Revision { version, events } = revision;
         for Event { key, value, .. } in events {
             match value {
@@ -110,7 +111,7 @@ impl SnapshotBuilder {
             }
         }
         self.version = version;
-        self.fits()
+        self.check_limits()
     }
 
     fn put(&mut self, record: Record) {
@@ -124,11 +125,12 @@ impl SnapshotBuilder {
         self.bytes -= removed.map_or(0, |record| size(&record));
     }
 
-    fn fits(&self) -> Result<(), Full> {
+    fn check_limits(&self) -> Result<(), LimitExceeded> {
         let CacheLimits { records_max, bytes_max } = self.limits;
-        let full = |what, found, most| if found > most { Err(Full { what, found, most }) } else { Ok(()) };
-        full("records", self.records.len(), records_max)?;
-        full("bytes", self.bytes, bytes_max)
+        let check =
+            |what, found, most| if found > most { Err(LimitExceeded { what, found, most }) } else { Ok(()) };
+        check("records", self.records.len(), records_max)?;
+        check("bytes", self.bytes, bytes_max)
     }
 }
 
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_that_was_taken_does_not_change() {
+    fn snapshot_is_unaffected_by_later_changes() {
         let mut builder = SnapshotBuilder::new(CacheLimits::default());
         builder.apply(revision(1, vec![event("/a/1", Some("1")), event("/a2", Some("1"))])).unwrap();
         let before = builder.snapshot();
@@ -165,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_with_the_bound() {
+    fn oversized_revision_reports_the_limit() {
         let mut builder = SnapshotBuilder::new(CacheLimits { records_max: 2, bytes_max: 20 });
         builder.apply(revision(1, vec![event("/1", Some("123")), event("/2", Some("123"))])).unwrap();
         builder.apply(revision(2, vec![event("/1", None), event("/3", Some("1234567890"))])).unwrap();
-        let full = builder.apply(revision(3, vec![event("/2", Some("12345678"))])).unwrap_err();
-        assert_eq!(full.to_string(), "22 bytes exceed the cache's limit of 20; the cache is unchanged");
+        let error = builder.apply(revision(3, vec![event("/2", Some("12345678"))])).unwrap_err();
+        assert_eq!(error.to_string(), "22 bytes exceed the cache's limit of 20; the cache is unchanged");
     }
 }

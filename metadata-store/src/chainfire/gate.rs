@@ -1,8 +1,8 @@
-//! The gate: a key among a service's own that says that its records have moved.
+//! The gate: a key in a service's prefix that marks its records as migrated.
 //!
-//! Whoever moves them puts it, and no transaction of a service holds while it is there: what was written before is all
-//! that there is to move. Since it lies inside the service's prefix, a watch meets it in its place among the revisions,
-//! and delivers nothing behind it.
+//! The migration writes the gate. All of the service's transactions fail while it exists, so only earlier
+//! writes need to be copied. Because the gate is inside the prefix, a watch sees it in revision order and
+//! delivers nothing after it.
 
 use bytes::Bytes;
 use chainfire_client::Revision as Changes;
@@ -14,28 +14,31 @@ use chainfire_proto::{
 use super::{event, version};
 use crate::{Location, Namespace, Revision, StoreError, wire};
 
-/// The gate of a service. ChainFire knows it by its name as well, and lets nobody write beside it.
+/// Returns the service's gate key. ChainFire also recognizes this name and rejects other writes under the
+/// prefix.
 pub(crate) fn key(namespace: &Namespace) -> Bytes {
     Bytes::from(format!("{}{GATE}", namespace.prefix))
 }
 
-/// What a gate holds that leads there.
+/// Encodes the value of a gate that redirects to `to`.
 pub(crate) fn encode(to: &Location) -> Bytes {
-    // Text and numbers alone: there is nothing that JSON could not say.
+    // A location holds only strings and numbers, so serialization cannot fail.
     serde_json::to_vec(to).unwrap_or_default().into()
 }
 
-/// Where a gate leads, as the error that it is to whoever meets it.
-pub(super) fn moved(namespace: &Namespace, gate: &KeyValue) -> StoreError {
+/// Returns the [`StoreError::Moved`] that carries the gate's destination.
+pub(super) fn moved_error(namespace: &Namespace, gate: &KeyValue) -> StoreError {
     match serde_json::from_slice::<Location>(&gate.value) {
         Ok(to) => StoreError::Moved { service: namespace.name.to_owned(), to },
-        Err(error) => wire::text(&gate.key).map_or_else(|error| error, |key| StoreError::corrupt(key, error)),
+        Err(error) => {
+            wire::decode_key(&gate.key).map_or_else(|error| error, |key| StoreError::corrupt(key, error))
+        }
     }
 }
 
-/// What a watch of a prefix delivers of the changes of the whole service: those under the prefix, and the end of them at
-/// the gate. Changes beside the prefix are progress.
-pub(super) fn delivered(
+/// Filters one revision of the namespace for a watch on `prefix`, and appends an error if it wrote the gate.
+/// A revision with no changes under `prefix` becomes a progress notification.
+pub(super) fn filter_revision(
     namespace: &Namespace,
     prefix: &str,
     changes: Result<Changes, StoreError>,
@@ -46,15 +49,16 @@ pub(super) fn delivered(
     };
     let gate = key(namespace);
     let (gates, others): (Vec<_>, Vec<_>) =
-        changes.events.into_iter().partition(|change| key_of(change) == gate);
-    let own = others.into_iter().filter(|change| key_of(change).starts_with(prefix.as_bytes()));
-    let revision = own.map(event).collect::<Result<_, _>>();
-    let revision = revision.map(|events| Revision { version: version(changes.revision), events });
-    let closed = gates.iter().filter(|change| change.r#type() == EventType::Put);
-    let closed = closed.filter_map(|change| change.kv.as_ref()).map(|gate| Err(moved(namespace, gate)));
-    [revision].into_iter().chain(closed).collect()
+        changes.events.into_iter().partition(|change| event_key(change) == gate);
+    let matching = others.into_iter().filter(|change| event_key(change).starts_with(prefix.as_bytes()));
+    let events = matching.map(event).collect::<Result<_, _>>();
+    let revision = events.map(|events| Revision { version: version(changes.revision), events });
+    let gate_puts = gates.iter().filter(|change| change.r#type() == EventType::Put);
+    let moved_errors =
+        gate_puts.filter_map(|change| change.kv.as_ref()).map(|gate| Err(moved_error(namespace, gate)));
+    [revision].into_iter().chain(moved_errors).collect()
 }
 
-fn key_of(change: &mvccpb::Event) -> &[u8] {
+fn event_key(change: &mvccpb::Event) -> &[u8] {
     change.kv.as_ref().map_or(&[], |record| &record.key)
 }

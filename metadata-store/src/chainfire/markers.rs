@@ -1,8 +1,8 @@
-//! Markers: keys that say which commits were carried out, outside of every service's prefix.
+//! Idempotency markers: keys outside every service's prefix that record which commits were applied.
 //!
-//! A marker is written in its commit's own transaction, so its revision is the commit's. It goes with a lease: long
-//! after its commit can be in doubt, and without anybody to clean up. Each lease is used for a short time and for a
-//! bounded number of markers, so that its end is a small deletion and not one of everything; it is never kept alive.
+//! A marker is written in its commit's transaction, so both have the same revision. It expires with a lease,
+//! long after the commit could still be retried, and needs no cleanup. Each lease is used briefly and for a
+//! bounded number of markers, so that its expiry deletes few keys. Leases are never renewed.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{IdempotencyId, Namespace};
 
-/// How long a marker is there at least, but for the time below.
+/// The lease TTL. A marker lives at least this long minus [`LEASE_REUSE_PERIOD`].
 const TTL_S: i64 = 600;
-/// How long a lease is given to new markers.
-const USED_FOR: Duration = Duration::from_secs(60);
-/// How many markers it is given to.
+/// How long a lease is reused for new markers.
+const LEASE_REUSE_PERIOD: Duration = Duration::from_secs(60);
+/// Maximum number of markers per lease.
 const MARKERS_MAX: u32 = 1_000;
-/// Where markers are; behind it the service's name, so that a role can be given one service's alone.
-const FOLDER: &str = "/metadata-commits";
+/// The service's name follows this prefix, so that a role can be limited to one service's markers.
+const MARKER_PREFIX: &str = "/metadata-commits";
 
-/// A key that says that a commit was carried out.
+/// A key that records that a commit was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) key: Bytes,
     pub(super) lease: i64,
 }
 
-/// The lease that new markers get.
+/// The lease to which new markers are attached.
 #[derive(Debug)]
 struct Lease {
     id: i64,
-    granted: Instant,
+    granted_at: Instant,
     markers: u32,
 }
 
@@ -47,52 +47,49 @@ pub(super) struct Markers {
 #[derive(Debug, Default)]
 struct Grants {
     lease: Option<Lease>,
-    /// When there was none to be had last, and why.
-    failed: Option<(Instant, NodeError)>,
+    /// The time and cause of the last failed grant.
+    last_failure: Option<(Instant, NodeError)>,
 }
 
 impl Markers {
-    pub(super) fn of(client: Client, namespace: Namespace) -> Markers {
+    pub(super) fn new(client: Client, namespace: Namespace) -> Markers {
         Markers { client, service: namespace.name, grants: Mutex::default() }
     }
 
-    /// The marker of a commit. It may take a grant of a lease.
-    ///
-    /// # Errors
-    /// When there is none to be had; nothing was committed.
+    /// Returns the marker for a commit, granting a new lease if needed. On error, nothing was committed.
     pub(super) async fn marker(&self, id: &IdempotencyId) -> Result<Marker, Error> {
-        let key = Bytes::from(format!("{FOLDER}/{}/{id}", self.service));
-        let asked = Instant::now();
+        let key = Bytes::from(format!("{MARKER_PREFIX}/{}/{id}", self.service));
+        let requested_at = Instant::now();
         let mut grants = self.grants.lock().await;
         let reusable = grants.lease.as_mut().filter(|lease| lease.is_reusable());
         if let Some(lease) = reusable {
             lease.markers += 1;
             return Ok(Marker { key, lease: lease.id });
         }
-        // Whoever has waited for somebody's grant has had the same patience.
-        if let Some((at, source)) = &grants.failed
-            && *at >= asked
+        // A caller that queued behind a failed grant shares its error instead of waiting for another timeout.
+        if let Some((failed_at, source)) = &grants.last_failure
+            && *failed_at >= requested_at
         {
             return Err(Error::Unavailable { source: source.clone() });
         }
-        // Its time counts from before it began.
-        let granted = Instant::now();
-        match self.client.grant(TTL_S).await.map_err(not_granted) {
+        // Measure the lease's age from before the request, so that it is never underestimated.
+        let granted_at = Instant::now();
+        match self.client.grant(TTL_S).await.map_err(grant_error) {
             Ok((id, _ttl_s)) => {
-                grants.lease = Some(Lease { id, granted, markers: 1 });
+                grants.lease = Some(Lease { id, granted_at, markers: 1 });
                 Ok(Marker { key, lease: id })
             }
             Err(error) => {
                 if let Error::Unavailable { source } = &error {
-                    grants.failed = Some((Instant::now(), source.clone()));
+                    grants.last_failure = Some((Instant::now(), source.clone()));
                 }
                 Err(error)
             }
         }
     }
 
-    /// A lease has ended before its time.
-    pub(super) async fn forget(&self, id: i64) {
+    /// Stops reusing a lease that expired early.
+    pub(super) async fn discard_lease(&self, id: i64) {
         let mut grants = self.grants.lock().await;
         grants.lease.take_if(|lease| lease.id == id);
     }
@@ -100,12 +97,13 @@ impl Markers {
 
 impl Lease {
     fn is_reusable(&self) -> bool {
-        self.granted.elapsed() < USED_FOR && self.markers < MARKERS_MAX
+        self.granted_at.elapsed() < LEASE_REUSE_PERIOD && self.markers < MARKERS_MAX
     }
 }
 
-/// A lease that may or may not be there harms nothing: the commit was not sent.
-fn not_granted(error: Error) -> Error {
+/// Reports a grant with an unknown outcome as unavailable: a leaked lease is harmless, and the commit was not
+/// sent.
+fn grant_error(error: Error) -> Error {
     match error {
         Error::Indeterminate { source } => Error::Unavailable { source },
         other => other,

@@ -1,16 +1,16 @@
 //! A watch's position, and detection of a replaced store.
 //!
-//! A cluster that is restored from a backup, at the endpoints of the old one, may be behind what a watch has delivered. Its
-//! connection comes back by itself, and etcd lets it wait in silence until the store gets there, so that everything up to
-//! there is missed. The store's progress tells. A node that is merely behind the others tells the same, so the cluster is
-//! asked before the watch is given up.
+//! A cluster restored from a backup at the same endpoints may be behind the revisions that a watch has
+//! delivered. The watch reconnects automatically, and etcd lets it wait silently for its revision, so it
+//! would miss all changes before that. Progress notifications reveal this. A lagging node looks the same, so
+//! the cluster's revision is checked before the watch fails.
 
 use futures::{Stream, StreamExt as _, stream};
 
 use super::ChainFireStore;
 use crate::{Revision, StoreError, Version, Watch, check};
 
-/// How far a watch has got.
+/// The position of a watch in the store's history.
 pub(super) struct Position {
     pub(super) store: ChainFireStore,
     /// The first revision that was not delivered.
@@ -18,22 +18,22 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// The same watch, which ends where the store has gone back.
-    pub(super) fn followed(self, watch: Watch) -> impl Stream<Item = Result<Revision, StoreError>> + Send {
+    /// Wraps `watch` so that it fails if the store's revision goes backwards.
+    pub(super) fn track(self, watch: Watch) -> impl Stream<Item = Result<Revision, StoreError>> + Send {
         stream::unfold((self, watch), |(mut position, mut watch)| async move {
-            let told = watch.next().await?;
-            let told = match told {
-                Ok(revision) => position.take(revision).await,
+            let item = watch.next().await?;
+            let item = match item {
+                Ok(revision) => position.advance(revision).await,
                 error => error,
             };
-            Some((told, (position, watch)))
+            Some((item, (position, watch)))
         })
     }
 
-    async fn take(&mut self, revision: Revision) -> Result<Revision, StoreError> {
+    async fn advance(&mut self, revision: Revision) -> Result<Revision, StoreError> {
         if revision.events.is_empty() && revision.version.next() < self.next {
-            let (_, newest) = self.store.gate(0).await?;
-            check::follows(self.next, newest)?;
+            let (_, newest) = self.store.read_gate(0).await?;
+            check::watch_start(self.next, newest)?;
         }
         self.next = self.next.max(revision.version.next());
         Ok(revision)

@@ -1,9 +1,9 @@
-//! A commit as a transaction of etcd's, and what its answer says. Pure.
+//! Converts a commit to an etcd transaction and interprets the response. No I/O.
 //!
-//! The transaction holds if the commit's compares do, the service's records have not moved, and there is no marker of its
-//! id. If it does not, it reads every compared record, the gate and the marker, all at the same revision: a marker that is
-//! there says at which revision the same commit was carried out before, a gate where it has to be sent now, and otherwise
-//! some compare did not hold.
+//! The transaction succeeds if the commit's compares hold and neither the gate nor the commit's marker
+//! exists. Otherwise it reads every compared record, the gate and the marker at one revision. A marker gives
+//! the revision at which the commit was already applied, and a gate gives the backend to send it to. If
+//! neither exists, a compare failed.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -18,34 +18,35 @@ use chainfire_proto::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{markers::Marker, newest, record, revision, version};
+use super::{header_revision, markers::Marker, record, revision, version};
 use crate::{Commit, Found, StoreError, Version, Write};
 
-/// So many records are read with their values, each at most 1 MiB; of more compares, only the versions.
+/// With more compares than this, the failure branch reads only versions, because each value can be 1 MiB.
 const VALUES_MAX: usize = 8;
 
-/// What became of a commit.
+/// The outcome of a commit's transaction.
 #[derive(Debug, PartialEq)]
-pub(super) enum Carried {
-    /// It made this revision, now or before; or it changed nothing, and this is the newest.
-    At(Version),
-    /// Compares did not hold.
-    Refused(Unread),
-    /// The service's records have moved, as this gate says, and the commit was not carried out before.
+pub(super) enum TxnOutcome {
+    /// The revision that this or an earlier attempt created, or the current one if the commit changed
+    /// nothing.
+    Committed(Version),
+    /// At least one compare failed.
+    Conflict(PartialConflict),
+    /// The records were migrated before the commit was applied. Holds the gate.
     Moved(KeyValue),
 }
 
-/// What compares found.
+/// The failed compares, possibly without the records' values.
 #[derive(Debug, PartialEq)]
-pub(super) struct Unread {
+pub(super) struct PartialConflict {
     pub(super) found: Vec<Found>,
-    /// When.
+    /// The revision at which the compares were evaluated.
     pub(super) revision: i64,
-    /// Whether the values are there already.
-    pub(super) values: bool,
+    /// Whether `found` includes the values.
+    pub(super) has_values: bool,
 }
 
-/// The transaction of a commit, with the service's gate and the marker of its id.
+/// Builds a commit's transaction, guarded by the service's gate and the idempotency marker.
 pub(super) fn request(commit: &Commit, gate: Bytes, marker: Option<Marker>) -> TxnRequest {
     let keys_only = !reads_values(commit);
     let mut txn = TxnRequest::default();
@@ -72,7 +73,8 @@ pub(super) fn request(commit: &Commit, gate: Bytes, marker: Option<Marker>) -> T
     txn
 }
 
-/// A marker's value, which tells a retry from another commit with the same id. Its encoding must not change.
+/// Computes a marker's value, which distinguishes a retry from another commit with the same id. The encoding
+/// must not change.
 fn digest(commit: &Commit) -> Bytes {
     let mut hasher = Sha256::new();
     let mut field = |tag: u8, bytes: &[u8]| {
@@ -95,10 +97,11 @@ fn digest(commit: &Commit) -> Bytes {
     }
     // Hexadecimal, because operators list these keys in a terminal.
     let hash = hasher.finalize();
-    format!("{:032x}", u128::from_be_bytes(std::array::from_fn(|index| hash[index]))).into()
+    let truncated = u128::from_be_bytes(std::array::from_fn(|index| hash[index]));
+    format!("{truncated:032x}").into()
 }
 
-/// The transaction that reads a record where it is, or else the gate.
+/// Builds a transaction that reads the record, or the gate if it exists.
 pub(super) fn get(key: Bytes, gate: Bytes) -> TxnRequest {
     TxnRequest {
         compare: vec![at_revision(gate.clone(), 0)],
@@ -117,7 +120,7 @@ pub(crate) fn at_revision(key: Bytes, mod_revision: i64) -> Compare {
     }
 }
 
-/// Of all keys of a range, this holds only if there is none: every one that is there has a version.
+/// Compares `version == 0`. Over a range, this holds only if the range is empty.
 fn is_absent(key: Bytes) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -128,7 +131,7 @@ fn is_absent(key: Bytes) -> Compare {
     }
 }
 
-/// Whether the values of what is compared are read with it.
+/// Whether the failure branch reads the values of the compared keys.
 fn reads_values(commit: &Commit) -> bool {
     commit.compares.len() + commit.nothing_under.len() <= VALUES_MAX
 }
@@ -153,53 +156,51 @@ fn write(write: &Write) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// What the answer to a commit's transaction says.
-///
-/// # Errors
-/// When it is no answer to it, or a key in it is not text.
-pub(super) fn carried(commit: &Commit, answer: TxnResponse) -> Result<Carried, StoreError> {
-    let now = newest(answer.header.as_ref());
-    if answer.succeeded {
-        return Ok(Carried::At(now));
+/// Interprets the response to a commit's transaction. Fails if it does not match the request or a key is not
+/// UTF-8.
+pub(super) fn parse_outcome(commit: &Commit, txn_response: TxnResponse) -> Result<TxnOutcome, StoreError> {
+    let current = header_revision(txn_response.header.as_ref());
+    if txn_response.succeeded {
+        return Ok(TxnOutcome::Committed(current));
     }
-    let mut reads = answer.responses.into_iter().map(|response| match response.response {
+    let mut reads = txn_response.responses.into_iter().map(|response| match response.response {
         Some(Response::ResponseRange(mut range)) => Ok(range.kvs.pop()),
-        _ => Err(nonsense(commit)),
+        _ => Err(malformed_response(commit)),
     });
     let found = commit.compares.iter().map(|compare| {
-        let actual = reads.next().unwrap_or_else(|| Err(nonsense(commit)))?;
+        let actual = reads.next().unwrap_or_else(|| Err(malformed_response(commit)))?;
         let is_met = version(actual.as_ref().map_or(0, |found| found.mod_revision)) == compare.version;
         let actual = actual.map(record).transpose()?;
         Ok((!is_met).then(|| Found { key: compare.key.clone(), expected: compare.version, actual }))
     });
     let mut found = found.filter_map(Result::transpose).collect::<Result<Vec<_>, StoreError>>()?;
     for _prefix in &commit.nothing_under {
-        let first = reads.next().unwrap_or_else(|| Err(nonsense(commit)))?;
+        let first = reads.next().unwrap_or_else(|| Err(malformed_response(commit)))?;
         if let Some(actual) = first.map(record).transpose()? {
             found.push(Found { key: actual.key.clone(), expected: Version::ABSENT, actual: Some(actual) });
         }
     }
-    let gate = reads.next().unwrap_or_else(|| Err(nonsense(commit)))?;
+    let gate = reads.next().unwrap_or_else(|| Err(malformed_response(commit)))?;
     let marker: Option<KeyValue> = reads.next().transpose()?.flatten();
     if let Some(marker) = marker {
         // Markers of earlier releases are empty.
         if !marker.value.is_empty() && marker.value != digest(commit) {
             return Err(StoreError::invalid("idempotency_id", "the id of a different commit", "a new id"));
         }
-        return Ok(Carried::At(version(marker.mod_revision)));
+        return Ok(TxnOutcome::Committed(version(marker.mod_revision)));
     }
     if let Some(gate) = gate {
-        return Ok(Carried::Moved(gate));
+        return Ok(TxnOutcome::Moved(gate));
     }
     if found.is_empty() {
-        return Err(nonsense(commit));
+        return Err(malformed_response(commit));
     }
-    let values = reads_values(commit);
-    Ok(Carried::Refused(Unread { found, revision: revision(now), values }))
+    let has_values = reads_values(commit);
+    Ok(TxnOutcome::Conflict(PartialConflict { found, revision: revision(current), has_values }))
 }
 
-/// The transaction did not hold, and nothing that it says is why: then nobody knows what became of it.
-fn nonsense(commit: &Commit) -> StoreError {
+/// The error for a failed transaction whose response shows no cause. The commit's outcome is unknown.
+fn malformed_response(commit: &Commit) -> StoreError {
     let source = "the response does not say why the transaction failed".into();
     StoreError::Indeterminate { id: commit.idempotency_id.clone(), source }
 }
@@ -209,20 +210,20 @@ mod tests {
     use chainfire_proto::etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp};
 
     use super::*;
-    use crate::Compare as Wanted;
+    use crate::Compare as VersionCompare;
 
     fn commit(compares: usize) -> Commit {
-        let compare = |number| Wanted { key: format!("/x/{number}"), version: Version(5) };
+        let compare = |number| VersionCompare { key: format!("/x/{number}"), version: Version(5) };
         let put = Write::Put { key: "/x/0".to_owned(), value: Bytes::from_static(b"1") };
         let compares = (0..compares).map(compare).collect();
         Commit { compares, writes: vec![put], ..Commit::default() }
     }
 
-    fn at(key: &str, mod_revision: i64) -> Option<KeyValue> {
+    fn key_at(key: &str, mod_revision: i64) -> Option<KeyValue> {
         Some(KeyValue { key: key.to_owned().into(), mod_revision, ..KeyValue::default() })
     }
 
-    fn answer(reads: Vec<Option<KeyValue>>) -> TxnResponse {
+    fn failure_response(reads: Vec<Option<KeyValue>>) -> TxnResponse {
         let read = |found: Option<KeyValue>| {
             let range = RangeResponse { kvs: found.into_iter().collect(), ..RangeResponse::default() };
             ResponseOp { response: Some(Response::ResponseRange(range)) }
@@ -234,12 +235,12 @@ mod tests {
         }
     }
 
-    fn judged(compares: usize, reads: Vec<Option<KeyValue>>) -> Result<Carried, StoreError> {
-        carried(&commit(compares), answer(reads))
+    fn failure_outcome(compares: usize, reads: Vec<Option<KeyValue>>) -> Result<TxnOutcome, StoreError> {
+        parse_outcome(&commit(compares), failure_response(reads))
     }
 
     #[test]
-    fn marker_is_a_compare_a_write_and_the_last_read() {
+    fn marker_adds_compare_put_and_read() {
         let txn = request(&commit(1), "/g".into(), Some(Marker { key: "/m".into(), lease: 3 }));
         assert_eq!((txn.compare.len(), txn.success.len(), txn.failure.len()), (3, 2, 3));
         assert_eq!(txn.compare[1..], [at_revision("/g".into(), 0), at_revision("/m".into(), 0)]);
@@ -250,59 +251,66 @@ mod tests {
 
     #[test]
     fn marker_of_a_different_commit_is_rejected() {
-        let marker = |commit| at("/m", 7).map(|marker| KeyValue { value: digest(&commit), ..marker });
+        let marker = |commit| key_at("/m", 7).map(|marker| KeyValue { value: digest(&commit), ..marker });
 
-        assert_eq!(judged(1, vec![None, None, marker(commit(1))]).unwrap(), Carried::At(Version(7)));
-        let reused = judged(1, vec![None, None, marker(commit(2))]);
+        assert_eq!(
+            failure_outcome(1, vec![None, None, marker(commit(1))]).unwrap(),
+            TxnOutcome::Committed(Version(7))
+        );
+        let reused = failure_outcome(1, vec![None, None, marker(commit(2))]);
         assert!(matches!(reused, Err(StoreError::Invalid { field: "idempotency_id", .. })), "{reused:?}");
     }
 
     #[test]
-    fn marker_counts_even_where_a_compare_does_not_hold_any_more() {
-        let done = judged(1, vec![at("/x/0", 9), None, at("/m", 7)]).unwrap();
-        assert_eq!(done, Carried::At(Version(7)));
+    fn marker_takes_precedence_over_failed_compare() {
+        let outcome = failure_outcome(1, vec![key_at("/x/0", 9), None, key_at("/m", 7)]).unwrap();
+        assert_eq!(outcome, TxnOutcome::Committed(Version(7)));
     }
 
     #[test]
-    fn commit_that_meets_the_gate_was_carried_out_before_it_or_never_here() {
-        let done = judged(1, vec![at("/x/0", 5), at("/g", 8), at("/m", 7)]).unwrap();
-        assert_eq!(done, Carried::At(Version(7)));
-        let moved = judged(1, vec![at("/x/0", 5), at("/g", 8), None]).unwrap();
-        assert!(matches!(moved, Carried::Moved(gate) if gate.mod_revision == 8));
+    fn gate_redirects_only_unapplied_commits() {
+        let outcome = failure_outcome(1, vec![key_at("/x/0", 5), key_at("/g", 8), key_at("/m", 7)]).unwrap();
+        assert_eq!(outcome, TxnOutcome::Committed(Version(7)));
+        let moved = failure_outcome(1, vec![key_at("/x/0", 5), key_at("/g", 8), None]).unwrap();
+        assert!(matches!(moved, TxnOutcome::Moved(gate) if gate.mod_revision == 8));
     }
 
     #[test]
-    fn compares_that_did_not_hold_are_told_with_what_was_there() {
-        let refused = judged(3, vec![at("/x/0", 5), at("/x/1", 9), None, None, None]).unwrap();
-        let Carried::Refused(Unread { found, revision: 20, values: true }) = refused else {
-            panic!("{refused:?}")
+    fn failed_compares_report_actual_versions() {
+        let outcome =
+            failure_outcome(3, vec![key_at("/x/0", 5), key_at("/x/1", 9), None, None, None]).unwrap();
+        let TxnOutcome::Conflict(PartialConflict { found, revision: 20, has_values: true }) = outcome else {
+            panic!("{outcome:?}")
         };
-        let seen: Vec<_> = found.iter().map(|found| (found.key.as_str(), found.version().0)).collect();
-        assert_eq!(seen, [("/x/1", 9), ("/x/2", 0)]);
+        let versions: Vec<_> = found.iter().map(|found| (found.key.as_str(), found.version().0)).collect();
+        assert_eq!(versions, [("/x/1", 9), ("/x/2", 0)]);
     }
 
     #[test]
-    fn record_where_there_shall_be_none_is_told() {
+    fn non_empty_prefix_reports_first_record() {
         let commit = Commit { nothing_under: vec!["/x/a/".to_owned()], ..commit(1) };
         let txn = request(&commit, "/g".into(), None);
         assert_eq!((&txn.compare[1].key[..], &txn.compare[1].range_end[..]), (&b"/x/a/"[..], &b"/x/a0"[..]));
-        let reads = vec![at("/x/0", 5), at("/x/a/b", 4), None];
-        let refused = carried(&commit, answer(reads)).unwrap();
-        let Carried::Refused(Unread { found, .. }) = refused else { panic!("{refused:?}") };
+        let reads = vec![key_at("/x/0", 5), key_at("/x/a/b", 4), None];
+        let outcome = parse_outcome(&commit, failure_response(reads)).unwrap();
+        let TxnOutcome::Conflict(PartialConflict { found, .. }) = outcome else { panic!("{outcome:?}") };
         assert_eq!((found.len(), found[0].key.as_str(), found[0].expected), (1, "/x/a/b", Version::ABSENT));
     }
 
     #[test]
-    fn values_of_many_compares_are_not_read_in_the_transaction() {
+    fn many_compares_omit_values() {
         let reads = (0..=VALUES_MAX).map(|_| None).chain([None, None]).collect();
-        let refused = judged(VALUES_MAX + 1, reads).unwrap();
-        assert!(matches!(refused, Carried::Refused(Unread { values: false, .. })), "{refused:?}");
+        let outcome = failure_outcome(VALUES_MAX + 1, reads).unwrap();
+        assert!(
+            matches!(outcome, TxnOutcome::Conflict(PartialConflict { has_values: false, .. })),
+            "{outcome:?}"
+        );
     }
 
     #[test]
-    fn answer_that_gives_no_reason_is_no_refusal() {
-        for reads in [vec![at("/x/0", 5), None, None], vec![]] {
-            let error = judged(1, reads).unwrap_err();
+    fn unexplained_failure_is_indeterminate() {
+        for reads in [vec![key_at("/x/0", 5), None, None], vec![]] {
+            let error = failure_outcome(1, reads).unwrap_err();
             assert!(error.may_have_happened(), "{error}");
         }
     }

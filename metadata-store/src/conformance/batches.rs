@@ -1,56 +1,58 @@
-//! Promises about batches and their ids.
+//! Checks of batch atomicity and idempotency ids.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::{join_all, try_join};
 
-use super::case::{Case, Kept, Violation, commit, delete, json, keep, plain, put, revision, watch};
+use super::case::{
+    Case, CheckResult, Violation, commit, delete, ensure, json, next_revision, put, unconditional, watch,
+};
 use crate::{Commit, Compare, StoreError, Version};
 
-/// A compare that does not hold keeps every write of its batch back, also those of other keys.
-pub(super) async fn batch_is_all_or_nothing(case: &Case<'_>) -> Kept {
-    let (one, two, three) = (case.key("1"), case.key("2"), case.key("3"));
-    let version = case.write(vec![put(&one, "before"), put(&two, "before")]).await?;
-    let before = case.all().await?;
-    let writes = vec![put(&one, "after"), delete(&two), put(&three, "after")];
-    let compare = |version| vec![Compare { key: one.clone(), version }];
-    let wrong = Commit { compares: compare(Version(version.0 + 1)), ..plain(writes.clone()) };
-    let refused = commit(case.store.as_ref(), wrong).await;
-    keep!(
-        matches!(refused, Err(StoreError::Conflict(_))),
-        "a compare that does not hold answered {refused:?}"
-    );
-    let after = case.all().await?;
-    keep!(before == after, "a refused batch made {before:?} into {after:?}");
-    let right = Commit { compares: compare(version), ..plain(writes) };
-    let version = commit(case.store.as_ref(), right).await?;
+/// A failed compare prevents every write of the batch, including those to other keys.
+pub(super) async fn batch_is_all_or_nothing(case: &Case<'_>) -> CheckResult {
+    let key1 = case.key("1");
+    let key2 = case.key("2");
+    let key3 = case.key("3");
+    let version = case.write(vec![put(&key1, "before"), put(&key2, "before")]).await?;
+    let before = case.scan_all().await?;
+    let writes = vec![put(&key1, "after"), delete(&key2), put(&key3, "after")];
+    let compare = |version| vec![Compare { key: key1.clone(), version }];
+    let failing_commit =
+        Commit { compares: compare(Version(version.0 + 1)), ..unconditional(writes.clone()) };
+    let result = commit(case.store.as_ref(), failing_commit).await;
+    ensure!(matches!(result, Err(StoreError::Conflict(_))), "a failing compare returned {result:?}");
+    let after = case.scan_all().await?;
+    ensure!(before == after, "a rejected batch changed {before:?} to {after:?}");
+    let valid_commit = Commit { compares: compare(version), ..unconditional(writes) };
+    let version = commit(case.store.as_ref(), valid_commit).await?;
     let found: Vec<_> =
-        case.all().await?.into_iter().map(|record| (record.key, record.value, record.version)).collect();
-    let wanted = [(one, json("after"), version), (three, json("after"), version)];
-    keep!(found == wanted, "the batch wrote {found:?}, not {wanted:?}");
+        case.scan_all().await?.into_iter().map(|record| (record.key, record.value, record.version)).collect();
+    let expected = [(key1, json("after"), version), (key3, json("after"), version)];
+    ensure!(found == expected, "the batch wrote {found:?}, not {expected:?}");
     Ok(())
 }
 
 /// A reader never sees a part of a batch.
-pub(super) async fn batch_is_read_whole(case: &Case<'_>) -> Kept {
-    let names: Vec<String> = (0..12).map(|number| case.key(&format!("{number:02}"))).collect();
+pub(super) async fn batch_is_read_whole(case: &Case<'_>) -> CheckResult {
+    let keys: Vec<String> = (0..12).map(|number| case.key(&format!("{number:02}"))).collect();
     let done = AtomicBool::new(false);
     let write = async {
         for round in 0..40 {
-            case.write(names.iter().map(|key| put(key, &format!("round {round}"))).collect()).await?;
+            case.write(keys.iter().map(|key| put(key, &format!("round {round}"))).collect()).await?;
         }
         done.store(true, Ordering::Relaxed);
         Ok::<_, Violation>(())
     };
     let read = async {
         while !done.load(Ordering::Relaxed) {
-            let found = case.all().await?;
-            let is_whole = found.is_empty() || found.len() == names.len();
+            let found = case.scan_all().await?;
+            let is_complete = found.is_empty() || found.len() == keys.len();
             let first = found.first();
-            let is_one = found.iter().all(|record| {
+            let is_same_revision = found.iter().all(|record| {
                 first.is_some_and(|first| (first.version, &first.value) == (record.version, &record.value))
             });
-            keep!(is_whole && is_one, "a part of a batch was read: {found:?}");
+            ensure!(is_complete && is_same_revision, "a part of a batch was read: {found:?}");
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -58,31 +60,40 @@ pub(super) async fn batch_is_read_whole(case: &Case<'_>) -> Kept {
     try_join(write, read).await.map(|_both| ())
 }
 
-/// However often, at once or later, and also when a compare of it does not hold any more.
-pub(super) async fn commit_under_one_id_takes_effect_once(case: &Case<'_>) -> Kept {
+/// Holds for concurrent and later retries, even if the commit's compare no longer holds.
+pub(super) async fn idempotent_commit_applies_once(case: &Case<'_>) -> CheckResult {
     let key = case.key("thing");
     let first = case.put(&key, "before").await?;
-    let mut events = watch(case.store.as_ref(), &case.folder, first.next()).await?;
+    let mut events = watch(case.store.as_ref(), &case.prefix, first.next()).await?;
     let compares = vec![Compare { key: key.clone(), version: first }];
-    let once = Commit { compares, ..plain(vec![put(&key, "once")]) };
-    let sent = join_all((0..8).map(|_| commit(case.store.as_ref(), once.clone()))).await;
-    let versions = sent.into_iter().collect::<Result<Vec<Version>, StoreError>>()?;
+    let guarded_commit = Commit { compares, ..unconditional(vec![put(&key, "once")]) };
+    let results = join_all((0..8).map(|_| commit(case.store.as_ref(), guarded_commit.clone()))).await;
+    let versions = results.into_iter().collect::<Result<Vec<Version>, StoreError>>()?;
     let version = versions[0];
-    keep!(versions.iter().all(|other| *other == version), "one id made the revisions {versions:?}");
-    let plain_once = plain(vec![put(&case.key("other"), "once")]);
-    let other = commit(case.store.as_ref(), plain_once.clone()).await?;
-    let over = case.write(vec![put(&key, "over"), put(&case.key("other"), "over")]).await?;
-    for (again, made) in [(once, version), (plain_once, other)] {
-        let answered = commit(case.store.as_ref(), again).await?;
-        keep!(answered == made, "the id made revision {made}, sent again it answers {answered}");
+    ensure!(versions.iter().all(|other| *other == version), "one id created the revisions {versions:?}");
+    let unguarded_commit = unconditional(vec![put(&case.key("other"), "once")]);
+    let other_version = commit(case.store.as_ref(), unguarded_commit.clone()).await?;
+    let overwrite_version = case.write(vec![put(&key, "over"), put(&case.key("other"), "over")]).await?;
+    for (retry, original_version) in [(guarded_commit, version), (unguarded_commit, other_version)] {
+        let retry_version = commit(case.store.as_ref(), retry).await?;
+        ensure!(
+            retry_version == original_version,
+            "committed at {original_version}, but the retry returned {retry_version}"
+        );
     }
-    let found = case.all().await?;
-    keep!(found.iter().all(|record| record.version == over), "sent again, it was written again: {found:?}");
+    let found = case.scan_all().await?;
+    ensure!(
+        found.iter().all(|record| record.version == overwrite_version),
+        "a retry was applied again: {found:?}"
+    );
     let last = case.put(&key, "last").await?;
-    let mut seen = Vec::new();
-    while seen.last() < Some(&last) {
-        seen.push(revision(&mut events).await?.version);
+    let mut watched_versions = Vec::new();
+    while watched_versions.last() < Some(&last) {
+        watched_versions.push(next_revision(&mut events).await?.version);
     }
-    keep!(seen == [version, other, over, last], "each took effect once, watched {seen:?}");
+    ensure!(
+        watched_versions == [version, other_version, overwrite_version, last],
+        "expected one revision per commit, watched {watched_versions:?}"
+    );
     Ok(())
 }

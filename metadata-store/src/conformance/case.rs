@@ -9,25 +9,23 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::{Cause, Harness, MetadataStore, StoreError, Version};
-use crate::{Commit, IdempotencyId, Record, Revision, Watch, Write, error::chain};
+use crate::{Commit, IdempotencyId, Record, Revision, Watch, Write, error::error_chain};
 
-/// How long errors that pass by themselves are waited out.
-const TIMEOUT: Duration = Duration::from_secs(45);
-/// Between attempts.
-pub(super) const PAUSE: Duration = Duration::from_millis(25);
-/// How long an event may take to come.
+/// How long transient errors are retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(25);
+/// How long to wait for a watch event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How a promise was broken.
+/// The failure message of a check.
 #[derive(Debug)]
 pub(super) struct Violation(String);
 
-/// Whether a promise was kept.
-pub(super) type Kept = Result<(), Violation>;
+pub(super) type CheckResult = Result<(), Violation>;
 
 impl Violation {
-    pub(super) fn new(how: impl Into<String>) -> Violation {
-        Violation(how.into())
+    pub(super) fn new(message: impl Into<String>) -> Violation {
+        Violation(message.into())
     }
 }
 
@@ -39,33 +37,33 @@ impl fmt::Display for Violation {
 
 impl From<StoreError> for Violation {
     fn from(error: StoreError) -> Violation {
-        Violation(format!("unexpected error: {}", chain(&error)))
+        Violation(format!("unexpected error: {}", error_chain(&error)))
     }
 }
 
 impl From<Cause> for Violation {
     fn from(error: Cause) -> Violation {
-        Violation(format!("the harness failed: {}", chain(error.as_ref())))
+        Violation(format!("the harness failed: {}", error_chain(error.as_ref())))
     }
 }
 
-/// Breaks the promise unless the condition holds.
-macro_rules! keep {
-    ($condition:expr, $($how:tt)+) => {
+/// Fails the check with a formatted message unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
         if !$condition {
-            return Err($crate::conformance::case::Violation::new(format!($($how)+)));
+            return Err($crate::conformance::case::Violation::new(format!($($message)+)));
         }
     };
 }
-pub(super) use keep;
+pub(super) use ensure;
 
-/// One promise under test.
+/// The context of one running check.
 pub(super) struct Case<'a> {
     pub(super) harness: &'a dyn Harness,
-    /// A store that is connected from the start.
+    /// A store that was connected when the check started.
     pub(super) store: Arc<dyn MetadataStore>,
-    /// Prefix of this promise's keys in this run.
-    pub(super) folder: String,
+    /// The key prefix, unique to this check and run.
+    pub(super) prefix: String,
     seed: u64,
 }
 
@@ -75,28 +73,29 @@ impl<'a> Case<'a> {
         seed: u64,
         promise: &str,
     ) -> Result<Case<'a>, Violation> {
-        let run = Uuid::new_v4().simple();
-        let folder = format!("{}conformance/{run}/{promise}/", harness.namespace().prefix);
-        Ok(Case { store: harness.connect().await?, harness, folder, seed })
+        let run_id = Uuid::new_v4().simple();
+        let prefix = format!("{}conformance/{run_id}/{promise}/", harness.namespace().prefix);
+        Ok(Case { store: harness.connect().await?, harness, prefix, seed })
     }
 
     pub(super) fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.folder)
+        format!("{}{name}", self.prefix)
     }
 
-    pub(super) fn random(&self) -> StdRng {
+    pub(super) fn rng(&self) -> StdRng {
         StdRng::seed_from_u64(self.seed)
     }
 
-    /// Another store on the same data.
+    /// Opens another store on the same data.
     pub(super) async fn connect(&self) -> Result<Arc<dyn MetadataStore>, Violation> {
         Ok(self.harness.connect().await?)
     }
 
-    /// The same case with a store that is connected now.
+    /// Returns a copy of the case with a newly connected store.
     pub(super) async fn reconnected(&self) -> Result<Case<'a>, Violation> {
-        let (store, folder) = (self.connect().await?, self.folder.clone());
-        Ok(Case { harness: self.harness, store, folder, seed: self.seed })
+        let store = self.connect().await?;
+        let prefix = self.prefix.clone();
+        Ok(Case { harness: self.harness, store, prefix, seed: self.seed })
     }
 
     pub(super) async fn put(&self, key: &str, value: &str) -> Result<Version, Violation> {
@@ -105,21 +104,21 @@ impl<'a> Case<'a> {
 
     /// Commits writes without compares.
     pub(super) async fn write(&self, writes: Vec<Write>) -> Result<Version, Violation> {
-        Ok(commit(self.store.as_ref(), plain(writes)).await?)
+        Ok(commit(self.store.as_ref(), unconditional(writes)).await?)
     }
 
     pub(super) async fn get(&self, key: &str) -> Result<Option<Record>, Violation> {
         get(self.store.as_ref(), key, Version::ABSENT).await
     }
 
-    /// Every record of the folder, at the newest revision.
-    pub(super) async fn all(&self) -> Result<Vec<Record>, Violation> {
-        all(self.store.as_ref(), &self.folder, 0).await
+    /// Reads every record under the case's prefix at the latest revision.
+    pub(super) async fn scan_all(&self) -> Result<Vec<Record>, Violation> {
+        scan_all(self.store.as_ref(), &self.prefix, 0).await
     }
 }
 
-/// Writes under an id of their own.
-pub(super) fn plain(writes: Vec<Write>) -> Commit {
+/// Builds a commit with a random idempotency id and no compares.
+pub(super) fn unconditional(writes: Vec<Write>) -> Commit {
     Commit { writes, idempotency_id: Some(IdempotencyId::random()), ..Commit::default() }
 }
 
@@ -131,17 +130,19 @@ pub(super) fn delete(key: &str) -> Write {
     Write::Delete { key: key.to_owned() }
 }
 
-/// A text as a JSON string. The texts here have nothing to escape.
+/// Quotes `text` as a JSON string, without escaping.
 pub(super) fn json(text: &str) -> Bytes {
     Bytes::from(format!("\"{text}\""))
 }
 
-/// Commits, and sends the same commit again while it is not known or known not to have happened.
+/// Commits, resending the same commit after transient errors and unknown outcomes.
 pub(super) async fn commit(store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match store.commit(commit.clone()).await {
-            Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await
+            }
             other => return other,
         }
     }
@@ -152,34 +153,42 @@ pub(super) async fn get(
     key: &str,
     at_least: Version,
 ) -> Result<Option<Record>, Violation> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match store.get(key, at_least).await {
-            Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await
+            }
             other => return Ok(other?),
         }
     }
 }
 
-/// Every record under `prefix`, in pages of `limit`, all of the first page's revision.
-pub(super) async fn all(
+/// Reads every record under `prefix` in pages of `limit`, and checks that all pages have the same revision.
+pub(super) async fn scan_all(
     store: &dyn MetadataStore,
     prefix: &str,
     limit: usize,
 ) -> Result<Vec<Record>, Violation> {
-    let deadline = Instant::now() + TIMEOUT;
-    let (mut records, mut token, mut revision) = (Vec::new(), None, None);
+    let deadline = Instant::now() + RETRY_TIMEOUT;
+    let mut records = Vec::new();
+    let mut token = None;
+    let mut revision = None;
     loop {
         let page = match store.scan(prefix, limit, token.as_ref()).await {
-            Err(error) if error.is_passing() && Instant::now() < deadline => {
-                tokio::time::sleep(PAUSE).await;
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
             other => other?,
         };
         let first = *revision.get_or_insert(page.revision);
-        keep!(page.revision == first, "a page of revision {} follows one of {first}", page.revision);
-        keep!(limit == 0 || page.records.len() <= limit, "{} records, {limit} asked", page.records.len());
+        ensure!(page.revision == first, "a page of revision {} follows one of {first}", page.revision);
+        ensure!(
+            limit == 0 || page.records.len() <= limit,
+            "{} records, limit is {limit}",
+            page.records.len()
+        );
         records.extend(page.records);
         token = page.next;
         if token.is_none() {
@@ -188,9 +197,9 @@ pub(super) async fn all(
     }
 }
 
-/// The next revision that changed something.
-pub(super) async fn next(watch: &mut Watch) -> Result<Option<Result<Revision, StoreError>>, Violation> {
-    let changed = async {
+/// Returns the watch's next item, skipping progress notifications.
+pub(super) async fn next_item(watch: &mut Watch) -> Result<Option<Result<Revision, StoreError>>, Violation> {
+    let next_change = async {
         loop {
             match watch.next().await {
                 Some(Ok(revision)) if revision.events.is_empty() => {}
@@ -198,28 +207,31 @@ pub(super) async fn next(watch: &mut Watch) -> Result<Option<Result<Revision, St
             }
         }
     };
-    let late = |_elapsed| Violation::new(format!("no event came within {} s", EVENT_TIMEOUT.as_secs()));
-    timeout(EVENT_TIMEOUT, changed).await.map_err(late)
+    let timeout_error =
+        |_elapsed| Violation::new(format!("no event came within {} s", EVENT_TIMEOUT.as_secs()));
+    timeout(EVENT_TIMEOUT, next_change).await.map_err(timeout_error)
 }
 
-/// Opens a watch, with patience.
+/// Opens a watch, retrying transient errors.
 pub(super) async fn watch(
     store: &dyn MetadataStore,
     prefix: &str,
     from: Version,
 ) -> Result<Watch, StoreError> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match store.watch(prefix, from).await {
-            Err(error) if error.is_passing() && Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await
+            }
             other => return other,
         }
     }
 }
 
-/// The next revision that changed something; anything else breaks the promise.
-pub(super) async fn revision(watch: &mut Watch) -> Result<Revision, Violation> {
-    let next = next(watch).await?;
+/// Returns the next revision with events. An error or the end of the watch fails the check.
+pub(super) async fn next_revision(watch: &mut Watch) -> Result<Revision, Violation> {
+    let next = next_item(watch).await?;
     let next = next.ok_or_else(|| Violation::new("the watch ended without an error"))?;
     Ok(next?)
 }

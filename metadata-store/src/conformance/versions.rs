@@ -1,56 +1,57 @@
-//! Promises about versions, and about what a read sees.
+//! Checks of version ordering and read consistency.
 
-use super::case::{Case, Kept, Violation, commit, delete, get, json, keep, put};
+use super::case::{Case, CheckResult, Violation, commit, delete, ensure, get, json, put};
 use crate::{Commit, Record, StoreError, Version};
 
-/// A version that stood for one record never stands for another one.
-pub(super) async fn versions_never_repeat_not_even_after_delete_and_create(case: &Case<'_>) -> Kept {
+/// A version is never reused, even after the key is deleted and recreated.
+pub(super) async fn versions_never_repeat(case: &Case<'_>) -> CheckResult {
     let key = case.key("thing");
-    let (mut last, mut seen) = (Version::ABSENT, Vec::new());
+    let mut last = Version::ABSENT;
+    let mut old_versions = Vec::new();
     for round in 0..5 {
         let created = case.put(&key, &format!("created {round}")).await?;
-        rose(&mut last, created)?;
+        check_increasing(&mut last, created)?;
         let updated = case.put(&key, &format!("updated {round}")).await?;
-        rose(&mut last, updated)?;
+        check_increasing(&mut last, updated)?;
         let found = case.get(&key).await?.map(|record| record.version);
-        keep!(found == Some(updated), "written at {updated}, read at {found:?}");
+        ensure!(found == Some(updated), "written at {updated}, read at {found:?}");
         let deleted = case.write(vec![delete(&key)]).await?;
-        rose(&mut last, deleted)?;
-        seen.extend([created, updated]);
+        check_increasing(&mut last, deleted)?;
+        old_versions.extend([created, updated]);
     }
-    let again = case.put(&key, "again").await?;
-    rose(&mut last, again)?;
-    for old in seen {
-        let written = commit(case.store.as_ref(), Commit::put(&key, json("stolen"), old)).await;
-        keep!(matches!(written, Err(StoreError::Conflict(_))), "version {old} still counts: {written:?}");
+    let recreated = case.put(&key, "again").await?;
+    check_increasing(&mut last, recreated)?;
+    for old in old_versions {
+        let result = commit(case.store.as_ref(), Commit::put(&key, json("stolen"), old)).await;
+        ensure!(matches!(result, Err(StoreError::Conflict(_))), "version {old} still matches: {result:?}");
     }
     Ok(())
 }
 
-fn rose(last: &mut Version, next: Version) -> Kept {
-    keep!(next > *last, "version {next} came after {last}");
+fn check_increasing(last: &mut Version, next: Version) -> CheckResult {
+    ensure!(next > *last, "version {next} came after {last}");
     *last = next;
     Ok(())
 }
 
-/// Whoever asks, from wherever, after the acknowledgement.
-pub(super) async fn every_read_sees_what_was_acknowledged_before(case: &Case<'_>) -> Kept {
+/// An acknowledged write is visible on every connection.
+pub(super) async fn reads_see_acknowledged_writes(case: &Case<'_>) -> CheckResult {
     let other = case.connect().await?;
     let key = case.key("thing");
     for round in 0..60 {
         let value = format!("round {round}");
         let version = case.put(&key, &value).await?;
-        let wanted = Some(Record { key: key.clone(), value: json(&value), version });
+        let expected = Some(Record { key: key.clone(), value: json(&value), version });
         for store in [&other, &case.store] {
             let found = get(store.as_ref(), &key, Version::ABSENT).await?;
-            keep!(found == wanted, "acknowledged {wanted:?}, read {found:?}");
+            ensure!(found == expected, "acknowledged {expected:?}, read {found:?}");
             let found = get(store.as_ref(), &key, version).await?;
-            keep!(found == wanted, "asked for at least {version} and read {found:?}");
-            let page = super::case::all(store.as_ref(), &case.folder, 0).await?;
-            keep!(page.first() == wanted.as_ref(), "acknowledged {wanted:?}, scanned {page:?}");
+            ensure!(found == expected, "asked for at least {version} and read {found:?}");
+            let page = super::case::scan_all(store.as_ref(), &case.prefix, 0).await?;
+            ensure!(page.first() == expected.as_ref(), "acknowledged {expected:?}, scanned {page:?}");
         }
     }
     case.write(vec![delete(&key), put(&case.key("zz"), "other")]).await?;
-    let gone = get(other.as_ref(), &key, Version::ABSENT).await?;
-    gone.map_or(Ok(()), |found| Err(Violation::new(format!("deleted, but still read: {found:?}"))))
+    let record = get(other.as_ref(), &key, Version::ABSENT).await?;
+    record.map_or(Ok(()), |found| Err(Violation::new(format!("deleted, but still read: {found:?}"))))
 }

@@ -1,4 +1,4 @@
-//! Promises about watches.
+//! Checks of watches.
 
 use std::collections::BTreeMap;
 
@@ -6,43 +6,49 @@ use bytes::Bytes;
 use futures::future::try_join;
 use rand::{RngExt as _, rngs::StdRng};
 
-use super::case::{Case, Kept, PAUSE, Violation, delete, json, keep, next, put, revision, watch};
+use super::case::{
+    Case, CheckResult, RETRY_DELAY, Violation, delete, ensure, json, next_item, next_revision, put, watch,
+};
 use crate::{Event, Revision, StoreError, Version, Write};
 
-/// Revisions of one run.
+/// Number of revisions that a check writes.
 const REVISIONS: u32 = 120;
-/// More than anybody else writes into the same store meanwhile.
-const REVISIONS_LOST: u64 = 1 << 30;
-/// Names that are written.
-const NAMES: u32 = 12;
+/// More revisions than other clients could write to the store during a check.
+const FUTURE_REVISION_OFFSET: u64 = 1 << 30;
+/// Number of distinct keys.
+const KEY_COUNT: u32 = 12;
 
-/// Makes random batches and says what a watch has to deliver of each.
+/// Writes random batches and predicts the watch events for each.
 struct Writer {
-    random: StdRng,
-    now: BTreeMap<String, Version>,
-    number: u32,
+    rng: StdRng,
+    versions: BTreeMap<String, Version>,
+    batch_count: u32,
 }
 
 impl Writer {
     fn new(case: &Case<'_>) -> Writer {
-        Writer { random: case.random(), now: BTreeMap::new(), number: 0 }
+        Writer { rng: case.rng(), versions: BTreeMap::new(), batch_count: 0 }
     }
 
     fn batch(&mut self, case: &Case<'_>) -> Vec<Write> {
-        self.number += 1;
-        let size = self.random.random_range(1..6);
+        self.batch_count += 1;
+        let size = self.rng.random_range(1..6);
         let names: std::collections::BTreeSet<u32> =
-            (0..size).map(|_| self.random.random_range(0..NAMES)).collect();
+            (0..size).map(|_| self.rng.random_range(0..KEY_COUNT)).collect();
         let mut writes = Vec::new();
         for name in names {
             let key = case.key(&format!("{name:02}"));
-            let gone = self.now.contains_key(&key) && self.random.random_ratio(1, 3);
-            writes.push(if gone { delete(&key) } else { put(&key, &format!("{} of {name}", self.number)) });
+            let is_delete = self.versions.contains_key(&key) && self.rng.random_ratio(1, 3);
+            writes.push(if is_delete {
+                delete(&key)
+            } else {
+                put(&key, &format!("{} of {name}", self.batch_count))
+            });
         }
         writes
     }
 
-    /// Writes a batch and tells the revision that it made.
+    /// Writes a batch and returns the revision that a watch must deliver.
     async fn write(&mut self, case: &Case<'_>) -> Result<Revision, Violation> {
         let writes = self.batch(case);
         let version = case.write(writes.clone()).await?;
@@ -56,127 +62,132 @@ impl Writer {
             Write::Delete { key } => (key, None),
         };
         let previous = match value {
-            Some(_) => self.now.insert(key.clone(), version),
-            None => self.now.remove(&key),
+            Some(_) => self.versions.insert(key.clone(), version),
+            None => self.versions.remove(&key),
         };
         Event { key, value, previous: previous.unwrap_or_default() }
     }
 }
 
 fn sorted(mut revision: Revision) -> Revision {
-    revision.events.sort_unstable_by(|one, two| one.key.cmp(&two.key));
+    revision.events.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     revision
 }
 
-/// What was written is what is seen.
-fn same(seen: &[Revision], written: &[Revision]) -> Kept {
-    for (place, (seen, written)) in seen.iter().zip(written).enumerate() {
-        let seen = sorted(seen.clone());
-        keep!(seen == *written, "revision number {place} of the watch is {seen:?}, written was {written:?}");
+/// Checks that the watch delivered exactly the revisions that were written.
+fn check_revisions(actual: &[Revision], expected: &[Revision]) -> CheckResult {
+    for (index, (actual, expected)) in actual.iter().zip(expected).enumerate() {
+        let actual = sorted(actual.clone());
+        ensure!(
+            actual == *expected,
+            "revision number {index} of the watch is {actual:?}, expected {expected:?}"
+        );
     }
-    keep!(seen.len() == written.len(), "{} revisions written, {} watched", written.len(), seen.len());
+    ensure!(actual.len() == expected.len(), "{} revisions written, {} watched", expected.len(), actual.len());
     Ok(())
 }
 
-/// A watch that is open all the time, beside the writer.
-pub(super) async fn watch_sees_each_revision_whole_once_and_in_order(case: &Case<'_>) -> Kept {
+/// One watch stays open while the writer runs.
+pub(super) async fn watch_delivers_revisions_once_in_order(case: &Case<'_>) -> CheckResult {
     let first = case.put(&case.key("first"), "x").await?;
-    let mut events = watch(case.store.as_ref(), &case.folder, first.next()).await?;
+    let mut events = watch(case.store.as_ref(), &case.prefix, first.next()).await?;
     let write = async {
-        let (mut writer, mut written) = (Writer::new(case), Vec::new());
+        let mut writer = Writer::new(case);
+        let mut expected = Vec::new();
         for _ in 0..REVISIONS {
-            written.push(writer.write(case).await?);
+            expected.push(writer.write(case).await?);
         }
         let last = case.put(&case.key("last"), "x").await?;
-        Ok::<_, Violation>((written, last))
+        Ok::<_, Violation>((expected, last))
     };
     let read = async {
-        let mut seen = Vec::new();
+        let mut actual = Vec::new();
         let last = case.key("last");
         loop {
-            let revision = revision(&mut events).await?;
+            let revision = next_revision(&mut events).await?;
             if revision.events.iter().any(|event| event.key == last) {
-                return Ok((seen, revision.version));
+                return Ok((actual, revision.version));
             }
-            seen.push(revision);
+            actual.push(revision);
         }
     };
-    let ((written, last), (seen, end)) = try_join(write, read).await?;
-    keep!(last == end, "the last revision is {last}, watched at {end}");
-    same(&seen, &written)
+    let ((expected, last), (actual, end)) = try_join(write, read).await?;
+    ensure!(last == end, "the last revision is {last}, watched at {end}");
+    check_revisions(&actual, &expected)
 }
 
-/// Also when it ended because what keeps the data did; and from any revision that is retained.
-pub(super) async fn watch_goes_on_where_the_last_one_ended(case: &Case<'_>) -> Kept {
+/// A watch can resume from any retained revision, including after a backend crash.
+pub(super) async fn watch_resumes_without_gaps_or_repeats(case: &Case<'_>) -> CheckResult {
     let first = case.put(&case.key("first"), "x").await?;
     let write = async {
-        let (mut writer, mut written) = (Writer::new(case), Vec::new());
+        let mut writer = Writer::new(case);
+        let mut expected = Vec::new();
         for _ in 0..REVISIONS / 2 {
-            written.push(writer.write(case).await?);
+            expected.push(writer.write(case).await?);
         }
         case.harness.crash().await?;
-        let behind = case.reconnected().await?;
+        let after_crash = case.reconnected().await?;
         for _ in REVISIONS / 2..REVISIONS {
-            written.push(writer.write(&behind).await?);
+            expected.push(writer.write(&after_crash).await?);
         }
-        Ok::<_, Violation>(written)
+        Ok::<_, Violation>(expected)
     };
-    let (written, seen) = try_join(write, follow(case, first.next(), REVISIONS as usize)).await?;
-    same(&seen, &written)?;
+    let (expected, actual) = try_join(write, follow(case, first.next(), REVISIONS as usize)).await?;
+    check_revisions(&actual, &expected)?;
     let middle = REVISIONS as usize / 3;
-    let from = written[middle].version;
+    let from = expected[middle].version;
     let store = case.connect().await?;
-    let mut events = watch(store.as_ref(), &case.folder, from).await?;
-    let seen = revision(&mut events).await?;
-    keep!(seen.version == from, "a watch from {from} begins at {}", seen.version);
+    let mut events = watch(store.as_ref(), &case.prefix, from).await?;
+    let actual = next_revision(&mut events).await?;
+    ensure!(actual.version == from, "a watch from {from} begins at {}", actual.version);
     Ok(())
 }
 
-/// Follows as a service does: a watch that ends is opened again behind the last revision. It gives up each watch
-/// after a few revisions as well.
+/// Collects `count` revisions as a service would, reopening the watch after the last revision whenever it
+/// ends. Also drops each watch after a few revisions.
 async fn follow(case: &Case<'_>, from: Version, count: usize) -> Result<Vec<Revision>, Violation> {
-    let (mut seen, mut from): (Vec<Revision>, Version) = (Vec::new(), from);
-    while seen.len() < count {
+    let mut actual: Vec<Revision> = Vec::new();
+    let mut from: Version = from;
+    while actual.len() < count {
         let store = case.connect().await?;
-        let mut events = match store.watch(&case.folder, from).await {
-            Err(error) if error.is_passing() => {
-                tokio::time::sleep(PAUSE).await;
+        let mut events = match store.watch(&case.prefix, from).await {
+            Err(error) if error.is_transient() => {
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
             other => other?,
         };
         for _ in 0..17 {
-            match next(&mut events).await? {
+            match next_item(&mut events).await? {
                 Some(Ok(revision)) => {
                     from = revision.version.next();
-                    seen.push(revision);
+                    actual.push(revision);
                 }
-                Some(Err(error)) if !error.is_passing() => return Err(error.into()),
+                Some(Err(error)) if !error.is_transient() => return Err(error.into()),
                 _ended => break,
             }
-            if seen.len() >= count {
+            if actual.len() >= count {
                 break;
             }
         }
     }
-    Ok(seen)
+    Ok(actual)
 }
 
-/// And nothing from before.
-pub(super) async fn watch_from_now_sees_what_comes_next(case: &Case<'_>) -> Kept {
+pub(super) async fn watch_from_now_sees_only_new_writes(case: &Case<'_>) -> CheckResult {
     let key = case.key("thing");
     case.put(&key, "before").await?;
-    let mut events = watch(case.store.as_ref(), &case.folder, Version::ABSENT).await?;
+    let mut events = watch(case.store.as_ref(), &case.prefix, Version::ABSENT).await?;
     let version = case.put(&key, "after").await?;
-    let seen = revision(&mut events).await?;
-    keep!(seen.version == version, "written at {version}, watched at {}", seen.version);
-    let value = seen.events.first().and_then(|event| event.value.clone());
-    keep!(value == Some(json("after")), "written \"after\", watched {value:?}");
+    let actual = next_revision(&mut events).await?;
+    ensure!(actual.version == version, "written at {version}, watched at {}", actual.version);
+    let value = actual.events.first().and_then(|event| event.value.clone());
+    ensure!(value == Some(json("after")), "written \"after\", watched {value:?}");
     Ok(())
 }
 
-/// Not answered with a gap.
-pub(super) async fn watch_behind_history_is_told_so(case: &Case<'_>) -> Kept {
+/// The watch must fail with `TooOld` instead of skipping revisions.
+pub(super) async fn watch_from_compacted_revision_fails(case: &Case<'_>) -> CheckResult {
     let key = case.key("thing");
     let old = case.put(&key, "old").await?;
     for number in 0..5 {
@@ -185,35 +196,35 @@ pub(super) async fn watch_behind_history_is_told_so(case: &Case<'_>) -> Kept {
     let last = case.put(&key, "last").await?;
     case.harness.compact(last).await?;
     let newest = case.put(&key, "newest").await?;
-    let told = told_of(case, old).await?;
-    let is_told = matches!(told, Some(StoreError::TooOld { .. }));
-    keep!(is_told, "a watch from {old}, which is forgotten, was told {told:?}");
+    let error = watch_error(case, old).await?;
+    let is_too_old = matches!(error, Some(StoreError::TooOld { .. }));
+    ensure!(is_too_old, "a watch from {old}, which is compacted, returned {error:?}");
     let store = case.connect().await?;
-    let mut events = watch(store.as_ref(), &case.folder, newest).await?;
-    let seen = revision(&mut events).await?.version;
-    keep!(seen == newest, "a watch from {newest}, which is retained, begins at {seen}");
+    let mut events = watch(store.as_ref(), &case.prefix, newest).await?;
+    let actual = next_revision(&mut events).await?.version;
+    ensure!(actual == newest, "a watch from {newest}, which is retained, begins at {actual}");
     Ok(())
 }
 
-/// How a watch from a version fails, if it does.
-async fn told_of(case: &Case<'_>, from: Version) -> Result<Option<StoreError>, Violation> {
+/// Returns the error, if any, of a watch that starts at `from`.
+async fn watch_error(case: &Case<'_>, from: Version) -> Result<Option<StoreError>, Violation> {
     let store = case.connect().await?;
-    let mut events = match watch(store.as_ref(), &case.folder, from).await {
+    let mut events = match watch(store.as_ref(), &case.prefix, from).await {
         Ok(events) => events,
         Err(error) => return Ok(Some(error)),
     };
-    // Something to deliver, for one that does not.
+    // Give a watch that does not fail an event to deliver.
     case.put(&case.key("later"), "x").await?;
-    Ok(next(&mut events).await?.and_then(Result::err))
+    Ok(next_item(&mut events).await?.and_then(Result::err))
 }
 
-/// A store that was restored from a backup is behind what its followers know. They would miss what it does until it has
-/// caught up with that.
-pub(super) async fn watch_from_another_history_is_told_so(case: &Case<'_>) -> Kept {
+/// A store restored from a backup is behind its watchers, which would miss all changes until it reaches their
+/// revision.
+pub(super) async fn watch_from_future_revision_fails(case: &Case<'_>) -> CheckResult {
     let newest = case.put(&case.key("thing"), "x").await?;
-    let lost = Version(newest.0 + REVISIONS_LOST);
-    let told = told_of(case, lost).await?;
-    let is_told = matches!(told, Some(StoreError::TooOld { .. }));
-    keep!(is_told, "a watch from {lost}, while {newest} is the newest, was told {told:?}");
+    let future_version = Version(newest.0 + FUTURE_REVISION_OFFSET);
+    let error = watch_error(case, future_version).await?;
+    let is_too_old = matches!(error, Some(StoreError::TooOld { .. }));
+    ensure!(is_too_old, "a watch from {future_version}, while {newest} is the newest, returned {error:?}");
     Ok(())
 }

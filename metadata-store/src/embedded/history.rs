@@ -1,45 +1,44 @@
 //! History retention. Pure: time is an argument.
 //!
-//! A revision goes when it is both old and many revisions ago, so that a watch or the pages of a scan survive a pause
-//! and the id of a commit can be asked for again. Records carry no time, so the writer notes how far it was when; a
-//! process that has just started has no notes, and forgets later than it could, never sooner.
+//! A revision is compacted only when it exceeds both an age and a count limit, so that watches and scans
+//! survive a pause and commits can be retried by id. Records have no timestamps, so the writer periodically
+//! samples the current revision. A new process has no samples, so it may compact late, but never early.
 
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},
 };
 
-/// The newest revisions, which are kept whatever their age.
-const REVISIONS_KEPT: u64 = 10_000;
-/// Younger revisions are kept whatever their number.
-const AGE_KEPT: Duration = Duration::from_secs(600);
-/// Between notes.
-const NOTE_EVERY: Duration = Duration::from_secs(10);
+/// This many of the newest revisions are retained regardless of age.
+const RETAINED_REVISIONS: u64 = 10_000;
+/// Revisions younger than this are retained regardless of their number.
+const RETENTION_PERIOD: Duration = Duration::from_secs(600);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How far the store was when.
+/// Tracks the store's revision over time.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// (time, revision), both rising; as many as there are notes in the age that is kept, and one older.
-    notes: VecDeque<(Instant, u64)>,
+    /// Ascending `(time, revision)` pairs: all within the retention period, and one older.
+    samples: VecDeque<(Instant, u64)>,
 }
 
 impl History {
-    /// The revision up to which history may go now, if there is something to forget. To be asked after writes.
-    pub(super) fn forget_up_to(&mut self, now: Instant, newest: u64, oldest: u64) -> Option<u64> {
-        if self.notes.back().is_some_and(|&(at, _)| now.duration_since(at) < NOTE_EVERY) {
+    /// Returns the revision up to which history can be compacted, if any. Call it after each write.
+    pub(super) fn compaction_target(&mut self, now: Instant, newest: u64, oldest: u64) -> Option<u64> {
+        if self.samples.back().is_some_and(|&(at, _)| now.duration_since(at) < SAMPLE_INTERVAL) {
             return None;
         }
-        self.notes.push_back((now, newest));
-        while self.notes.get(1).is_some_and(|&(at, _)| now.duration_since(at) >= AGE_KEPT) {
-            self.notes.pop_front();
+        self.samples.push_back((now, newest));
+        while self.samples.get(1).is_some_and(|&(at, _)| now.duration_since(at) >= RETENTION_PERIOD) {
+            self.samples.pop_front();
         }
-        let target = self.aged(now).min(newest.saturating_sub(REVISIONS_KEPT));
+        let target = self.expired_revision(now).min(newest.saturating_sub(RETAINED_REVISIONS));
         (target > 0 && target >= oldest).then_some(target)
     }
 
-    /// The last revision that is known to be old; 0: none is.
-    pub(super) fn aged(&self, now: Instant) -> u64 {
-        let old = self.notes.front().filter(|(at, _)| now.duration_since(*at) >= AGE_KEPT);
+    /// The newest revision known to be older than the retention period, or 0.
+    pub(super) fn expired_revision(&self, now: Instant) -> u64 {
+        let old = self.samples.front().filter(|(at, _)| now.duration_since(*at) >= RETENTION_PERIOD);
         old.map_or(0, |(_, revision)| *revision)
     }
 }
@@ -49,30 +48,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn revision_goes_when_it_is_old_and_many_revisions_ago() {
-        let (start, mut history) = (Instant::now(), History::default());
-        let mut at = |seconds, newest| history.forget_up_to(start + Duration::from_secs(seconds), newest, 1);
-        assert_eq!(at(0, 50_000), None, "nothing is old");
-        assert_eq!(at(300, 80_000), None, "nothing is old enough");
-        assert_eq!(at(600, 90_000), Some(50_000), "what is ten minutes old");
-        assert_eq!(at(605, 91_000), None, "noted a moment ago");
-        assert_eq!(at(900, 91_000), Some(80_000));
-        assert_eq!(at(1_200, 91_001), Some(81_001), "the newest ten thousand stay");
+    fn compaction_respects_age_and_count_limits() {
+        let start = Instant::now();
+        let mut history = History::default();
+        let mut target_at =
+            |seconds, newest| history.compaction_target(start + Duration::from_secs(seconds), newest, 1);
+        assert_eq!(target_at(0, 50_000), None, "nothing is old");
+        assert_eq!(target_at(300, 80_000), None, "nothing is old enough");
+        assert_eq!(target_at(600, 90_000), Some(50_000), "the first sample is ten minutes old");
+        assert_eq!(target_at(605, 91_000), None, "within the sample interval");
+        assert_eq!(target_at(900, 91_000), Some(80_000));
+        assert_eq!(target_at(1_200, 91_001), Some(81_001), "the newest ten thousand stay");
     }
 
     #[test]
-    fn what_is_forgotten_already_is_not_forgotten_again() {
-        let (start, mut history) = (Instant::now(), History::default());
-        assert_eq!(history.forget_up_to(start, 50_000, 1), None);
-        assert_eq!(history.forget_up_to(start + AGE_KEPT, 90_000, 50_001), None);
+    fn compaction_is_not_repeated() {
+        let start = Instant::now();
+        let mut history = History::default();
+        assert_eq!(history.compaction_target(start, 50_000, 1), None);
+        assert_eq!(history.compaction_target(start + RETENTION_PERIOD, 90_000, 50_001), None);
     }
 
     #[test]
-    fn notes_are_bounded() {
-        let (start, mut history) = (Instant::now(), History::default());
+    fn samples_are_bounded() {
+        let start = Instant::now();
+        let mut history = History::default();
         for second in 0..10_000 {
-            let _forgotten = history.forget_up_to(start + Duration::from_secs(second), second, 1);
+            let _target = history.compaction_target(start + Duration::from_secs(second), second, 1);
         }
-        assert!(history.notes.len() <= 62, "{}", history.notes.len());
+        assert!(history.samples.len() <= 62, "{}", history.samples.len());
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of the engine, which may wait for the disk, off the threads that serve others: a bounded number at a time.
+//! Runs engine reads, which may block on the disk, on the blocking thread pool with bounded concurrency.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,37 +7,37 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{StoreError, Version};
 
-/// Reads that wait for the disk at a time.
+/// Maximum number of concurrent reads.
 const READS_MAX: usize = 64;
 
-/// Lets a bounded number of reads through, for a bounded time.
-pub(super) struct Gate {
+/// Limits the concurrency and duration of reads.
+pub(super) struct ReadLimiter {
     permits: Arc<Semaphore>,
     timeout: Duration,
 }
 
-impl Gate {
-    pub(super) fn new(timeout: Duration) -> Gate {
-        Gate { permits: Arc::new(Semaphore::new(READS_MAX)), timeout }
+impl ReadLimiter {
+    pub(super) fn new(timeout: Duration) -> ReadLimiter {
+        ReadLimiter { permits: Arc::new(Semaphore::new(READS_MAX)), timeout }
     }
 
-    /// Runs a read. After the timeout nobody waits for it any more; it keeps its place until it is through.
+    /// Runs a read. One that times out keeps running, and holds its permit until it finishes.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let permits = Arc::clone(&self.permits);
-        let reading = async move {
+        let limited_read = async move {
             let permit = permits.acquire_owned().await.map_err(StoreError::unavailable)?;
-            let found = tokio::task::spawn_blocking(move || {
-                let found = read();
+            let task = tokio::task::spawn_blocking(move || {
+                let result = read();
                 drop(permit);
-                found
+                result
             });
-            found.await.map_err(StoreError::unavailable)?.map_err(StoreError::from)
+            task.await.map_err(StoreError::unavailable)?.map_err(StoreError::from)
         };
-        match timeout(self.timeout, reading).await {
-            Ok(found) => found,
+        match timeout(self.timeout, limited_read).await {
+            Ok(result) => result,
             Err(elapsed) => Err(StoreError::unavailable(elapsed)),
         }
     }
@@ -63,7 +63,7 @@ impl From<EngineError> for StoreError {
     fn from(error: EngineError) -> StoreError {
         match error {
             EngineError::Rocks(_) => StoreError::unavailable(error),
-            damaged => StoreError::corrupt("embedded store", damaged),
+            other => StoreError::corrupt("embedded store", other),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Watches of the embedded store: read from the engine's history, woken by the writer.
+//! Watches of the embedded store. They read from the engine's history, and the writer wakes them.
 //!
-//! A watch holds no events but one bounded batch. One that is slower than the writers reads later from history, and
-//! is told when what it needs has left it.
+//! A watch buffers at most one bounded batch. A slow watch catches up from history, and fails if the
+//! revisions it needs have been compacted.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -15,67 +15,70 @@ use tokio::{
 use super::Inner;
 use crate::{Event, Revision, StoreError, Version, Watch, check, wire};
 
-/// One read of history.
+/// The limits of one history read.
 const LIMITS: EventLimits = EventLimits { revisions_max: 1_024, bytes_max: 4 << 20 };
 
-/// While nothing happens, a watch says so often that it is alive.
-const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+/// How often an idle watch sends a progress notification.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-struct Watching {
+struct WatchState {
     store: Arc<Inner>,
     prefix: String,
     /// The first revision that was not read.
     next: u64,
     newest: Receiver<Version>,
     batch: VecDeque<RevisionEvents>,
-    /// When progress is due, as soon as everything has been read.
-    due: Instant,
+    /// When to send the next progress notification, once the watch has caught up.
+    progress_at: Instant,
 }
 
-/// Opens a watch of `prefix`, which has been checked. The first read is made here, so that a revision that has left
-/// history is refused before there is a stream.
+/// Opens a watch on an already validated `prefix`. The first read happens here, so that a compacted revision
+/// is rejected before the stream is returned.
 pub(super) async fn open(store: Arc<Inner>, prefix: String, from: Version) -> Result<Watch, StoreError> {
     let newest = store.writer.newest();
     let next = if from == Version(0) { newest.borrow().next().0 } else { from.0 };
-    let is_told = next <= newest.borrow().next().0;
-    let mut watching = Watching { store, prefix, next, newest, batch: VecDeque::new(), due: Instant::now() };
-    if !is_told {
-        check::follows(from, watching.newest_read().await?)?;
+    let is_published = next <= newest.borrow().next().0;
+    let mut state =
+        WatchState { store, prefix, next, newest, batch: VecDeque::new(), progress_at: Instant::now() };
+    if !is_published {
+        check::watch_start(from, state.engine_revision().await?)?;
     }
-    watching.read().await?;
-    Ok(stream::try_unfold(watching, Watching::step).boxed())
+    state.read().await?;
+    Ok(stream::try_unfold(state, WatchState::step).boxed())
 }
 
-impl Watching {
-    async fn step(mut self) -> Result<Option<(Revision, Watching)>, StoreError> {
+impl WatchState {
+    async fn step(mut self) -> Result<Option<(Revision, WatchState)>, StoreError> {
         loop {
             if let Some(revision) = self.batch.pop_front() {
-                self.due = Instant::now() + PROGRESS_EVERY;
-                return Ok(Some((delivered(revision)?, self)));
+                self.progress_at = Instant::now() + PROGRESS_INTERVAL;
+                return Ok(Some((convert_revision(revision)?, self)));
             }
             let newest = *self.newest.borrow_and_update();
             if self.next <= newest.0 {
                 self.read().await?;
-            } else if self.due <= Instant::now() {
-                self.due = Instant::now() + PROGRESS_EVERY;
+            } else if self.progress_at <= Instant::now() {
+                self.progress_at = Instant::now() + PROGRESS_INTERVAL;
                 let version = newest.min(Version(self.next.saturating_sub(1)));
                 return Ok(Some((Revision { version, events: Vec::new() }, self)));
-            } else if let Ok(changed) = timeout_at(self.due, self.newest.changed()).await {
+            } else if let Ok(changed) = timeout_at(self.progress_at, self.newest.changed()).await {
                 changed.map_err(StoreError::unavailable)?;
             }
         }
     }
 
-    /// The newest revision that a watch can have read, which may not be told yet.
-    async fn newest_read(&self) -> Result<Version, StoreError> {
+    /// The engine's newest revision. A watch may have read it before the writer has published it.
+    async fn engine_revision(&self) -> Result<Version, StoreError> {
         let store = Arc::clone(&self.store);
-        let first = ScanRange { limit: 1, value_bytes_max: 0, ..ScanRange::default() };
-        let page = self.store.reads.run(move || store.region.scan(store.id, first)).await?;
+        let range = ScanRange { limit: 1, value_bytes_max: 0, ..ScanRange::default() };
+        let page = self.store.reads.run(move || store.region.scan(store.id, range)).await?;
         Ok(Version(page.revision))
     }
 
     async fn read(&mut self) -> Result<(), StoreError> {
-        let (store, prefix, from) = (Arc::clone(&self.store), self.prefix.clone(), self.next);
+        let store = Arc::clone(&self.store);
+        let prefix = self.prefix.clone();
+        let from = self.next;
         let read = move || store.region.events(store.id, prefix.as_bytes(), from, LIMITS);
         let EventBatch { revisions, next } = self.store.reads.run(read).await?;
         self.batch.extend(revisions);
@@ -84,12 +87,12 @@ impl Watching {
     }
 }
 
-fn delivered(revision: RevisionEvents) -> Result<Revision, StoreError> {
-    let events = revision.events.into_iter().map(event).collect::<Result<_, _>>()?;
+fn convert_revision(revision: RevisionEvents) -> Result<Revision, StoreError> {
+    let events = revision.events.into_iter().map(convert_event).collect::<Result<_, _>>()?;
     Ok(Revision { version: Version(revision.revision), events })
 }
 
-fn event(event: EventRecord) -> Result<Event, StoreError> {
+fn convert_event(event: EventRecord) -> Result<Event, StoreError> {
     let EventRecord { key, value, previous_version } = event;
-    Ok(Event { key: wire::text(&key)?, value, previous: Version(previous_version) })
+    Ok(Event { key: wire::decode_key(&key)?, value, previous: Version(previous_version) })
 }

@@ -1,8 +1,8 @@
-//! The one thread that writes: it drains whatever commits wait into one write of the engine, which is one sync of the
-//! disk, and answers them all after it. The sync that runs is the batching window; there is no timer.
+//! The single writer thread. It batches the queued commits into one engine write with one disk sync, and then
+//! acknowledges them. Commits accumulate during the previous sync; there is no batching timer.
 //!
-//! After a write that failed the thread refuses every further one: what a failed sync left on disk is not known, and
-//! trying again could acknowledge what is not there. A restart reads what is.
+//! After a failed write the thread rejects all further writes: the state on disk is unknown, so a retry could
+//! acknowledge data that was not persisted. A restart recovers from disk.
 
 use std::{
     io,
@@ -25,35 +25,34 @@ use tokio::{
 use super::history::History;
 use crate::{Cause, IdempotencyId, Namespace, StoreError, Version, wire};
 
-/// Commits that wait.
+/// Maximum number of queued commits.
 const QUEUE_MAX: usize = 1_024;
-/// KiB of commits that wait or are being written.
+/// Maximum total size of the commits that are queued or being written.
 const QUEUE_KIB_MAX: u32 = 64 << 10;
-/// Bytes of superseded records that history keeps; the oldest go beyond that, whatever their age.
+/// Maximum size of the superseded records in history. Beyond it, the oldest are compacted regardless of age.
 const HISTORY_BYTES_MAX: u64 = 1 << 30;
-/// Bytes of one write, but for the commit that goes beyond.
+/// Size at which a batch is closed. Its last commit may exceed the limit.
 const WRITE_BYTES_MAX: usize = 16 << 20;
 
-/// A commit on its way.
-struct Pending {
+/// A queued commit.
+struct PendingCommit {
     command: Bytes,
-    answer: oneshot::Sender<Result<Outcome, Failed>>,
-    _space: OwnedSemaphorePermit,
+    reply: oneshot::Sender<Result<Outcome, WriteFailure>>,
+    _permit: OwnedSemaphorePermit,
 }
 
-/// Why there is no outcome.
 #[derive(Debug, Clone)]
-enum Failed {
-    /// It was in the write that failed, so it may be on disk.
+enum WriteFailure {
+    /// The commit was in the failed write, so it may be on disk.
     InThisWrite(Arc<EngineError>),
-    /// An earlier write had failed.
-    Before(Arc<EngineError>),
+    /// An earlier write failed, so the commit was not attempted.
+    InEarlierWrite(Arc<EngineError>),
 }
 
-/// Hands commits to the thread. Dropped, it waits until the thread is through with what it has.
+/// Submits commits to the writer thread. Dropping it blocks until the queue is drained.
 pub(super) struct Writer {
-    queue: Option<mpsc::Sender<Pending>>,
-    space: Arc<Semaphore>,
+    queue: Option<mpsc::Sender<PendingCommit>>,
+    capacity: Arc<Semaphore>,
     newest: watch::Receiver<Version>,
     timeout: Duration,
     thread: Option<JoinHandle<()>>,
@@ -62,80 +61,81 @@ pub(super) struct Writer {
 impl Writer {
     /// Starts the thread.
     pub(super) fn start(region: Region, namespace: Namespace, timeout: Duration) -> io::Result<Writer> {
-        let (queue, waiting) = mpsc::channel(QUEUE_MAX);
+        let (queue, receiver) = mpsc::channel(QUEUE_MAX);
         let revision = region.namespace(namespace.name).map_or(0, |info| info.revision);
-        let (newest, seen) = watch::channel(Version(revision));
+        let (newest, newest_rx) = watch::channel(Version(revision));
         let state = WriterState {
             index: region.applied().index,
             history: History::default(),
-            forgets: None,
-            failed: None,
+            compact_up_to: None,
+            fatal_error: None,
             region,
             namespace,
             newest,
         };
         let thread =
-            thread::Builder::new().name("metadata-writer".to_owned()).spawn(|| state.run(waiting))?;
-        let space = Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize));
-        Ok(Writer { queue: Some(queue), space, newest: seen, timeout, thread: Some(thread) })
+            thread::Builder::new().name("metadata-writer".to_owned()).spawn(|| state.run(receiver))?;
+        let capacity = Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize));
+        Ok(Writer { queue: Some(queue), capacity, newest: newest_rx, timeout, thread: Some(thread) })
     }
 
-    /// The newest revision that is on disk.
+    /// Subscribes to the newest durable revision.
     pub(super) fn newest(&self) -> watch::Receiver<Version> {
         self.newest.clone()
     }
 
-    /// Carries out a command that answers a revision.
-    pub(super) async fn done(
+    /// Applies a command that returns a revision.
+    pub(super) async fn execute(
         &self,
         command: Command,
         id: Option<IdempotencyId>,
     ) -> Result<Version, StoreError> {
-        match self.outcome(command, id).await? {
+        match self.submit(command, id).await? {
             Outcome::Done(revision) => Ok(Version(revision)),
             Outcome::Conflicts(conflicts) => Err(wire::conflict(conflicts.conflicts)),
-            Outcome::Refused(refused) => Err(refusal(refused)),
-            Outcome::Namespace(_) => Err(unexpected()),
+            Outcome::Refused(refused) => Err(rejection_error(refused)),
+            Outcome::Namespace(_) => Err(unexpected_outcome()),
         }
     }
 
     /// Applies a command that returns the namespace.
     pub(super) async fn change_namespace(&self, command: Command) -> Result<(), StoreError> {
-        match self.outcome(command, None).await? {
+        match self.submit(command, None).await? {
             Outcome::Namespace(_) => Ok(()),
-            Outcome::Refused(refused) => Err(refusal(refused)),
-            _ => Err(unexpected()),
+            Outcome::Refused(refused) => Err(rejection_error(refused)),
+            _ => Err(unexpected_outcome()),
         }
     }
 
-    /// Until the command is in the queue it has not happened; from then on it may have.
-    async fn outcome(&self, command: Command, id: Option<IdempotencyId>) -> Result<Outcome, StoreError> {
+    /// Queues a command and waits for its outcome. Once it is queued, a timeout means that the outcome is
+    /// unknown.
+    async fn submit(&self, command: Command, id: Option<IdempotencyId>) -> Result<Outcome, StoreError> {
         let deadline = tokio::time::Instant::now() + self.timeout;
         let command = FlareRequest { command: Some(command) }.encode_to_vec().into();
-        let late = |_elapsed: Elapsed| StoreError::unavailable("too many commits wait for the disk");
-        let outcome = timeout_at(deadline, self.enqueue(command)).await.map_err(late)??;
-        let unknown = |source: Cause| StoreError::Indeterminate { id: id.clone(), source };
+        let queue_timeout = |_elapsed: Elapsed| StoreError::unavailable("too many commits wait for the disk");
+        let outcome = timeout_at(deadline, self.enqueue(command)).await.map_err(queue_timeout)??;
+        let indeterminate = |source: Cause| StoreError::Indeterminate { id: id.clone(), source };
         match timeout_at(deadline, outcome).await {
             Ok(Ok(Ok(outcome))) => Ok(outcome),
-            Ok(Ok(Err(Failed::Before(error)))) => Err(StoreError::unavailable(error)),
-            Ok(Ok(Err(Failed::InThisWrite(error)))) => Err(unknown(error.into())),
-            Ok(Err(died)) => Err(unknown(died.into())),
-            Err(elapsed) => Err(unknown(elapsed.into())),
+            Ok(Ok(Err(WriteFailure::InEarlierWrite(error)))) => Err(StoreError::unavailable(error)),
+            Ok(Ok(Err(WriteFailure::InThisWrite(error)))) => Err(indeterminate(error.into())),
+            Ok(Err(closed)) => Err(indeterminate(closed.into())),
+            Err(elapsed) => Err(indeterminate(elapsed.into())),
         }
     }
 
     async fn enqueue(
         &self,
         command: Bytes,
-    ) -> Result<oneshot::Receiver<Result<Outcome, Failed>>, StoreError> {
+    ) -> Result<oneshot::Receiver<Result<Outcome, WriteFailure>>, StoreError> {
         let kib = u32::try_from(command.len() / 1024 + 1).unwrap_or(QUEUE_KIB_MAX).min(QUEUE_KIB_MAX);
-        let space = Arc::clone(&self.space).acquire_many_owned(kib).await;
-        let space = space.map_err(StoreError::unavailable)?;
-        let (answer, outcome) = oneshot::channel();
-        let gone = || StoreError::unavailable("the writer's thread has ended");
-        let queue = self.queue.as_ref().ok_or_else(gone)?;
-        let sent = queue.send(Pending { command, answer, _space: space }).await;
-        sent.map(|()| outcome).map_err(|_refused| gone())
+        let permit = Arc::clone(&self.capacity).acquire_many_owned(kib).await;
+        let permit = permit.map_err(StoreError::unavailable)?;
+        let (reply, outcome) = oneshot::channel();
+        let writer_exited = || StoreError::unavailable("the writer's thread has ended");
+        let queue = self.queue.as_ref().ok_or_else(writer_exited)?;
+        let result = queue.send(PendingCommit { command, reply, _permit: permit }).await;
+        result.map(|()| outcome).map_err(|_closed| writer_exited())
     }
 }
 
@@ -150,7 +150,7 @@ impl Drop for Writer {
     }
 }
 
-fn refusal(refused: Refused) -> StoreError {
+fn rejection_error(refused: Refused) -> StoreError {
     match refused.reason() {
         Reason::QuotaExceeded => StoreError::NoSpace { what: refused.message },
         Reason::NoSuchNamespace => StoreError::NotFound { key: refused.message },
@@ -161,85 +161,85 @@ fn refusal(refused: Refused) -> StoreError {
     }
 }
 
-fn unexpected() -> StoreError {
+fn unexpected_outcome() -> StoreError {
     StoreError::corrupt("embedded store", "an outcome of another command")
 }
 
-/// What the thread has.
+/// State owned by the writer thread.
 struct WriterState {
     region: Region,
     namespace: Namespace,
-    /// Of the last entry.
+    /// The index of the last applied entry.
     index: u64,
     newest: watch::Sender<Version>,
     history: History,
-    /// Up to where history goes, part by part.
-    forgets: Option<u64>,
-    failed: Option<Arc<EngineError>>,
+    /// The revision up to which history is being compacted incrementally.
+    compact_up_to: Option<u64>,
+    fatal_error: Option<Arc<EngineError>>,
 }
 
 impl WriterState {
-    fn run(mut self, mut waiting: mpsc::Receiver<Pending>) {
-        while let Some(first) = waiting.blocking_recv() {
+    fn run(mut self, mut receiver: mpsc::Receiver<PendingCommit>) {
+        while let Some(first) = receiver.blocking_recv() {
             let mut bytes = first.command.len();
             let mut batch = vec![first];
             while bytes < WRITE_BYTES_MAX
-                && let Ok(next) = waiting.try_recv()
+                && let Ok(next) = receiver.try_recv()
             {
                 bytes += next.command.len();
                 batch.push(next);
             }
             self.write(batch);
-            self.forget();
+            self.compact_history();
         }
     }
 
-    fn write(&mut self, batch: Vec<Pending>) {
-        let (commands, answers): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|pending| (pending.command, pending.answer)).unzip();
+    fn write(&mut self, batch: Vec<PendingCommit>) {
+        let (commands, replies): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|pending| (pending.command, pending.reply)).unzip();
         match self.apply(&commands) {
             Ok(outcomes) => {
                 self.publish();
-                for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                    // Who does not wait any more has been told that the outcome is not known.
-                    let _unheard = answer.send(Ok(outcome));
+                for (reply, outcome) in replies.into_iter().zip(outcomes) {
+                    // A caller that timed out has already received `Indeterminate`.
+                    let _ignored = reply.send(Ok(outcome));
                 }
             }
-            Err(failed) => {
-                for answer in answers {
-                    let _unheard = answer.send(Err(failed.clone()));
+            Err(failure) => {
+                for reply in replies {
+                    let _ignored = reply.send(Err(failure.clone()));
                 }
             }
         }
     }
 
-    /// One write of the engine, on disk when this returns.
-    fn apply(&mut self, commands: &[Bytes]) -> Result<Vec<Outcome>, Failed> {
-        if let Some(error) = &self.failed {
-            return Err(Failed::Before(Arc::clone(error)));
+    /// Applies the commands in one engine write, which is durable on return.
+    fn apply(&mut self, commands: &[Bytes]) -> Result<Vec<Outcome>, WriteFailure> {
+        if let Some(error) = &self.fatal_error {
+            return Err(WriteFailure::InEarlierWrite(Arc::clone(error)));
         }
         let first = self.index + 1;
         let entries: Vec<Entry<'_>> =
             (first..).zip(commands).map(|(index, command)| Entry { index, command: Some(command) }).collect();
         let index = first + entries.len() as u64 - 1;
-        let applied = self.region.apply(&entries, Applied { index, host: Bytes::new() });
-        let outcomes = applied.and_then(|responses| {
+        let result = self.region.apply(&entries, Applied { index, host: Bytes::new() });
+        let outcomes = result.and_then(|responses| {
             let outcomes = responses.into_iter().map(|response| response.outcome);
-            let all: Option<Vec<Outcome>> = outcomes.collect();
-            all.ok_or(EngineError::Corrupt { what: "outcome" })
+            let complete: Option<Vec<Outcome>> = outcomes.collect();
+            complete.ok_or(EngineError::Corrupt { what: "outcome" })
         });
         self.index = index;
         outcomes.map_err(|error| self.fail(error))
     }
 
-    fn fail(&mut self, error: EngineError) -> Failed {
+    fn fail(&mut self, error: EngineError) -> WriteFailure {
         tracing::error!(
             error = &error as &dyn std::error::Error,
             "metadata cannot be written any more; restart"
         );
         let error = Arc::new(error);
-        self.failed = Some(Arc::clone(&error));
-        Failed::InThisWrite(error)
+        self.fatal_error = Some(Arc::clone(&error));
+        WriteFailure::InThisWrite(error)
     }
 
     fn publish(&self) {
@@ -248,17 +248,20 @@ impl WriterState {
         }
     }
 
-    /// Lets history go that nobody can be expected to ask for: after each write a part, which is more than the write has added.
-    fn forget(&mut self) {
+    /// Compacts part of the expired history after each write. One step removes more than a write adds.
+    fn compact_history(&mut self) {
         let Some(info) = self.region.namespace(self.namespace.name) else { return };
         let now = Instant::now();
-        let aged = self.history.forget_up_to(now, info.revision, info.oldest_revision);
+        let age_target = self.history.compaction_target(now, info.revision, info.oldest_revision);
         let surplus = info.history_bytes.saturating_sub(HISTORY_BYTES_MAX);
-        let full = (surplus > 0).then(|| self.region.history_up_to(info.id, surplus).ok()).flatten();
-        self.forgets = aged.max(full).max(self.forgets).filter(|revision| *revision >= info.oldest_left());
-        let Some(revision) = self.forgets else { return };
-        // A commit may be sent again for longer than its revision is kept.
-        let ids_revision = Some(self.history.aged(now));
+        let size_target = (surplus > 0).then(|| self.region.history_up_to(info.id, surplus).ok()).flatten();
+        self.compact_up_to = age_target
+            .max(size_target)
+            .max(self.compact_up_to)
+            .filter(|revision| *revision >= info.oldest_stored_revision());
+        let Some(revision) = self.compact_up_to else { return };
+        // Idempotency ids expire only by age: a commit may be retried after its revision is compacted.
+        let ids_revision = Some(self.history.expired_revision(now));
         let compact = CompactHistory { namespace_id: info.id.0, revision, ids_revision };
         let command = FlareRequest { command: Some(Command::CompactHistory(compact)) }.encode_to_vec().into();
         if self.apply(&[command]).is_ok() {

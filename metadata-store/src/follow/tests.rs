@@ -1,4 +1,4 @@
-//! What a follower asks and tells, over a store that answers by script and notes what it was asked.
+//! Tests of [`Follow`] against a store that returns scripted responses and records its requests.
 
 use std::{
     collections::VecDeque,
@@ -16,28 +16,28 @@ use crate::{Commit, Event, Record, Scan};
 type Revisions = Vec<Result<Revision, StoreError>>;
 
 #[derive(Default)]
-struct Scripted(Mutex<Script>);
+struct ScriptedStore(Mutex<Script>);
 
 #[derive(Default)]
 struct Script {
     pages: VecDeque<Result<Page, StoreError>>,
-    /// Each with whether it ends after its last revision.
+    /// Each watch's revisions, and whether the stream ends after them.
     watches: VecDeque<Result<(Revisions, bool), StoreError>>,
-    asked: Vec<String>,
+    requests: Vec<String>,
 }
 
-impl Scripted {
+impl ScriptedStore {
     fn script(&self) -> MutexGuard<'_, Script> {
         self.0.lock().unwrap()
     }
 
-    fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.script().asked)
+    fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.script().requests)
     }
 }
 
 #[async_trait]
-impl MetadataStore for Scripted {
+impl MetadataStore for ScriptedStore {
     async fn get(&self, _key: &str, _at_least: Version) -> Result<Option<Record>, StoreError> {
         Ok(None)
     }
@@ -46,18 +46,18 @@ impl MetadataStore for Scripted {
         yield_now().await;
         let from = scan.start(token);
         let mut script = self.script();
-        script.asked.push(format!("scan {}", String::from_utf8_lossy(&from)));
-        script.pages.pop_front().unwrap_or_else(|| Err(away()))
+        script.requests.push(format!("scan {}", String::from_utf8_lossy(&from)));
+        script.pages.pop_front().unwrap_or_else(|| Err(unavailable()))
     }
 
     async fn commit(&self, _commit: Commit) -> Result<Version, StoreError> {
-        Err(away())
+        Err(unavailable())
     }
 
     async fn watch(&self, _prefix: &str, from: Version) -> Result<Watch, StoreError> {
         yield_now().await;
         let mut script = self.script();
-        script.asked.push(format!("watch {from}"));
+        script.requests.push(format!("watch {from}"));
         let (revisions, ends) = script.watches.pop_front().unwrap_or_else(|| Ok((Vec::new(), false)))?;
         let revisions = stream::iter(revisions).then(|revision| async {
             yield_now().await;
@@ -67,7 +67,7 @@ impl MetadataStore for Scripted {
     }
 }
 
-fn away() -> StoreError {
+fn unavailable() -> StoreError {
     StoreError::unavailable("away")
 }
 
@@ -90,160 +90,167 @@ fn progress(version: u64) -> Revision {
     Revision { version: Version(version), events: Vec::new() }
 }
 
-fn follow(script: Script) -> (Arc<Scripted>, Follow) {
-    let store = Arc::new(Scripted(Mutex::new(script)));
+fn follow(script: Script) -> (Arc<ScriptedStore>, Follow) {
+    let store = Arc::new(ScriptedStore(Mutex::new(script)));
     (Arc::clone(&store), Follow::new(store, "/f/"))
 }
 
-/// The next updates in short: pages with `+` when more follow, revisions by number, losses by their reason.
-async fn told(follow: &mut Follow, updates: usize) -> Vec<String> {
-    let mut told = Vec::new();
-    for _ in 0..updates {
-        told.push(short(&follow.next().await));
+/// Summarizes the next `count` updates: pages (with `+` if more follow), revisions by number, errors by
+/// message.
+async fn next_updates(follow: &mut Follow, count: usize) -> Vec<String> {
+    let mut summaries = Vec::new();
+    for _ in 0..count {
+        summaries.push(summarize(&follow.next().await));
     }
-    told
+    summaries
 }
 
-fn short(update: &Update) -> String {
+fn summarize(update: &Update) -> String {
     match update {
         Update::Page(page) => format!("page {}{}", page.revision, page.next.as_ref().map_or("", |_| "+")),
         Update::Revision(revision) => format!("revision {}", revision.version),
-        Update::Lost(lost) => lost.to_string(),
+        Update::Lost(error) => error.to_string(),
     }
 }
 
-const AWAY: &str = "the metadata store is unavailable";
+const UNAVAILABLE: &str = "the metadata store is unavailable";
 
 #[tokio::test]
-async fn watch_begins_after_the_revision_of_the_list() {
+async fn watch_starts_after_list_revision() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, Some("/f/b"))), Ok(page(7, None))].into(),
         watches: [Ok((vec![Ok(revision(9))], false))].into(),
         ..Script::default()
     });
-    assert_eq!(told(&mut follow, 3).await, ["page 7+", "page 7", "revision 9"]);
-    assert_eq!(store.asked(), ["scan /f/", "scan /f/b", "watch 8"]);
+    assert_eq!(next_updates(&mut follow, 3).await, ["page 7+", "page 7", "revision 9"]);
+    assert_eq!(store.take_requests(), ["scan /f/", "scan /f/b", "watch 8"]);
 }
 
 #[tokio::test]
-async fn watch_is_resumed_after_the_last_revision_that_was_delivered() {
+async fn watch_resumes_after_last_delivered_revision() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, None))].into(),
         watches: [
             Ok((vec![Ok(revision(9)), Ok(progress(12))], true)),
-            Err(away()),
-            Ok((vec![Err(away())], true)),
+            Err(unavailable()),
+            Ok((vec![Err(unavailable())], true)),
             Ok((vec![Ok(revision(13))], false)),
         ]
         .into(),
         ..Script::default()
     });
-    let wanted = ["page 7", "revision 9", "revision 12", "the watch ended", AWAY, AWAY, "revision 13"];
-    assert_eq!(told(&mut follow, wanted.len()).await, wanted);
-    assert_eq!(store.asked(), ["scan /f/", "watch 8", "watch 13", "watch 13", "watch 13"]);
+    let expected =
+        ["page 7", "revision 9", "revision 12", "the watch ended", UNAVAILABLE, UNAVAILABLE, "revision 13"];
+    assert_eq!(next_updates(&mut follow, expected.len()).await, expected);
+    assert_eq!(store.take_requests(), ["scan /f/", "watch 8", "watch 13", "watch 13", "watch 13"]);
 }
 
 #[tokio::test]
-async fn what_was_forgotten_is_listed_anew() {
+async fn compacted_revision_triggers_relist() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, None)), Ok(page(20, Some("/f/b"))), Err(too_old()), Ok(page(30, None))].into(),
         watches: [Err(too_old()), Ok((vec![Ok(revision(31))], false))].into(),
         ..Script::default()
     });
-    let lost = too_old().to_string();
-    let wanted = ["page 7", &lost, "page 20+", &lost, "page 30", "revision 31"];
-    assert_eq!(told(&mut follow, wanted.len()).await, wanted);
-    assert_eq!(store.asked(), ["scan /f/", "watch 8", "scan /f/", "scan /f/b", "scan /f/", "watch 31"]);
+    let error = too_old().to_string();
+    let expected = ["page 7", &error, "page 20+", &error, "page 30", "revision 31"];
+    assert_eq!(next_updates(&mut follow, expected.len()).await, expected);
+    assert_eq!(
+        store.take_requests(),
+        ["scan /f/", "watch 8", "scan /f/", "scan /f/b", "scan /f/", "watch 31"]
+    );
 }
 
 #[tokio::test]
-async fn records_that_were_gone_for_a_moment_are_listed_anew() {
-    let gone = || StoreError::NotFound { key: "the namespace".to_owned() };
+async fn missing_namespace_triggers_relist() {
+    let not_found = || StoreError::NotFound { key: "the namespace".to_owned() };
     let (store, mut follow) = follow(Script {
-        pages: [Ok(page(7, None)), Err(gone()), Ok(page(3, None))].into(),
-        watches: [Ok((vec![Ok(revision(8)), Err(gone())], true)), Ok((vec![Ok(revision(4))], false))].into(),
+        pages: [Ok(page(7, None)), Err(not_found()), Ok(page(3, None))].into(),
+        watches: [Ok((vec![Ok(revision(8)), Err(not_found())], true)), Ok((vec![Ok(revision(4))], false))]
+            .into(),
         ..Script::default()
     });
-    let lost = gone().to_string();
-    let wanted = ["page 7", "revision 8", &lost, &lost, "page 3", "revision 4"];
-    assert_eq!(told(&mut follow, wanted.len()).await, wanted);
-    assert_eq!(store.asked(), ["scan /f/", "watch 8", "scan /f/", "scan /f/", "watch 4"]);
+    let error = not_found().to_string();
+    let expected = ["page 7", "revision 8", &error, &error, "page 3", "revision 4"];
+    assert_eq!(next_updates(&mut follow, expected.len()).await, expected);
+    assert_eq!(store.take_requests(), ["scan /f/", "watch 8", "scan /f/", "scan /f/", "watch 4"]);
 }
 
 #[tokio::test]
-async fn follower_that_cannot_take_it_gets_everything_anew_after_a_pause() {
+async fn relist_restarts_after_backoff() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, None)), Ok(page(9, None))].into(),
         watches: [Ok((vec![Ok(revision(9))], false))].into(),
         ..Script::default()
     });
-    assert_eq!(told(&mut follow, 2).await, ["page 7", "revision 9"]);
-    follow.list_anew();
-    assert!(matches!(follow.step, Step::Pausing(_)));
-    assert_eq!(told(&mut follow, 1).await, ["page 9"]);
-    assert_eq!(store.asked(), ["scan /f/", "watch 8", "scan /f/"]);
+    assert_eq!(next_updates(&mut follow, 2).await, ["page 7", "revision 9"]);
+    follow.relist();
+    assert!(matches!(follow.step, Step::BackingOff(_)));
+    assert_eq!(next_updates(&mut follow, 1).await, ["page 9"]);
+    assert_eq!(store.take_requests(), ["scan /f/", "watch 8", "scan /f/"]);
 }
 
 #[tokio::test]
-async fn silent_watch_is_taken_for_dead_but_only_while_somebody_waits() {
+async fn idle_timeout_runs_only_while_polled() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, None))].into(),
         watches: [Ok((vec![Ok(revision(8)), Ok(revision(9))], false))].into(),
         ..Script::default()
     });
-    assert_eq!(told(&mut follow, 2).await, ["page 7", "revision 8"]);
-    assert!(matches!(follow.step, Step::Watching(_, None)), "a busy follower is no silence");
-    assert_eq!(told(&mut follow, 1).await, ["revision 9"]);
-    follow.silence_max = Duration::from_millis(20);
-    assert_eq!(told(&mut follow, 1).await, ["the watch timed out"]);
-    assert_eq!(store.asked(), ["scan /f/", "watch 8"]);
+    assert_eq!(next_updates(&mut follow, 2).await, ["page 7", "revision 8"]);
+    assert!(matches!(follow.step, Step::Watching(_, None)), "the idle timer is not running");
+    assert_eq!(next_updates(&mut follow, 1).await, ["revision 9"]);
+    follow.idle_timeout = Duration::from_millis(20);
+    assert_eq!(next_updates(&mut follow, 1).await, ["the watch timed out"]);
+    assert_eq!(store.take_requests(), ["scan /f/", "watch 8"]);
 }
 
 #[tokio::test]
-async fn pauses_grow_until_a_revision_comes() {
+async fn backoff_grows_until_a_revision_arrives() {
     let (_store, mut follow) = follow(Script {
-        pages: [Err(away()), Err(away()), Ok(page(7, None))].into(),
+        pages: [Err(unavailable()), Err(unavailable()), Ok(page(7, None))].into(),
         watches: [Ok((vec![Ok(revision(8))], false))].into(),
         ..Script::default()
     });
-    let mut pauses_ms = Vec::new();
-    for wanted in [AWAY, AWAY, "page 7", "revision 8"] {
-        assert_eq!(told(&mut follow, 1).await, [wanted]);
-        pauses_ms.push(follow.pause_ms);
+    let mut delays_ms = Vec::new();
+    for expected in [UNAVAILABLE, UNAVAILABLE, "page 7", "revision 8"] {
+        assert_eq!(next_updates(&mut follow, 1).await, [expected]);
+        delays_ms.push(follow.backoff_ms);
     }
-    assert_eq!(pauses_ms, [100, 200, 200, 50]);
-    (0..20).for_each(|_| follow.pause());
-    assert_eq!(follow.pause_ms, PAUSE_MS.1);
+    assert_eq!(delays_ms, [100, 200, 200, 50]);
+    (0..20).for_each(|_| follow.back_off());
+    assert_eq!(follow.backoff_ms, BACKOFF_MS.1);
 }
 
 #[tokio::test]
-async fn progress_of_a_replica_that_is_behind_does_not_turn_back() {
+async fn stale_progress_does_not_lower_version() {
     let (_store, mut follow) = follow(Script {
         pages: [Ok(page(7, None))].into(),
         watches: [Ok((vec![Ok(progress(5)), Ok(progress(8)), Ok(progress(6))], true))].into(),
         ..Script::default()
     });
-    let wanted = ["page 7", "revision 7", "revision 8", "revision 8", "the watch ended"];
-    assert_eq!(told(&mut follow, wanted.len()).await, wanted);
+    let expected = ["page 7", "revision 7", "revision 8", "revision 8", "the watch ended"];
+    assert_eq!(next_updates(&mut follow, expected.len()).await, expected);
 }
 
 #[tokio::test]
-async fn call_that_is_dropped_loses_nothing() {
+async fn next_is_cancel_safe() {
     let (store, mut follow) = follow(Script {
         pages: [Ok(page(7, Some("/f/b"))), Ok(page(7, None))].into(),
         watches: [Ok((vec![Ok(revision(8))], true)), Ok((vec![Ok(revision(9))], false))].into(),
         ..Script::default()
     });
-    let wanted = ["page 7+", "page 7", "revision 8", "the watch ended", "revision 9"];
-    let (mut told, mut dropped) = (Vec::new(), 0);
-    while told.len() < wanted.len() {
+    let expected = ["page 7+", "page 7", "revision 8", "the watch ended", "revision 9"];
+    let mut summaries = Vec::new();
+    let mut dropped = 0;
+    while summaries.len() < expected.len() {
         match follow.next().now_or_never() {
-            Some(update) => told.push(short(&update)),
+            Some(update) => summaries.push(summarize(&update)),
             None => dropped += 1,
         }
         yield_now().await;
     }
-    assert_eq!(told, wanted);
-    assert!(dropped >= wanted.len());
-    assert_eq!(store.asked(), ["scan /f/", "scan /f/b", "watch 8", "watch 9"]);
+    assert_eq!(summaries, expected);
+    assert!(dropped >= expected.len());
+    assert_eq!(store.take_requests(), ["scan /f/", "scan /f/b", "watch 8", "watch 9"]);
 }

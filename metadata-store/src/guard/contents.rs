@@ -2,8 +2,8 @@
 
 use crate::{Backend, MetadataStore, Namespace, OpenError, Scan, StoreError, Version, prefix_end};
 
-/// Directories that nodes and backups fill by themselves. One misconfigured node must not make an empty
-/// store acceptable to the others.
+/// Prefixes that nodes and backups write automatically. They are ignored, so that one misconfigured node
+/// cannot make an empty store acceptable to the others.
 const BOOKKEEPING: [&str; 6] = ["backups/", "cluster/", "hosts/", "leases/", "machines/", "stats/"];
 
 #[derive(Debug, Clone, Copy, Default)]

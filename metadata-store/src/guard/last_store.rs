@@ -28,7 +28,7 @@ impl LastStore {
         Self { metadata: MetadataConfig { data_dir, ..config.clone() }, had_resources }
     }
 
-    /// An unreadable file counts as none, which leaves the guard's other checks.
+    /// Treats an unreadable file as missing. The guard's other checks still apply.
     pub(super) fn load(data_dir: &Path) -> Option<Self> {
         let path = data_dir.join(FILE);
         let result = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));

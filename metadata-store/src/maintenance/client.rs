@@ -22,8 +22,8 @@ use crate::{
     Token, Version, Watch, Write, wire,
 };
 
-/// One service's embedded store. It supports gets, plain scans and commits, also behind the fence.
-/// Idempotency ids are not sent, and every failed commit is reported as [`StoreError::Indeterminate`].
+/// One service's embedded store. It supports gets, plain scans and commits, even while fenced. Idempotency
+/// ids are not sent, and every failed commit is reported as [`StoreError::Indeterminate`].
 #[derive(Debug, Clone)]
 pub struct EmbeddedAdmin {
     dir: PathBuf,

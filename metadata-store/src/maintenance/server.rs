@@ -25,12 +25,12 @@ use tokio::{
 use super::protocol::{self, CommitRequest, Operation, Request, Response, ScanRequest};
 use crate::{
     Cause, Commit, Compare, EmbeddedStore, MetadataStore, OpenError, Page, Record, Scan, StoreError, Token,
-    Version, Watch, Write, error::chain, wire,
+    Version, Watch, Write, error::error_chain, wire,
 };
 
 /// Exists in the store's directory while the store is fenced.
 pub(crate) const FENCE_FILE: &str = "unfinished-restore";
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 struct Shared {
     store: EmbeddedStore,
@@ -49,10 +49,10 @@ struct ServedStore {
 
 /// Serves the admin socket in the store's directory until the returned store is dropped.
 pub(crate) fn serve(store: EmbeddedStore, path: &Path) -> Result<Arc<dyn MetadataStore>, OpenError> {
-    let failed = |error: io::Error| OpenError::Folder { path: path.to_owned(), source: error.into() };
-    let dir = File::open(path).map_err(failed)?;
+    let open_error = |error: io::Error| OpenError::Folder { path: path.to_owned(), source: error.into() };
+    let dir = File::open(path).map_err(open_error)?;
     let fence_file = path.join(FENCE_FILE);
-    let is_fenced = RwLock::new(fence_file.try_exists().map_err(failed)?);
+    let is_fenced = RwLock::new(fence_file.try_exists().map_err(open_error)?);
     let shared = Arc::new(Shared { store, dir, fence_file, is_fenced, generation: Arc::default() });
     let mut tasks = JoinSet::new();
     match bind(&protocol::socket_path(&shared.dir)) {
@@ -84,7 +84,7 @@ async fn listen(listener: UnixListener, owner: u32, shared: Weak<Shared>) {
         };
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to the admin socket failed");
-            sleep(ERROR_PAUSE).await;
+            sleep(ERROR_DELAY).await;
         }
     }
 }
@@ -97,7 +97,7 @@ async fn respond(mut stream: UnixStream, owner: u32, shared: &Weak<Shared>) -> i
     let Some(shared) = shared.upgrade() else { return Ok(()) };
     let response = match shared.execute(request).await {
         Ok(response) => response,
-        Err(error) => Response { error: Some(chain(&*error)), ..Response::default() },
+        Err(error) => Response { error: Some(error_chain(&*error)), ..Response::default() },
     };
     drop(shared);
     protocol::send(&mut stream, &response).await
@@ -144,18 +144,18 @@ impl Shared {
 
     async fn admit(&self) -> Result<RwLockReadGuard<'_, bool>, StoreError> {
         let is_fenced = self.is_fenced.read().await;
-        if *is_fenced { Err(fenced()) } else { Ok(is_fenced) }
+        if *is_fenced { Err(fenced_error()) } else { Ok(is_fenced) }
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        // The next process replaces a socket that stays behind.
+        // If this fails, the next process replaces the stale socket.
         fs::remove_file(protocol::socket_path(&self.dir)).ok();
     }
 }
 
-fn fenced() -> StoreError {
+fn fenced_error() -> StoreError {
     StoreError::unavailable("the records are fenced until `photon restore` finishes")
 }
 
@@ -166,10 +166,12 @@ fn encode_record(record: Record) -> v1::Record {
 fn decode_commit(request: CommitRequest) -> Result<Commit, StoreError> {
     let mut commit = Commit::default();
     for compare in request.compares {
-        commit.compares.push(Compare { key: wire::text(&compare.key)?, version: Version(compare.version) });
+        commit
+            .compares
+            .push(Compare { key: wire::decode_key(&compare.key)?, version: Version(compare.version) });
     }
     for put in request.puts {
-        commit.writes.push(Write::Put { key: wire::text(&put.key)?, value: put.value });
+        commit.writes.push(Write::Put { key: wire::decode_key(&put.key)?, value: put.value });
     }
     commit.writes.extend(request.deletes.into_iter().map(|key| Write::Delete { key }));
     Ok(commit)
@@ -178,27 +180,27 @@ fn decode_commit(request: CommitRequest) -> Result<Commit, StoreError> {
 #[async_trait]
 impl MetadataStore for ServedStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
-        let _admitted = self.shared.admit().await?;
+        let _guard = self.shared.admit().await?;
         self.shared.store.get(key, at_least).await
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
-        let _admitted = self.shared.admit().await?;
+        let _guard = self.shared.admit().await?;
         self.shared.store.page(scan, token).await
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
-        let _admitted = self.shared.admit().await?;
+        let _guard = self.shared.admit().await?;
         self.shared.store.commit(commit).await
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
-        let _admitted = self.shared.admit().await?;
+        let _guard = self.shared.admit().await?;
         let generation = Arc::clone(&self.shared.generation);
         let initial = generation.load(Ordering::SeqCst);
         let revisions = self.shared.store.watch(prefix, from).await?;
         Ok(wire::watch(revisions.map(move |revision| {
-            if generation.load(Ordering::SeqCst) == initial { revision } else { Err(fenced()) }
+            if generation.load(Ordering::SeqCst) == initial { revision } else { Err(fenced_error()) }
         })))
     }
 }

@@ -41,9 +41,9 @@ async fn service_never_sees_a_partial_restore() {
 
     admin.fence().await.unwrap();
     admin.write(vec![Write::Delete { key: "/test/a".to_owned() }]).await.unwrap();
-    assert!(watch.next().await.unwrap().unwrap_err().is_passing());
-    assert!(service.fetch("/test/a").await.unwrap_err().is_passing());
-    assert!(service.create("/test/b", "1".into()).await.unwrap_err().is_passing());
+    assert!(watch.next().await.unwrap().unwrap_err().is_transient());
+    assert!(service.fetch("/test/a").await.unwrap_err().is_transient());
+    assert!(service.create("/test/b", "1".into()).await.unwrap_err().is_transient());
     admin.release().await.unwrap();
 
     let resumed = service.watch("/test/", version.next()).await;
@@ -60,5 +60,5 @@ async fn fence_of_a_stopped_service_holds_when_it_starts() {
 
     let service = open(dir.path()).await;
 
-    assert!(service.fetch("/test/a").await.unwrap_err().is_passing());
+    assert!(service.fetch("/test/a").await.unwrap_err().is_transient());
 }

@@ -5,27 +5,27 @@ use std::fmt;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-/// Branches below the root. A record's branch follows from its key.
+/// Number of branches below the root. The hash of a record's key selects its branch.
 const BRANCHES: usize = 256;
 
-/// One record, as both clusters have it.
+/// A record in a form common to both clusters.
 #[derive(Debug, Clone)]
 pub(super) struct Leaf {
     pub(super) key: Bytes,
     pub(super) version: u64,
     pub(super) value: Bytes,
-    /// It lives by a lease, which goes with nothing to the other side.
+    /// True if the record is attached to a lease. Leases are not migrated.
     pub(super) leased: bool,
 }
 
 impl Leaf {
-    /// Whether it is the same record.
-    pub(super) fn is(&self, other: &Leaf) -> bool {
+    /// Compares key, version and value, ignoring the lease.
+    pub(super) fn matches(&self, other: &Leaf) -> bool {
         (&self.key, self.version, &self.value) == (&other.key, other.version, &other.value)
     }
 }
 
-/// The tree of a set of records that come in the order of their keys.
+/// The hash tree of a set of records, which are added in key order.
 #[derive(Clone)]
 pub struct Digest {
     branches: Vec<Sha256>,
@@ -40,12 +40,13 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// Adds the record with the next key.
+    /// Adds the next record in key order.
     pub(super) fn add(&mut self, leaf: &Leaf) {
         let branch = usize::from(Sha256::digest(&leaf.key)[0]);
-        let lengths = [leaf.key.len(), leaf.value.len()].map(|length| length as u64);
+        let key_bytes = leaf.key.len() as u64;
+        let value_bytes = leaf.value.len() as u64;
         let mut hash = Sha256::new();
-        hash.update(lengths[0].to_be_bytes());
+        hash.update(key_bytes.to_be_bytes());
         hash.update(&leaf.key);
         hash.update(leaf.version.to_be_bytes());
         hash.update(&leaf.value);
@@ -53,20 +54,20 @@ impl Digest {
             branch.update(hash.finalize());
         }
         self.records += 1;
-        self.bytes += lengths.iter().sum::<u64>();
+        self.bytes += key_bytes + value_bytes;
     }
 
-    /// How many records there are.
+    /// The number of records.
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// Bytes of their keys and values.
+    /// The total size of keys and values.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The hash of all.
+    /// The root hash.
     pub fn root(&self) -> [u8; 32] {
         let branches = self.branches.iter().map(|branch| branch.clone().finalize());
         branches.fold(Sha256::new(), |root, branch| root.chain_update(branch)).finalize().into()
@@ -99,16 +100,16 @@ mod tests {
     }
 
     #[test]
-    fn key_version_and_value_each_count() {
-        let same = root(&[("a", 1, "x"), ("b", 2, "y")]);
-        assert_eq!(root(&[("a", 1, "x"), ("b", 2, "y")]), same);
+    fn root_depends_on_key_version_and_value() {
+        let baseline = root(&[("a", 1, "x"), ("b", 2, "y")]);
+        assert_eq!(root(&[("a", 1, "x"), ("b", 2, "y")]), baseline);
         for other in [
             &[("a", 1, "x")][..],
             &[("a", 1, "x"), ("b", 3, "y")],
             &[("a", 1, "x"), ("b", 2, "z")],
             &[("a", 1, "xb"), ("", 2, "y")],
         ] {
-            assert_ne!(root(other), same, "{other:?}");
+            assert_ne!(root(other), baseline, "{other:?}");
         }
     }
 }

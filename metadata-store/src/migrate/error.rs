@@ -2,64 +2,64 @@
 
 use crate::migrate::Phase;
 
-/// Why a move does not go on.
+/// An error that stops a migration.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
-    /// Somebody else is at it.
+    /// Another migrator holds the lock.
     #[error("{holder} is already migrating these records")]
     Locked {
-        /// Who, as that one says.
+        /// The holder's process ID and host name.
         holder: String,
     },
-    /// The lock has ended: somebody else may be at it now.
+    /// The lock expired, and another migrator may hold it now.
     #[error("the lock was lost; operations in progress will be rejected")]
     LockLost,
-    /// There are records already where they are to go.
+    /// The target namespace already has records.
     #[error(
         "namespace {namespace:?} of FlareDB has {records} records that no move brought: there is nothing to move if the service \
          works with them. Only if nobody needs them: flaredb namespace delete {namespace}"
     )]
     Occupied {
-        /// Which namespace.
+        /// The namespace's name.
         namespace: String,
-        /// How many records.
+        /// The number of records in it.
         records: u64,
     },
-    /// The records have left ChainFire, and FlareDB does not know them.
+    /// ChainFire's gate redirects to a namespace that FlareDB has not imported.
     #[error(
         "ChainFire says that the records are in namespace {namespace:?} of FlareDB, which does not exist there"
     )]
     Adrift {
-        /// Which namespace.
+        /// The namespace's name.
         namespace: String,
     },
-    /// The phase does not allow it.
+    /// The operation is not allowed in the current phase.
     #[error("a move that is {phase} cannot be {verb}; see photon migrate status")]
     NotNow {
-        /// What was to be done.
+        /// The operation as a past participle, such as "paused".
         verb: &'static str,
-        /// How far the move is.
+        /// The current phase.
         phase: Phase,
     },
-    /// What is in the two clusters is not the same.
+    /// The records in the two clusters differ.
     #[error("{count} records differ, the first one is {key:?}")]
     Differs {
-        /// How many.
+        /// The number of differing records.
         count: usize,
-        /// One of them.
+        /// The first differing key.
         key: String,
     },
-    /// ChainFire, or etcd.
+    /// A request to ChainFire or etcd failed.
     #[error("ChainFire failed a request of the migration")]
     Source(#[from] chainfire_client::Error),
-    /// FlareDB.
+    /// A request to FlareDB failed.
     #[error("FlareDB failed a request of the migration")]
     Target(#[from] flaredb_client::Error),
 }
 
 impl MigrateError {
-    /// Whether it may pass by itself. What was under way may or may not have happened.
-    pub fn is_passing(&self) -> bool {
+    /// Whether a retry may succeed. The failed request may have taken effect.
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Source(error) => !error.is_definite(),
             Self::Target(error) => !error.is_definite(),
@@ -67,7 +67,7 @@ impl MigrateError {
         }
     }
 
-    /// Whether history has been forgotten that was still needed.
+    /// Whether a required revision has been compacted.
     pub(super) fn is_too_old(&self) -> bool {
         matches!(
             self,
@@ -82,9 +82,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deletion_that_is_offered_asks_before_it_deletes() {
+    fn suggested_delete_command_requires_confirmation() {
         let occupied = MigrateError::Occupied { namespace: "flashdns".to_owned(), records: 1 };
-        // People paste what stands there.
+        // Operators paste this command, so it must not include `--yes`.
         assert!(occupied.to_string().ends_with(": flaredb namespace delete flashdns"), "{occupied}");
     }
 }

@@ -1,7 +1,8 @@
-//! Forward migration: copy the records at one revision, follow later changes, verify, and cut over.
+//! Forward migration: copy the records at one revision, replay later changes, verify, and cut over.
 //!
-//! The service waits from the moment when the gate is put until the namespace is open. What has to be done in between is
-//! little: the changes of some milliseconds, and the comparison of what has changed since everything was compared.
+//! The service blocks from when the gate is written until the namespace opens. That window is short: it
+//! covers only importing the last milliseconds of changes and comparing the records changed since the last
+//! full comparison.
 
 use std::{collections::BTreeSet, pin::pin};
 
@@ -12,216 +13,232 @@ use flaredb_proto::v1::{self, ImportedRevision, Write, write::Op};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
-use super::{MigrateError, Migration, Seen, Step, lock::Lock, throttle::Priority};
+use super::{MigrateError, Migration, ObservedState, Step, lock::Lock, throttle::Priority};
 use crate::{chainfire::gate, planted};
 
-/// Changes that are taken in at once, so many revisions and about so many bytes.
+/// Limits of one import batch. The byte limit is approximate.
 const REVISIONS_MAX: usize = 256;
 const BYTES_MAX: usize = 2 << 20;
-/// Changed records that are left to be compared while the service waits.
+/// Maximum number of changed records to compare during the cutover.
 const CHANGED_MAX: usize = 500;
-/// Comparisons of everything after which it has to be enough.
+/// Number of full comparisons after which the cutover starts regardless.
 const COMPARISONS_MAX: u32 = 3;
 
 impl Migration {
-    /// Brings everything to FlareDB, and opens it for the service. Where ChainFire has forgotten changes that were still to
-    /// be followed, it begins anew.
-    pub(super) async fn carry(&self, lock: &Lock, seen: &Seen) -> Result<(), MigrateError> {
-        let mut anew = false;
+    /// Copies everything to FlareDB and opens it for the service. Restarts the copy if ChainFire has
+    /// compacted changes that were not replayed yet.
+    pub(super) async fn migrate_forward(
+        &self,
+        lock: &Lock,
+        observed: &ObservedState,
+    ) -> Result<(), MigrateError> {
+        let mut restart = false;
         loop {
-            match self.carry_on(lock, seen, anew).await {
+            match self.try_migrate_forward(lock, observed, restart).await {
                 Err(error) if error.is_too_old() => {
                     tracing::warn!(%error, "ChainFire has compacted the changes to follow; restarting the copy");
-                    self.pulse.hurry();
-                    anew = true;
+                    self.monitor.disable_throttle();
+                    restart = true;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 
-    async fn carry_on(&self, lock: &Lock, seen: &Seen, anew: bool) -> Result<(), MigrateError> {
-        self.pulse.falls_behind();
-        if seen.closed.is_some() {
-            self.pulse.hurry();
+    async fn try_migrate_forward(
+        &self,
+        lock: &Lock,
+        observed: &ObservedState,
+        restart: bool,
+    ) -> Result<(), MigrateError> {
+        self.monitor.mark_lagging();
+        if observed.gate_info.is_some() {
+            self.monitor.disable_throttle();
         }
-        let now = self.source.revision().await?;
-        let begun = self.target.begin(lock, now, anew, seen.opened_at);
-        let begun = self.take(Step::Begin, begun).await?;
-        self.pulse.reached(begun.revision, false);
-        let copied = self.copy(lock, begun).await?;
-        match &seen.closed {
-            Some(closed) if copied.revision >= unsigned(closed.revision) => {
-                self.open(lock, closed.revision, Unverified::All { at: copied.revision }).await
+        let revision = self.source.revision().await?;
+        let begin = self.target.begin(lock, revision, restart, observed.opened_at);
+        let namespace = self.run_step(Step::Begin, begin).await?;
+        self.monitor.record_replicated(namespace.revision, false);
+        let copied = self.copy(lock, namespace).await?;
+        match &observed.gate_info {
+            Some(gate_info) if copied.revision >= unsigned(gate_info.revision) => {
+                self.open(lock, gate_info.revision, Unverified::All { at: copied.revision }).await
             }
-            _ => self.follow(lock, copied.revision, seen.closed.is_some()).await,
+            _ => self.replay_and_cut_over(lock, copied.revision, observed.gate_info.is_some()).await,
         }
     }
 
-    /// Copies the records that are not there yet.
-    async fn copy(&self, lock: &Lock, to: v1::Namespace) -> Result<v1::Namespace, MigrateError> {
-        let moving = to.r#move.clone().unwrap_or_default();
-        if moving.copied {
-            return Ok(to);
+    /// Copies the records that have not been imported yet.
+    async fn copy(&self, lock: &Lock, namespace: v1::Namespace) -> Result<v1::Namespace, MigrateError> {
+        let progress = namespace.r#move.clone().unwrap_or_default();
+        if progress.copied {
+            return Ok(namespace);
         }
-        let mut pages = pin!(self.source.pages(signed(to.revision), &moving.copied_to, Priority::No));
+        let mut pages =
+            pin!(self.source.pages(signed(namespace.revision), &progress.copied_to, Priority::Low));
         let mut next = pages.try_next().await?;
         while let Some(page) = next {
-            let (began, records) = (Instant::now(), page.len());
+            let start = Instant::now();
+            let records = page.len();
             // The next page is read while this one is written.
-            let copy = self.take(Step::CopyPage, self.target.take_records(lock, page, false));
+            let copy = self.run_step(Step::CopyPage, self.target.import_records(lock, page, false));
             next = tokio::try_join!(copy, pages.try_next())?.1;
-            self.pulse.copied(records);
-            self.pulse.rest(began.elapsed()).await;
+            self.monitor.record_copied(records);
+            self.monitor.throttle(start.elapsed()).await;
         }
-        self.take(Step::EndCopy, self.target.take_records(lock, Vec::new(), true)).await
+        self.run_step(Step::EndCopy, self.target.import_records(lock, Vec::new(), true)).await
     }
 
-    /// Follows the changes behind a revision, compares everything meanwhile, puts the gate, and opens the namespace when the
-    /// gate has come by.
-    async fn follow(&self, lock: &Lock, from: u64, mut is_closed: bool) -> Result<(), MigrateError> {
+    /// Replays the changes after `from` while running a full comparison. Then writes the gate, and opens the
+    /// namespace once the watch delivers the gate.
+    async fn replay_and_cut_over(
+        &self,
+        lock: &Lock,
+        from: u64,
+        mut is_closed: bool,
+    ) -> Result<(), MigrateError> {
         let mut changes = pin!(self.source.changes(signed(from + 1)).await?.ready_chunks(REVISIONS_MAX));
-        let mut state = Following { reached: from, changed: BTreeSet::new(), comparisons: 0 };
-        // What had changed before the gate is not known any more where somebody else has put it, or an earlier attempt of which
-        // the answer was lost.
-        let resumed = is_closed;
-        let compare = |at, haste| Box::pin(self.take(Step::Compare, self.compare(at, haste)));
-        let mut comparing = compare(from, Priority::No);
+        let mut state = ReplayState { reached: from, changed: BTreeSet::new(), comparisons: 0 };
+        // If another migrator or an attempt with a lost response wrote the gate, the keys changed before it
+        // are unknown.
+        let is_resumed = is_closed;
+        let compare = |at, priority| Box::pin(self.run_step(Step::Compare, self.compare(at, priority)));
+        let mut comparison = compare(from, Priority::Low);
         loop {
             tokio::select! {
-                some = changes.next() => {
-                    // A watch ends with an error; should one end without, it is looked again what comes next.
-                    let Some(some) = some else { return Ok(()) };
-                    let some = some.into_iter().collect::<Result<Vec<_>, _>>()?;
-                    let is_all = some.len() < REVISIONS_MAX;
-                    self.pulse.falls_behind();
-                    if let Some(closed_at) = self.take_in(lock, some, &mut state).await? {
-                        let unverified = match is_closed && !resumed {
+                batch = changes.next() => {
+                    // A watch should end with an error. If it does not, the caller rereads the phase.
+                    let Some(batch) = batch else { return Ok(()) };
+                    let batch = batch.into_iter().collect::<Result<Vec<_>, _>>()?;
+                    let is_caught_up = batch.len() < REVISIONS_MAX;
+                    self.monitor.mark_lagging();
+                    if let Some(closed_at) = self.import_changes(lock, batch, &mut state).await? {
+                        let unverified = match is_closed && !is_resumed {
                             true => Unverified::Changed(state.changed),
                             false => Unverified::All { at: state.reached },
                         };
                         return self.open(lock, closed_at, unverified).await;
                     }
-                    self.pulse.reached(state.reached, is_all);
+                    self.monitor.record_replicated(state.reached, is_caught_up);
                 }
-                verified = &mut comparing, if !is_closed => {
-                    verified?.check()?;
+                result = &mut comparison, if !is_closed => {
+                    result?.check()?;
                     state.comparisons += 1;
-                    if state.is_enough() {
+                    if state.is_ready_for_cutover() {
                         if planted::skips_seal() {
                             return self.open_unsealed(lock, state.reached).await;
                         }
-                        if !self.take(Step::Close, self.source.close(lock)).await? {
+                        if !self.run_step(Step::Close, self.source.close(lock)).await? {
                             return Ok(());
                         }
                         is_closed = true;
                     } else {
                         state.changed.clear();
-                        comparing = compare(state.reached, state.haste());
+                        comparison = compare(state.reached, state.priority());
                     }
                 }
             }
         }
     }
 
-    /// The planted bug.
+    /// A deliberately injected bug: opens FlareDB before writing the gate.
     async fn open_unsealed(&self, lock: &Lock, reached: u64) -> Result<(), MigrateError> {
         self.target.open(lock, signed(reached)).await?;
         self.source.close(lock).await.map(drop)
     }
 
-    /// Takes in changes; the gate's revision, if it is among them.
-    async fn take_in(
+    /// Imports changes up to the gate. Returns the gate's revision if it is among them.
+    async fn import_changes(
         &self,
         lock: &Lock,
         changes: Vec<Revision>,
-        state: &mut Following,
+        state: &mut ReplayState,
     ) -> Result<Option<i64>, MigrateError> {
         let gate = gate::key(&self.source.namespace);
-        // One that was taken away is of a move that was taken back.
+        // Ignore deletions of the gate, which come from an earlier rollback.
         let is_gate = |change: &Revision| {
             change.events.iter().any(|event| key(event) == gate && event.r#type() == EventType::Put)
         };
         let closed_at = changes.iter().find(|change| is_gate(change)).map(|change| change.revision);
         let last = closed_at.unwrap_or(i64::MAX);
-        let (mut revisions, mut bytes) = (Vec::new(), 0);
+        let mut revisions = Vec::new();
+        let mut bytes = 0;
         for change in changes.into_iter().filter(|change| change.revision <= last) {
-            // What only says that nothing happens names the last one again.
+            // A progress notification may repeat the last revision.
             if unsigned(change.revision) <= state.reached {
                 continue;
             }
-            let revision = imported(change, &gate);
+            let revision = to_imported_revision(change, &gate);
             bytes += size(&revision);
-            state.note(&revision);
+            state.record(&revision);
             revisions.push(revision);
             if bytes > BYTES_MAX {
-                let some = std::mem::take(&mut revisions);
-                self.take(Step::Follow, self.target.take_revisions(lock, some)).await?;
+                let batch = std::mem::take(&mut revisions);
+                self.run_step(Step::Follow, self.target.import_revisions(lock, batch)).await?;
                 bytes = 0;
             }
         }
         if !revisions.is_empty() {
-            self.take(Step::Follow, self.target.take_revisions(lock, revisions)).await?;
+            self.run_step(Step::Follow, self.target.import_revisions(lock, revisions)).await?;
         }
         Ok(closed_at)
     }
 
-    /// Opens the namespace once what was not compared yet is the same on both sides.
+    /// Compares the unverified records, and opens the namespace if they match.
     async fn open(&self, lock: &Lock, closed_at: i64, unverified: Unverified) -> Result<(), MigrateError> {
-        self.take(Step::CompareLast, async {
+        self.run_step(Step::CompareLast, async {
             match unverified {
-                Unverified::Changed(changed) => self.compare_now(changed).await,
-                Unverified::All { at } => self.compare(at, Priority::Yes).await?.check(),
+                Unverified::Changed(changed) => self.compare_keys(changed).await,
+                Unverified::All { at } => self.compare(at, Priority::High).await?.check(),
             }
         })
         .await?;
-        self.take(Step::Open, self.target.open(lock, closed_at)).await
+        self.run_step(Step::Open, self.target.open(lock, closed_at)).await
     }
 
-    /// Has the service go on with ChainFire, which is closed while FlareDB is not open yet. What was copied is forgotten first:
-    /// from then on nobody can open FlareDB who may still be about to.
-    pub(super) async fn take_back(&self, lock: &Lock, opened_at: u64) -> Result<(), MigrateError> {
-        let now = self.source.revision().await?;
-        self.take(Step::Begin, self.target.begin(lock, now, true, opened_at)).await?;
-        self.take(Step::Reopen, self.source.reopen(lock)).await
+    /// Reopens ChainFire after an interrupted cutover. Discards the copy first, so that a stale migrator can
+    /// no longer open FlareDB.
+    pub(super) async fn abort_cutover(&self, lock: &Lock, opened_at: u64) -> Result<(), MigrateError> {
+        let revision = self.source.revision().await?;
+        self.run_step(Step::Begin, self.target.begin(lock, revision, true, opened_at)).await?;
+        self.run_step(Step::Reopen, self.source.reopen(lock)).await
     }
 }
 
-/// What both sides were not seen to have alike.
+/// The records that still need to be compared.
 enum Unverified {
-    /// These records.
+    /// Only these keys.
     Changed(BTreeSet<Bytes>),
-    /// Any, as of a revision that both know: that of the gate may be forgotten.
+    /// All records, at a revision that both clusters retain. The gate's revision may have been compacted.
     All { at: u64 },
 }
 
-/// How far the changes have been followed.
-struct Following {
-    /// The last revision that was taken in.
+struct ReplayState {
+    /// The last imported revision.
     reached: u64,
-    /// What has changed since the revision at which everything is being compared.
+    /// The keys changed since the revision of the current full comparison.
     changed: BTreeSet<Bytes>,
     comparisons: u32,
 }
 
-impl Following {
-    fn note(&mut self, revision: &ImportedRevision) {
+impl ReplayState {
+    fn record(&mut self, revision: &ImportedRevision) {
         self.reached = revision.revision;
         self.changed.extend(revision.writes.iter().map(|write| write.key.clone()));
     }
 
-    /// What changes during the last comparison is compared while the service waits.
-    fn haste(&self) -> Priority {
-        if self.comparisons + 1 < COMPARISONS_MAX { Priority::No } else { Priority::Yes }
+    /// The last comparison is not throttled, because the keys that change during it prolong the cutover.
+    fn priority(&self) -> Priority {
+        if self.comparisons + 1 < COMPARISONS_MAX { Priority::Low } else { Priority::High }
     }
 
-    fn is_enough(&self) -> bool {
+    fn is_ready_for_cutover(&self) -> bool {
         self.changed.len() <= CHANGED_MAX || self.comparisons >= COMPARISONS_MAX
     }
 }
 
-/// A revision as FlareDB takes it in, without the gate.
-fn imported(change: Revision, gate: &Bytes) -> ImportedRevision {
+/// Converts a revision for import into FlareDB, omitting the gate.
+fn to_imported_revision(change: Revision, gate: &Bytes) -> ImportedRevision {
     let events = change.events.into_iter().filter(|event| key(event) != gate);
     let writes = events.filter_map(|event| {
         let is_put = event.r#type() == EventType::Put;

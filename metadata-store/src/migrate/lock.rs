@@ -1,8 +1,8 @@
 //! The migration lock: a leased key in ChainFire.
 //!
-//! The revision that made the key is the epoch of everything that its holder does. ChainFire's side is written by
-//! transactions that compare it, and FlareDB refuses an epoch that is lower than one that it has seen. So a holder that was
-//! stopped for long enough to lose the lock can do no harm when it wakes.
+//! The key's create revision is the holder's epoch, a fencing token. ChainFire transactions compare it, and
+//! FlareDB rejects an epoch lower than one it has seen. A holder that stalls long enough to lose the lock
+//! therefore cannot write when it resumes.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     MigrateError,
-    source::{Source, put_under},
+    source::{Source, put_with_lease},
 };
 use crate::chainfire::transaction::{at_revision, read};
 
-/// How long the lock of a process that was killed stays.
+/// How long the lock outlives a crashed holder.
 const TTL_S: i64 = 5;
-/// How often it is asked for again meanwhile.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The delay between attempts to acquire a held lock.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// The lock, as long as it is held.
+/// A held migration lock.
 #[derive(Debug)]
 pub(super) struct Lock {
     client: Client,
@@ -31,18 +31,19 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Takes the lock. That of a process that has died ends meanwhile.
-    pub(super) async fn take(source: &Source) -> Result<Lock, MigrateError> {
-        let (client, key) = (source.client.clone(), source.lock_key());
+    /// Acquires the lock, waiting long enough for a crashed holder's lease to expire.
+    pub(super) async fn acquire(source: &Source) -> Result<Lock, MigrateError> {
+        let client = source.client.clone();
+        let key = source.lock_key();
         let (lease, ttl_s) = client.grant(TTL_S).await?;
-        let patience = Duration::from_secs(u64::try_from(ttl_s.max(TTL_S)).unwrap_or(0) + 1);
-        let deadline = Instant::now() + patience;
+        let timeout = Duration::from_secs(u64::try_from(ttl_s.max(TTL_S)).unwrap_or(0) + 1);
+        let deadline = Instant::now() + timeout;
         loop {
-            match ask(&client, &key, lease).await {
+            match try_acquire(&client, &key, lease).await {
                 Ok(epoch) => return Ok(Lock { client, key, lease, epoch }),
-                Err(MigrateError::Locked { .. }) if Instant::now() < deadline => sleep(PAUSE).await,
+                Err(MigrateError::Locked { .. }) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
                 Err(error) => {
-                    // It ends by itself.
+                    // Best effort: the lease expires anyway.
                     drop(client.revoke(lease).await);
                     return Err(error);
                 }
@@ -51,51 +52,52 @@ impl Lock {
         }
     }
 
-    /// Returns when it is not certain any more that the lock is held.
+    /// Keeps the lease alive, and returns once the lock may have been lost.
     pub(super) async fn until_lost(&self) -> MigrateError {
         let error = self.client.keep_alive(self.lease).until_lost().await;
         tracing::warn!(%error, "the lock of a move is lost");
         MigrateError::LockLost
     }
 
-    /// Gives the lock back, which otherwise ends by itself.
+    /// Releases the lock without waiting for its lease to expire.
     pub(super) async fn release(self) -> Result<(), MigrateError> {
         Ok(self.client.revoke(self.lease).await?)
     }
 
-    /// What ends with the lock lives by it.
+    /// The lock's lease, for keys that must expire with it.
     pub(super) fn lease(&self) -> i64 {
         self.lease
     }
 
-    /// What every step names at FlareDB.
+    /// The fencing token for FlareDB requests.
     pub(super) fn epoch(&self) -> u64 {
         u64::try_from(self.epoch).unwrap_or(0)
     }
 
-    /// Whether a key that was made at this revision is the lock.
-    pub(super) fn is_made_at(&self, revision: i64) -> bool {
+    /// Whether this lock's key was created at `revision`.
+    pub(super) fn was_created_at(&self, revision: i64) -> bool {
         self.epoch == revision
     }
 
-    /// What every step compares in ChainFire.
+    /// The compare that fences ChainFire transactions.
     pub(super) fn compare(&self) -> Compare {
         at_revision(self.key.clone().into(), self.epoch)
     }
 }
 
-/// The revision that made the key, now or by an earlier attempt of the same lease.
-async fn ask(client: &Client, key: &str, lease: i64) -> Result<i64, MigrateError> {
+/// Tries once to create the lock key, and returns its create revision. Also succeeds if an earlier attempt
+/// with this lease created it.
+async fn try_acquire(client: &Client, key: &str, lease: i64) -> Result<i64, MigrateError> {
     let txn = TxnRequest {
         compare: vec![at_revision(key.to_owned().into(), 0)],
-        success: vec![put_under(lease, key.to_owned().into(), holder().into())],
+        success: vec![put_with_lease(lease, key.to_owned().into(), holder().into())],
         failure: vec![read(key.to_owned().into(), false)],
     };
-    let answer = client.txn_repeatable(txn).await?;
-    if answer.succeeded {
-        return Ok(answer.header.map_or(0, |header| header.revision));
+    let response = client.txn_repeatable(txn).await?;
+    if response.succeeded {
+        return Ok(response.header.map_or(0, |header| header.revision));
     }
-    match super::source::found(answer).into_iter().next().flatten() {
+    match super::source::read_results(response).into_iter().next().flatten() {
         Some(own) if own.lease == lease => Ok(own.create_revision),
         Some(other) => {
             Err(MigrateError::Locked { holder: String::from_utf8_lossy(&other.value).into_owned() })
@@ -104,12 +106,12 @@ async fn ask(client: &Client, key: &str, lease: i64) -> Result<i64, MigrateError
     }
 }
 
-/// How this process names itself.
+/// Describes this process as the lock's holder.
 pub(super) fn holder() -> String {
     format!("process {} on {}", std::process::id(), host())
 }
 
 fn host() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    name.map_or_else(|_unknown| "an unknown machine".to_owned(), |name| name.trim().to_owned())
+    name.map_or_else(|_error| "an unknown machine".to_owned(), |name| name.trim().to_owned())
 }

@@ -1,5 +1,5 @@
-//! The cut-over as a model that is explored to its end: every order in which two clients, two migrators and an operator can
-//! come between each other, while locks are lost and their holders go on, and answers to commits are lost.
+//! An exhaustive model check of the cutover. It explores every interleaving of two clients, two migrators and
+//! an operator, including lost commit responses and migrators that keep running after losing the lock.
 
 mod client;
 mod clusters;
@@ -11,23 +11,23 @@ use flaredb_proto::v1::r#move::State as MoveState;
 use self::{
     client::{Call, Client},
     clusters::{ChainFire, Cluster, Counter, Namespace},
-    explore::Explored,
+    explore::StateGraph,
     migrator::{Migrator, Step},
 };
 use super::Phase;
 
-/// What keeps a move safe.
+/// The safety mechanisms, which tests disable one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Safety {
+enum Safeguard {
     GateInCommits,
     GateInReads,
     DrainBeforeOpening,
     EpochCheck,
-    OnlyWhatIsBackIsForgotten,
-    AllIsBroughtBack,
-    PausedMovesStayOpen,
-    DoubtsAreAskedWhereTheyAre,
-    CopyIsForgottenFirst,
+    OpenedAtCheck,
+    DrainBeforeReopening,
+    NoCutoverWhilePaused,
+    RetryOnOriginalCluster,
+    DiscardCopyBeforeReopening,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,38 +36,39 @@ struct State {
     flaredb: Option<Namespace>,
     clients: [Client; 2],
     migrators: [Migrator; 2],
-    /// What may still happen: locks that are lost while their holder sleeps, and an operator's decisions.
-    lost_locks: u8,
+    /// How many more times a stalled migrator may lose its lock. The `may_*` flags limit operator actions
+    /// likewise.
+    lock_losses_left: u8,
     may_roll_back: bool,
     may_complete: bool,
     may_pause: bool,
-    /// All that are wanted.
+    /// The total number of increments across all clients.
     increments: u8,
-    read_too_old: bool,
-    /// What is taken away, to see that it is needed.
-    without: Option<Safety>,
+    saw_stale_read: bool,
+    /// The safeguard that is disabled, to show that it is necessary.
+    disabled: Option<Safeguard>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Action {
     Client(usize, Call),
     TakeLock(usize),
-    /// Takes the lock to have the service go on with ChainFire, which is closed.
-    TakeBack(usize),
+    /// Takes the lock to reopen ChainFire after an interrupted cutover.
+    AbortCutover(usize),
     Migrator(usize, Step),
     Close(usize),
-    /// The answer to a step was lost: it is looked again where the records are.
-    LookAgain(usize),
+    /// A step's response was lost, so the migrator rereads the phase.
+    RereadState(usize),
     LoseLock,
     NoticeLoss(usize),
     Leave,
-    ForgetWayBack,
+    DisableRollback,
     Pause,
     Resume,
 }
 
 impl State {
-    /// Each client wants so many increments.
+    /// The initial state, in which each client has `increments` increments to perform.
     fn start(increments: u8) -> State {
         let counter = Some(Counter { value: 0, version: 1 });
         State {
@@ -75,13 +76,13 @@ impl State {
             flaredb: None,
             clients: [Client::new(increments); 2],
             migrators: [Migrator { epoch: 0, step: Step::Stopped }; 2],
-            lost_locks: 1,
+            lock_losses_left: 1,
             may_roll_back: true,
             may_complete: false,
             may_pause: false,
             increments: 2 * increments,
-            read_too_old: false,
-            without: None,
+            saw_stale_read: false,
+            disabled: None,
         }
     }
 
@@ -90,86 +91,93 @@ impl State {
         if self.serves(Cluster::FlareDb) && self.may_roll_back {
             actions.push(Action::Leave);
         }
-        // Whoever decides it has seen that the records were there, and may be late.
-        if self.flaredb.is_some_and(|known| known.state != MoveState::Arriving) && self.may_complete {
-            actions.push(Action::ForgetWayBack);
+        // The operator saw the records in FlareDB, but the request may arrive late.
+        if self.flaredb.is_some_and(|namespace| namespace.state != MoveState::Arriving) && self.may_complete {
+            actions.push(Action::DisableRollback);
         }
         if self.chainfire.paused {
             actions.push(Action::Resume);
         } else if self.may_pause && self.chainfire.gate.is_none() {
             actions.push(Action::Pause);
         }
-        for who in 0..2 {
-            let calls = self.clients[who].calls(self.without);
-            actions.extend(calls.into_iter().map(|call| Action::Client(who, call)));
-            self.migrate(who, &mut actions);
+        for index in 0..2 {
+            let calls = self.clients[index].calls(self.disabled);
+            actions.extend(calls.into_iter().map(|call| Action::Client(index, call)));
+            self.add_migrator_actions(index, &mut actions);
         }
         actions
     }
 
-    fn migrate(&self, who: usize, actions: &mut Vec<Action>) {
-        let Migrator { epoch, step } = self.migrators[who];
+    fn add_migrator_actions(&self, index: usize, actions: &mut Vec<Action>) {
+        let Migrator { epoch, step } = self.migrators[index];
         let holds_lock = self.chainfire.lock == Some(epoch);
         match step {
             Step::Stopped if self.chainfire.lock.is_none() && !self.is_over() => {
-                actions.push(Action::TakeLock(who));
+                actions.push(Action::TakeLock(index));
                 if self.may_roll_back && self.phase(self.chainfire.gate) == Some(Phase::Closed) {
-                    actions.push(Action::TakeBack(who));
+                    actions.push(Action::AbortCutover(index));
                 }
             }
             Step::Stopped => {}
-            Step::Begin { .. } if self.ids_are_needed() => {}
-            _ => actions.push(Action::Migrator(who, step)),
+            Step::Begin { .. } if self.has_unresolved_flaredb_commit() => {}
+            _ => actions.push(Action::Migrator(index, step)),
         }
         if step == Step::Follow && holds_lock {
-            actions.push(Action::Close(who));
+            actions.push(Action::Close(index));
         }
         if step != Step::Stopped {
-            actions.push(if holds_lock { Action::LookAgain(who) } else { Action::NoticeLoss(who) });
+            actions.push(if holds_lock { Action::RereadState(index) } else { Action::NoticeLoss(index) });
         }
-        if holds_lock && self.lost_locks > 0 {
+        if holds_lock && self.lock_losses_left > 0 {
             actions.push(Action::LoseLock);
         }
     }
 
-    /// When records come again, FlareDB forgets the ids of the commits that it took before they had gone back. Nothing sees to
-    /// it that all of these are answered by then; here it is taken for granted.
-    fn ids_are_needed(&self) -> bool {
-        let is_gone = self.flaredb.is_some_and(|known| known.state == MoveState::Gone);
-        is_gone && self.clients.iter().any(|client| client.doubt == Some(Cluster::FlareDb))
+    /// A new migration after a rollback discards FlareDB's idempotency ids. The model assumes that all
+    /// commits are resolved by then; the real code does not enforce it.
+    fn has_unresolved_flaredb_commit(&self) -> bool {
+        let is_gone = self.flaredb.is_some_and(|namespace| namespace.state == MoveState::Gone);
+        is_gone && self.clients.iter().any(|client| client.in_doubt_on == Some(Cluster::FlareDb))
     }
 
-    fn after(&self, action: Action) -> State {
+    fn apply(&self, action: Action) -> State {
         let mut next = *self;
         match action {
-            Action::Client(who, call) => next.call(who, call),
-            Action::TakeLock(who) => next.take_lock(who),
-            Action::TakeBack(who) => {
-                next.take_lock(who);
-                next.migrators[who].step =
-                    Step::TakeBack { seen: self.flaredb.map_or(0, |known| known.opened_at) };
+            Action::Client(index, call) => next.call(index, call),
+            Action::TakeLock(index) => next.take_lock(index),
+            Action::AbortCutover(index) => {
+                next.take_lock(index);
+                next.migrators[index].step = Step::AbortCutover {
+                    seen_opened_at: self.flaredb.map_or(0, |namespace| namespace.opened_at),
+                };
                 next.may_roll_back = false;
             }
-            Action::Migrator(who, _) => next.advance(who),
-            Action::Close(who) => next.close(who),
-            Action::LookAgain(who) => next.migrators[who].step = Step::ReadGate,
-            Action::LoseLock => (next.chainfire.lock, next.lost_locks) = (None, self.lost_locks - 1),
-            Action::NoticeLoss(who) => next.stop(who),
+            Action::Migrator(index, _) => next.advance(index),
+            Action::Close(index) => next.close(index),
+            Action::RereadState(index) => next.migrators[index].step = Step::ReadGate,
+            Action::LoseLock => {
+                next.chainfire.lock = None;
+                next.lock_losses_left = self.lock_losses_left - 1;
+            }
+            Action::NoticeLoss(index) => next.stop(index),
             Action::Leave => {
                 next.leave();
                 next.may_roll_back = false;
             }
-            Action::ForgetWayBack => {
+            Action::DisableRollback => {
                 next.chainfire.gate = self.chainfire.gate.map(|(closed_at, _)| (closed_at, None));
                 next.may_complete = false;
             }
-            Action::Pause => (next.chainfire.paused, next.may_pause) = (true, false),
+            Action::Pause => {
+                next.chainfire.paused = true;
+                next.may_pause = false;
+            }
             Action::Resume => next.chainfire.paused = false,
         }
         next
     }
 
-    /// Whether nobody has a reason to move anything any more.
+    /// True once the migration is fully rolled back or completed.
     fn is_over(&self) -> bool {
         match self.phase(self.chainfire.gate) {
             Some(Phase::Untouched) => !self.may_roll_back,
@@ -178,159 +186,170 @@ impl State {
         }
     }
 
-    fn counter(&self, at: Cluster) -> Option<Counter> {
-        match at {
+    fn counter(&self, cluster: Cluster) -> Option<Counter> {
+        match cluster {
             Cluster::ChainFire => self.chainfire.counter,
-            Cluster::FlareDb => self.flaredb.map(|known| known.counter),
+            Cluster::FlareDb => self.flaredb.map(|namespace| namespace.counter),
         }
     }
 
-    /// Whether a cluster takes the service's writes.
-    fn serves(&self, at: Cluster) -> bool {
-        match at {
+    /// Whether a cluster accepts the service's writes.
+    fn serves(&self, cluster: Cluster) -> bool {
+        match cluster {
             Cluster::ChainFire => {
-                self.chainfire.gate.is_none() || self.without == Some(Safety::GateInCommits)
+                self.chainfire.gate.is_none() || self.disabled == Some(Safeguard::GateInCommits)
             }
-            Cluster::FlareDb => self.flaredb.is_some_and(|known| known.state == MoveState::Here),
+            Cluster::FlareDb => self.flaredb.is_some_and(|namespace| namespace.state == MoveState::Here),
         }
     }
 
     fn acknowledged(&self) -> u8 {
-        self.increments - self.clients.iter().map(|client| client.left).sum::<u8>()
+        self.increments - self.clients.iter().map(|client| client.remaining).sum::<u8>()
     }
 
     fn is_finished(&self) -> bool {
         self.acknowledged() == self.increments
     }
 
-    /// The same state, whichever client and whichever migrator is the first one.
-    fn representative(&self) -> State {
-        let mut same = *self;
-        same.clients.sort_unstable();
-        same.migrators.sort_unstable();
-        same
+    /// Sorts the clients and migrators, so that symmetric states compare equal.
+    fn canonical(&self) -> State {
+        let mut canonical = *self;
+        canonical.clients.sort_unstable();
+        canonical.migrators.sort_unstable();
+        canonical
     }
 
-    /// The promise that does not hold.
-    fn breaks(&self) -> Option<&'static str> {
+    /// Returns the first invariant that this state violates.
+    fn violated_invariant(&self) -> Option<&'static str> {
         if self.serves(Cluster::ChainFire) && self.serves(Cluster::FlareDb) {
-            return Some("never two clusters take a service's writes");
+            return Some("at most one cluster accepts writes");
         }
-        let home = match self.phase(self.chainfire.gate) {
+        let owner = match self.phase(self.chainfire.gate) {
             Some(Phase::Untouched | Phase::Copying | Phase::Closed) => Cluster::ChainFire,
             Some(Phase::Moved | Phase::Returning | Phase::Completed) => Cluster::FlareDb,
-            None => return Some("it is known where the records are"),
+            None => return Some("the phase is always defined"),
         };
-        let value = self.counter(home).map_or(0, |counter| counter.value);
-        let promises = [
+        let value = self.counter(owner).map_or(0, |counter| counter.value);
+        let invariants = [
             ("no acknowledged increment is lost", value >= self.acknowledged()),
             ("no increment counts twice", value <= self.increments),
-            ("a read is never older than an acknowledged write before it", !self.read_too_old),
+            ("a read is never older than an acknowledged write before it", !self.saw_stale_read),
             (
-                "a service never waits for a move that is paused",
+                "a paused migration never blocks the service",
                 !(self.chainfire.paused && self.chainfire.gate.is_some()),
             ),
         ];
-        promises.into_iter().find(|(_, holds)| !holds).map(|(promise, _)| promise)
+        invariants.into_iter().find(|(_, holds)| !holds).map(|(invariant, _)| invariant)
     }
 }
 
-/// Explores everything, and finds nothing that is wrong.
-fn check(start: State, reached: &[Phase]) {
-    let explored = Explored::from(start);
-    let count = explored.states.len();
+/// Explores all states, and asserts that the invariants hold, the expected phases are reached and the clients
+/// can always finish.
+fn check(start: State, expected_phases: &[Phase]) {
+    let graph = StateGraph::explore(start);
+    let count = graph.states.len();
     println!("{count} states");
-    if let Some(broken) = explored.broken {
-        panic!("not so: {broken}\n{}", explored.path(count - 1));
+    if let Some(violation) = graph.violation {
+        panic!("violated: {violation}\n{}", graph.path(count - 1));
     }
-    for phase in reached {
+    for phase in expected_phases {
         let is_reached = |state: &State| state.phase(state.chainfire.gate) == Some(*phase);
-        assert!(explored.states.iter().any(is_reached), "never {phase}");
+        assert!(graph.states.iter().any(is_reached), "never reached {phase}");
     }
     let untouched = Some(Phase::Untouched);
-    let is_back = |state: &State| !state.may_roll_back && state.phase(state.chainfire.gate) == untouched;
-    assert!(explored.states.iter().any(is_back), "never back");
-    if let Some(dead_end) = explored.dead_end(State::is_finished) {
-        panic!("the clients cannot finish any more\n{}", explored.path(dead_end));
+    let is_rolled_back =
+        |state: &State| !state.may_roll_back && state.phase(state.chainfire.gate) == untouched;
+    assert!(graph.states.iter().any(is_rolled_back), "never rolled back");
+    if let Some(dead_end) = graph.dead_end(State::is_finished) {
+        panic!("the clients cannot finish any more\n{}", graph.path(dead_end));
     }
     assert!(count > 10_000, "{count}");
 }
 
-/// Finds the promise that does not hold without one of the safeties.
-fn broken(without: Safety) -> &'static str {
-    let may_pause = without == Safety::PausedMovesStayOpen;
-    let explored = Explored::from(State { without: Some(without), may_pause, ..faulty() });
-    let broken = explored.broken.unwrap();
-    println!("without {without:?}, not so: {broken}\n{}", explored.path(explored.states.len() - 1));
-    broken
+/// Returns the invariant that is violated when a safeguard is disabled.
+fn violation_without(disabled: Safeguard) -> &'static str {
+    let may_pause = disabled == Safeguard::NoCutoverWhilePaused;
+    let graph = StateGraph::explore(State { disabled: Some(disabled), may_pause, ..faulty_start() });
+    let violation = graph.violation.unwrap();
+    println!("without {disabled:?}, violated: {violation}\n{}", graph.path(graph.states.len() - 1));
+    violation
 }
 
-/// An answer is lost, a lock is lost, and operators may want both ways.
-fn faulty() -> State {
+/// An initial state that allows a lost response, a lost lock, and both rollback and completion.
+fn faulty_start() -> State {
     let mut start = State { may_complete: true, ..State::start(1) };
-    start.clients[0].lost_answers = 1;
+    start.clients[0].timeouts_left = 1;
     start
 }
 
 #[test]
-fn increments_count_once_and_finish_while_the_counter_moves_and_goes_back() {
+fn invariants_hold_across_migration_and_rollback() {
     check(
-        State { lost_locks: photon_testkit::cases(1, 2), ..State::start(2) },
+        State { lock_losses_left: photon_testkit::cases(1, 2), ..State::start(2) },
         &[Phase::Moved, Phase::Returning],
     );
 }
 
 #[test]
-fn increments_count_once_and_finish_when_answers_are_lost_and_operators_disagree() {
-    check(faulty(), &[Phase::Moved, Phase::Returning, Phase::Completed]);
+fn invariants_hold_with_lost_responses_and_racing_operators() {
+    check(faulty_start(), &[Phase::Moved, Phase::Returning, Phase::Completed]);
 }
 
 #[test]
-fn increments_count_once_and_finish_while_the_move_is_paused_and_resumed() {
+fn invariants_hold_across_pause_and_resume() {
     check(State { may_pause: true, ..State::start(1) }, &[Phase::Moved, Phase::Returning]);
 }
 
 #[test]
-fn commit_that_does_not_compare_the_gate_is_taken_beside_flaredbs() {
-    assert_eq!(broken(Safety::GateInCommits), "never two clusters take a service's writes");
+fn ungated_commit_causes_split_brain() {
+    assert_eq!(violation_without(Safeguard::GateInCommits), "at most one cluster accepts writes");
 }
 
 #[test]
-fn read_that_does_not_compare_the_gate_is_too_old() {
-    assert_eq!(broken(Safety::GateInReads), "a read is never older than an acknowledged write before it");
+fn ungated_read_is_stale() {
+    assert_eq!(
+        violation_without(Safeguard::GateInReads),
+        "a read is never older than an acknowledged write before it"
+    );
 }
 
 #[test]
-fn increment_is_lost_by_opening_before_the_gate_has_come_by() {
-    assert_eq!(broken(Safety::DrainBeforeOpening), "no acknowledged increment is lost");
+fn opening_before_drain_loses_writes() {
+    assert_eq!(violation_without(Safeguard::DrainBeforeOpening), "no acknowledged increment is lost");
 }
 
 #[test]
-fn flaredb_opens_beside_chainfire_for_who_has_lost_the_lock_if_it_does_not_check_epochs() {
-    assert_eq!(broken(Safety::EpochCheck), "never two clusters take a service's writes");
+fn missing_epoch_check_causes_split_brain() {
+    assert_eq!(violation_without(Safeguard::EpochCheck), "at most one cluster accepts writes");
 }
 
 #[test]
-fn increment_is_lost_by_beginning_anew_where_records_were_opened_meanwhile() {
-    assert_eq!(broken(Safety::OnlyWhatIsBackIsForgotten), "no acknowledged increment is lost");
+fn stale_begin_after_cutover_loses_writes() {
+    assert_eq!(violation_without(Safeguard::OpenedAtCheck), "no acknowledged increment is lost");
 }
 
 #[test]
-fn increment_is_lost_by_removing_the_gate_before_all_is_brought_back() {
-    assert_eq!(broken(Safety::AllIsBroughtBack), "no acknowledged increment is lost");
+fn reopening_before_drain_loses_writes() {
+    assert_eq!(violation_without(Safeguard::DrainBeforeReopening), "no acknowledged increment is lost");
 }
 
 #[test]
-fn chainfire_opens_beside_flaredb_if_a_copy_is_not_forgotten_first() {
-    assert_eq!(broken(Safety::CopyIsForgottenFirst), "never two clusters take a service's writes");
+fn reopening_before_discarding_copy_causes_split_brain() {
+    assert_eq!(
+        violation_without(Safeguard::DiscardCopyBeforeReopening),
+        "at most one cluster accepts writes"
+    );
 }
 
 #[test]
-fn service_waits_for_a_paused_move_if_the_gate_is_put_all_the_same() {
-    assert_eq!(broken(Safety::PausedMovesStayOpen), "a service never waits for a move that is paused");
+fn cutover_while_paused_blocks_service() {
+    assert_eq!(
+        violation_without(Safeguard::NoCutoverWhilePaused),
+        "a paused migration never blocks the service"
+    );
 }
 
 #[test]
-fn increment_counts_twice_if_the_new_cluster_is_asked_what_became_of_it_in_the_old_one() {
-    assert_eq!(broken(Safety::DoubtsAreAskedWhereTheyAre), "no increment counts twice");
+fn retry_on_other_cluster_applies_twice() {
+    assert_eq!(violation_without(Safeguard::RetryOnOriginalCluster), "no increment counts twice");
 }

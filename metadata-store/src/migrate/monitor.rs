@@ -1,8 +1,8 @@
 //! Monitors a migration: cluster latency, pause requests and progress reports.
 //!
-//! That a move is paused is a key in ChainFire beside the lock, and stays until it is resumed. The gate is put by a transaction
-//! that finds no such key, and the key by one that finds no gate: a service never waits for a move that is paused. The report
-//! lives as long as the lock does.
+//! A pause is a key next to the lock in ChainFire, which persists until the migration is resumed. The gate
+//! and the pause key are each written only if the other is absent, so a paused migration never blocks the
+//! service. The report expires with the lock.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -20,7 +20,7 @@ use tokio::{
 use super::{
     MigrateError, Migration,
     lock::{Lock, holder},
-    source::{Source, found, put, put_under},
+    source::{Source, put, put_with_lease, read_results},
     throttle::Throttle,
 };
 use crate::chainfire::{
@@ -28,101 +28,107 @@ use crate::chainfire::{
     transaction::{at_revision, read},
 };
 
-/// How often the clusters are asked, and how many answers make a report.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-const ANSWERS: u32 = 10;
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+const PROBES_PER_REPORT: u32 = 10;
 
-/// What a migrator says of its work, about once a second.
+/// A migrator's progress report, published about once a second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Who moves the records.
+    /// The migrator's process ID and host name.
     pub by: String,
-    /// Records that are copied in a second.
+    /// Records copied per second.
     pub records_per_s: u64,
-    /// Revisions that the cluster which follows has not got yet.
+    /// The replication lag in revisions.
     pub lag_revisions: u64,
-    /// How long it has lacked any, in milliseconds.
+    /// The replication lag in milliseconds.
     pub lag_ms: u64,
-    /// The share of its time that it works in, in percent. It is lowered while a cluster answers slowly.
+    /// The percentage of time that the migrator spends working. It drops while a cluster is slow.
     pub pace_percent: u32,
 }
 
-/// What the work and its pulse tell each other.
+/// State shared by the migration steps and the monitoring loop.
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
     paused: watch::Sender<bool>,
-    work: Mutex<Work>,
+    progress: Mutex<Progress>,
 }
 
 #[derive(Debug, Default)]
-struct Work {
-    pace: Throttle,
-    /// Nobody is spared, because history is forgotten sooner than it is copied.
-    hurries: bool,
-    /// Records since the last report, and when that was.
+struct Progress {
+    throttle: Throttle,
+    /// True if throttling is off, for example because compaction outpaced the copy.
+    is_unthrottled: bool,
+    /// Records copied since the last report.
     copied: u64,
-    reported: Option<Instant>,
-    /// The newest revision of the cluster that is followed, and the one that the other has got.
+    reported_at: Option<Instant>,
+    /// The latest revision of the cluster that is being replicated.
     newest: u64,
-    reached: u64,
-    /// Since when something has been waiting.
-    behind: Option<Instant>,
+    /// The last revision that was replicated to the other cluster.
+    replicated: u64,
+    /// When replication started lagging, or `None` if it has caught up.
+    lagging_since: Option<Instant>,
 }
 
 impl Monitor {
-    fn work(&self) -> MutexGuard<'_, Work> {
-        // Every change under it is one step, so a panic elsewhere left nothing half done.
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_progress(&self) -> MutexGuard<'_, Progress> {
+        // Every update under the lock is a single step, so a poisoned value is still consistent.
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a page was copied.
-    pub(super) fn copied(&self, records: usize) {
-        self.work().copied += records as u64;
+    pub(super) fn record_copied(&self, records: usize) {
+        self.lock_progress().copied += records as u64;
     }
 
-    /// Rests after work of so long, so that whoever uses the clusters notices little of it.
-    pub(super) async fn rest(&self, worked: Duration) {
-        let rest = Some(self.work()).filter(|work| !work.hurries).map(|work| work.pace.rest(worked));
-        sleep(rest.unwrap_or_default()).await;
+    /// Sleeps in proportion to `work_time`, to limit the load on the clusters.
+    pub(super) async fn throttle(&self, work_time: Duration) {
+        let delay = {
+            let progress = self.lock_progress();
+            if progress.is_unthrottled { Duration::ZERO } else { progress.throttle.delay_after(work_time) }
+        };
+        sleep(delay).await;
     }
 
-    /// From now on records are copied as fast as it goes.
-    pub(super) fn hurry(&self) {
-        self.work().hurries = true;
+    pub(super) fn disable_throttle(&self) {
+        self.lock_progress().is_unthrottled = true;
     }
 
-    /// Notes that changes wait to be taken in.
-    pub(super) fn falls_behind(&self) {
-        self.work().behind.get_or_insert_with(Instant::now);
+    /// Records that changes are waiting to be replicated.
+    pub(super) fn mark_lagging(&self) {
+        self.lock_progress().lagging_since.get_or_insert_with(Instant::now);
     }
 
-    /// Notes up to where they were; `all`: nothing else was waiting.
-    pub(super) fn reached(&self, revision: u64, all: bool) {
-        let mut work = self.work();
-        work.reached = revision;
-        if all {
-            work.behind = None;
+    /// Records that replication has reached `revision`.
+    pub(super) fn record_replicated(&self, revision: u64, is_caught_up: bool) {
+        let mut progress = self.lock_progress();
+        progress.replicated = revision;
+        if is_caught_up {
+            progress.lagging_since = None;
         }
     }
 
-    /// Returns when the move is, or is not, paused.
-    pub(super) async fn until(&self, paused: bool) {
-        // The sender is this value's own.
-        drop(self.paused.subscribe().wait_for(|now| *now == paused).await);
+    /// Waits until the pause state equals `paused`.
+    pub(super) async fn wait_for_paused(&self, paused: bool) {
+        // This cannot fail, because `self` owns the sender.
+        drop(self.paused.subscribe().wait_for(|current| *current == paused).await);
     }
 
     fn report(&self) -> Report {
-        let mut work = self.work();
-        work.pace.adapt();
-        let lag = work.behind.map(|since| (work.newest.saturating_sub(work.reached), since.elapsed()));
+        let mut progress = self.lock_progress();
+        progress.throttle.adapt();
+        let lag = progress
+            .lagging_since
+            .map(|since| (progress.newest.saturating_sub(progress.replicated), since.elapsed()));
         let (lag_revisions, lag) = lag.filter(|(revisions, _)| *revisions > 0).unwrap_or_default();
-        let since = work.reported.replace(Instant::now()).map_or(ASK_EVERY * ANSWERS, |last| last.elapsed());
+        let elapsed = progress
+            .reported_at
+            .replace(Instant::now())
+            .map_or(PROBE_INTERVAL * PROBES_PER_REPORT, |last| last.elapsed());
         Report {
             by: holder(),
-            records_per_s: std::mem::take(&mut work.copied) * 1_000 / millis(since).max(1),
+            records_per_s: std::mem::take(&mut progress.copied) * 1_000 / millis(elapsed).max(1),
             lag_revisions,
             lag_ms: millis(lag),
-            pace_percent: work.pace.percent(),
+            pace_percent: progress.throttle.percent(),
         }
     }
 }
@@ -132,58 +138,61 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Migration {
-    /// Asks and reports for as long as the lock is held. A cluster that is away is met by the work as well.
-    pub(super) async fn beat(&self, lock: &Lock) -> MigrateError {
-        let mut tick = interval(ASK_EVERY);
+    /// Probes the clusters and publishes reports until the lock is lost. Other errors are ignored, because
+    /// the migration steps encounter them too.
+    pub(super) async fn run_monitor(&self, lock: &Lock) -> MigrateError {
+        let mut tick = interval(PROBE_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            for _ in 0..ANSWERS {
+            for _ in 0..PROBES_PER_REPORT {
                 tick.tick().await;
-                drop(self.ask().await);
+                drop(self.probe().await);
             }
-            if let Err(MigrateError::LockLost) = self.source.report(lock, &self.pulse.report()).await {
+            if let Err(MigrateError::LockLost) =
+                self.source.publish_report(lock, &self.monitor.report()).await
+            {
                 return MigrateError::LockLost;
             }
         }
     }
 
-    async fn ask(&self) -> Result<(), MigrateError> {
-        let began = Instant::now();
+    async fn probe(&self) -> Result<(), MigrateError> {
+        let source_start = Instant::now();
         let (paused, revision) = self.source.is_paused().await?;
-        let between = Instant::now();
+        let target_start = Instant::now();
         let namespace = self.target.describe().await?.unwrap_or_default();
-        self.pulse.paused.send_replace(paused);
-        let mut work = self.pulse.work();
-        work.pace.note(between - began);
-        work.pace.note(between.elapsed());
-        let is_here = namespace.r#move.is_some_and(|moving| moving.state() != State::Arriving);
-        work.newest = if is_here { namespace.revision } else { revision };
+        self.monitor.paused.send_replace(paused);
+        let mut progress = self.monitor.lock_progress();
+        progress.throttle.record_latency(target_start - source_start);
+        progress.throttle.record_latency(target_start.elapsed());
+        let is_cut_over = namespace.r#move.is_some_and(|last_move| last_move.state() != State::Arriving);
+        progress.newest = if is_cut_over { namespace.revision } else { revision };
         Ok(())
     }
 }
 
 impl Source {
     fn paused_key(&self) -> Vec<u8> {
-        self.own_key("paused").into_bytes()
+        self.migration_key("paused").into_bytes()
     }
 
     fn report_key(&self) -> Vec<u8> {
-        self.own_key("report").into_bytes()
+        self.migration_key("report").into_bytes()
     }
 
-    /// That the move is not paused.
-    pub(super) fn goes_on(&self) -> Compare {
+    /// A compare that holds if the migration is not paused.
+    pub(super) fn not_paused(&self) -> Compare {
         at_revision(self.paused_key().into(), 0)
     }
 
     async fn is_paused(&self) -> Result<(bool, u64), MigrateError> {
         let key = self.paused_key().into();
-        let read = self.client.range(RangeRequest { key, ..RangeRequest::default() }).await?;
-        let revision = read.header.map_or(0, |header| header.revision);
-        Ok((!read.kvs.is_empty(), u64::try_from(revision).unwrap_or(0)))
+        let response = self.client.range(RangeRequest { key, ..RangeRequest::default() }).await?;
+        let revision = response.header.map_or(0, |header| header.revision);
+        Ok((!response.kvs.is_empty(), u64::try_from(revision).unwrap_or(0)))
     }
 
-    /// Pauses the move, unless the gate is there.
+    /// Pauses the migration. Returns false if the gate already exists.
     pub(super) async fn pause(&self) -> Result<bool, MigrateError> {
         let compare = vec![at_revision(gate::key(&self.namespace), 0)];
         let success = vec![put(self.paused_key().into(), "true".into())];
@@ -191,25 +200,25 @@ impl Source {
         Ok(self.client.txn_repeatable(txn).await?.succeeded)
     }
 
-    /// Lets it go on.
     pub(super) async fn resume(&self) -> Result<(), MigrateError> {
         let key = self.paused_key().into();
         self.client.delete_range(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }).await?;
         Ok(())
     }
 
-    async fn report(&self, lock: &Lock, report: &Report) -> Result<(), MigrateError> {
+    async fn publish_report(&self, lock: &Lock, report: &Report) -> Result<(), MigrateError> {
         let report = serde_json::to_vec(report).unwrap_or_default().into();
-        let write = put_under(lock.lease(), self.report_key().into(), report);
+        let write = put_with_lease(lock.lease(), self.report_key().into(), report);
         self.write(lock, Vec::new(), vec![write]).await.map(drop)
     }
 
-    /// Whether the move is paused, and what its migrator says, if there is one.
-    pub(super) async fn reported(&self) -> Result<(bool, Option<Report>), MigrateError> {
+    /// Returns whether the migration is paused, and the running migrator's report.
+    pub(super) async fn read_report(&self) -> Result<(bool, Option<Report>), MigrateError> {
         let reads = [self.paused_key(), self.report_key()].map(|key| read(key.into(), false));
-        let answer = self.client.txn(TxnRequest { success: reads.into(), ..TxnRequest::default() }).await?;
-        let mut found = found(answer).into_iter();
-        let (paused, report) = (found.next().flatten(), found.next().flatten());
+        let response = self.client.txn(TxnRequest { success: reads.into(), ..TxnRequest::default() }).await?;
+        let mut records = read_results(response).into_iter();
+        let paused = records.next().flatten();
+        let report = records.next().flatten();
         Ok((paused.is_some(), report.and_then(|report| serde_json::from_slice(&report.value).ok())))
     }
 }

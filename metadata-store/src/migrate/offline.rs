@@ -112,7 +112,7 @@ impl Store {
         Self { location, connection: Connection::ChainFire(client) }
     }
 
-    /// Its backend and endpoints. The endpoint of an embedded store is its directory.
+    /// The store's backend and endpoints. The endpoint of an embedded store is its directory.
     pub fn location(&self) -> &Location {
         &self.location
     }
@@ -123,13 +123,13 @@ impl Store {
             Connection::FlareDb(client) => Box::new(EngineSide::new(client.clone(), namespace)),
             Connection::ChainFire(client) => {
                 let keys = Source::new(client.clone(), namespace, Vec::new());
-                let lock = Lock::take(&keys).await?;
+                let lock = Lock::acquire(&keys).await?;
                 Box::new(ChainFireSide::new(keys, lock))
             }
         })
     }
 
-    fn occupied(&self, namespace: Namespace) -> CopyError {
+    fn occupied_error(&self, namespace: Namespace) -> CopyError {
         let Namespace { name, prefix } = namespace;
         let gate = chainfire_proto::GATE;
         let remedy = match self.location.backend {
@@ -144,9 +144,9 @@ impl Store {
 /// Whether a store serves the records.
 enum State {
     Active,
-    /// The target of an unfinished copy from there.
+    /// The target of an unfinished copy from this location.
     Receiving(Location),
-    /// Fenced, because the records went there.
+    /// Fenced, because the records were copied to this location.
     Retired(Location),
 }
 
@@ -157,7 +157,8 @@ trait Side: Send + Sync {
 
     async fn revision(&self) -> Result<u64, CopyError>;
 
-    /// The next records after a key, in order; none at the end. Needs no history, however long a copy takes.
+    /// Returns the next records after a key, or an empty batch at the end. Reads the latest revision, so that
+    /// compaction cannot break a long copy.
     async fn read(&self, after: &[u8]) -> Result<Vec<Leaf>, CopyError>;
 
     /// Closes the store and discards leftovers. Fails if it is active and has records.
@@ -210,7 +211,7 @@ impl OfflineCopy {
         }
         let source = Box::pin(self.source.open(self.namespace)).await?;
         let result = tokio::select! {
-            lost = source.hold() => Err(lost),
+            error = source.hold() => Err(error),
             result = Box::pin(self.run_from(source.as_ref())) => result,
         };
         source.close().await;
@@ -220,7 +221,7 @@ impl OfflineCopy {
     async fn run_from(&self, source: &dyn Side) -> Result<Digest, CopyError> {
         let target = self.target.open(self.namespace).await?;
         let result = tokio::select! {
-            lost = target.hold() => Err(lost),
+            error = target.hold() => Err(error),
             result = self.transfer(source, target.as_ref()) => result,
         };
         target.close().await;
@@ -229,18 +230,18 @@ impl OfflineCopy {
 
     async fn transfer(&self, source: &dyn Side, target: &dyn Side) -> Result<Digest, CopyError> {
         self.check(source, target).await?;
-        let mut copied = self.fill(source, target).await?;
-        if digest(source).await?.root() != copied.root() {
+        let mut copy_digest = self.fill(source, target).await?;
+        if digest(source).await?.root() != copy_digest.root() {
             return Err(CopyError::SourceChanged);
         }
         self.step(Step::Close, source.retire(&self.target.location)).await?;
-        if self.step(Step::CompareLast, digest(source)).await?.root() != copied.root() {
+        if self.step(Step::CompareLast, digest(source)).await?.root() != copy_digest.root() {
             // A write arrived just before the fence. The source cannot change again.
-            copied = self.fill(source, target).await?;
+            copy_digest = self.fill(source, target).await?;
         }
         let revision = source.revision().await?;
         self.step(Step::Open, target.activate(revision)).await?;
-        Ok(copied)
+        Ok(copy_digest)
     }
 
     async fn check(&self, source: &dyn Side, target: &dyn Side) -> Result<(), CopyError> {
@@ -258,7 +259,7 @@ impl OfflineCopy {
         if is_resumed || matches!(target_state, State::Retired(_)) || target.read(b"").await?.is_empty() {
             return Ok(());
         }
-        Err(self.target.occupied(self.namespace))
+        Err(self.target.occupied_error(self.namespace))
     }
 
     /// Replaces the target's contents with the source's, and reads them back.

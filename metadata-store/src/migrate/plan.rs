@@ -9,64 +9,66 @@ use serde_json::Value;
 
 use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, throttle::Priority};
 
-/// Keys that are named; the others are counted.
-const NAMED_MAX: usize = 20;
-/// A rough guess: what is read once here is then read, written on a quorum of disks, and read on both sides to compare, in half
-/// of the time.
-const WRITING: u32 = 8;
+/// Maximum number of keys listed. The rest are only counted.
+const LISTED_KEYS_MAX: usize = 20;
+/// A rough ratio of migration time to the time of one full read. A migration reads the records, writes them
+/// to a quorum and reads both sides to compare, all at a 50% duty cycle.
+const ESTIMATE_FACTOR: u32 = 8;
 
-/// What a move would meet.
+/// The result of a dry run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Plan {
-    /// The service.
+    /// The service's name.
     pub service: String,
-    /// How far a move is that has begun.
+    /// The migration's current phase.
     pub phase: Phase,
     /// Records in ChainFire.
     pub records: u64,
-    /// Bytes of their keys and values.
+    /// The total size of the keys and values.
     pub bytes: u64,
-    /// Of all of them, keys, versions and values.
+    /// The hash of all keys, versions and values.
     pub digest: String,
-    /// Records that FlareDB does not take. A move stops at the first of them.
+    /// Records that exceed FlareDB's size limits. A migration fails at the first one.
     pub too_large: Keys,
-    /// Records that live by a lease. They are copied and have none in FlareDB: they stay.
+    /// Records attached to a lease. They are copied without it, and never expire in FlareDB.
     pub leased: Keys,
-    /// Records whose value is no JSON. They are copied as they are.
+    /// Records whose value is not JSON. They are copied unchanged.
     pub no_json: Keys,
-    /// About how long copying takes, in milliseconds.
+    /// The estimated copy time in milliseconds.
     pub estimate_ms: u64,
 }
 
-/// How many keys, and the first of them.
+/// A count of keys, with the first few as examples.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Keys {
-    /// How many.
+    /// The total number of keys.
     pub count: usize,
-    /// The first of them.
+    /// The first keys, up to 20.
     pub first: Vec<String>,
 }
 
 impl Keys {
     fn add(&mut self, key: &[u8]) {
         self.count += 1;
-        if self.first.len() < NAMED_MAX {
+        if self.first.len() < LISTED_KEYS_MAX {
             self.first.push(String::from_utf8_lossy(key).into_owned());
         }
     }
 }
 
 impl Migration {
-    /// Reads everything and changes nothing, on either side.
+    /// Reads all records without modifying either cluster.
     ///
     /// # Errors
-    /// When a cluster does not answer, or FlareDB has records of its own where these would go.
+    /// If a cluster does not respond, or the target namespace already has unrelated records.
     pub async fn plan(&self) -> Result<Plan, MigrateError> {
         let phase = self.phase().await?;
-        let began = Instant::now();
-        let mut records = std::pin::pin!(self.source.records(0, Priority::No));
-        let (mut digest, mut too_large) = (Digest::default(), Keys::default());
-        let (mut leased, mut no_json) = (Keys::default(), Keys::default());
+        let start = Instant::now();
+        let mut records = std::pin::pin!(self.source.records(0, Priority::Low));
+        let mut digest = Digest::default();
+        let mut too_large = Keys::default();
+        let mut leased = Keys::default();
+        let mut no_json = Keys::default();
         while let Some(leaf) = records.try_next().await? {
             digest.add(&leaf);
             if leaf.leased {
@@ -79,7 +81,7 @@ impl Migration {
                 no_json.add(&leaf.key);
             }
         }
-        let estimate: Duration = began.elapsed() * WRITING;
+        let estimate: Duration = start.elapsed() * ESTIMATE_FACTOR;
         Ok(Plan {
             service: self.source.namespace.name.to_owned(),
             phase,

@@ -12,77 +12,78 @@ use super::{
     MigrateError, Migration, Phase, Step,
     digest::Leaf,
     lock::Lock,
-    source::{Closed, delete, put},
+    source::{GateInfo, delete, put},
     throttle::Priority,
-    verify::pairs,
+    verify::join_by_key,
 };
 
-/// Revisions that are brought back at once.
+/// Maximum number of revisions per batch.
 const REVISIONS_MAX: usize = 64;
-/// Operations of one transaction, and bytes, unless one record alone is larger: etcd takes 128 and 1.5 MiB.
+/// Limits of one transaction, below etcd's 128 operations and 1.5 MiB. A single record may exceed the byte
+/// limit.
 const OPS_MAX: usize = 100;
 const BYTES_MAX: usize = 1 << 20;
-/// How often it is looked whether there still is a way back.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often to check that a rollback is still possible.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Records that have changed, as they are now; `None`: deleted.
+/// The latest value of each changed key, or `None` if it was deleted.
 type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
-/// How far the way back is: the revision of FlareDB's, and that of ChainFire's which says so.
+/// The last FlareDB revision that was replicated, and the ChainFire revision that recorded it.
 #[derive(Debug, Clone, Copy)]
-struct Mark {
-    reached: u64,
-    at: i64,
+struct RollbackPosition {
+    replicated: u64,
+    recorded_at: i64,
 }
 
 impl Migration {
-    /// Keeps ChainFire up to date. Returns the phase when the records have gone back, and nothing when it has to be looked
-    /// again what is wanted.
-    pub(super) async fn bring_back(
+    /// Keeps ChainFire up to date. Returns the phase after a rollback, or `None` if the caller must reread
+    /// the migration's state.
+    pub(super) async fn replicate_back(
         &self,
         lock: &Lock,
-        closed: &Closed,
+        gate_info: &GateInfo,
         opened_at: u64,
     ) -> Result<Option<Phase>, MigrateError> {
-        let Some((reached, at)) = closed.way_back else { return Ok(None) };
-        let mut mark = Mark { reached: reached.max(opened_at), at };
-        let changes = match self.target.changes(mark.reached + 1).await {
+        let Some((replicated, recorded_at)) = gate_info.rollback_position else { return Ok(None) };
+        let mut position = RollbackPosition { replicated: replicated.max(opened_at), recorded_at };
+        let changes = match self.target.changes(position.replicated + 1).await {
             Err(error) if error.is_too_old() => {
-                let Some(caught_up) = self.bring_all(lock, closed, mark).await? else { return Ok(None) };
-                mark = caught_up;
-                self.target.changes(mark.reached + 1).await?
+                let Some(caught_up) = self.resync(lock, gate_info, position).await? else { return Ok(None) };
+                position = caught_up;
+                self.target.changes(position.replicated + 1).await?
             }
             changes => changes?,
         };
         let mut changes = pin!(changes.ready_chunks(REVISIONS_MAX));
-        let mut look = interval(LOOK_EVERY);
+        let mut poll = interval(POLL_INTERVAL);
         loop {
-            let some = tokio::select! {
+            let batch = tokio::select! {
                 biased;
-                some = changes.next() => match some {
-                    Some(some) => some,
+                batch = changes.next() => match batch {
+                    Some(batch) => batch,
                     None => return Ok(None),
                 },
-                // While nothing is written, nothing else tells that nobody wants to go back any more.
-                _ = look.tick() => {
-                    self.pulse.reached(mark.reached, true);
+                // While the service is idle, only this poll notices that the migration was completed.
+                _ = poll.tick() => {
+                    self.monitor.record_replicated(position.replicated, true);
                     match self.source.gate().await? {
-                        Some(now) if now.way_back.is_some() => continue,
+                        Some(current) if current.rollback_position.is_some() => continue,
                         _ => return Ok(None),
                     }
                 }
             };
-            self.pulse.falls_behind();
-            let (revisions, end) = until_error(some);
-            match self.bring_revisions(lock, closed, mark, revisions).await? {
-                Some(further) => mark = further,
+            self.monitor.mark_lagging();
+            let (revisions, watch_error) = split_at_error(batch);
+            match self.replicate_revisions(lock, gate_info, position, revisions).await? {
+                Some(new_position) => position = new_position,
                 None => return Ok(None),
             }
-            self.pulse.reached(mark.reached, false);
-            match end {
+            self.monitor.record_replicated(position.replicated, false);
+            match watch_error {
                 None => {}
                 Some(Error::Moved { .. }) => {
-                    self.take(Step::Reopen, self.source.reopen(lock)).await?;
+                    self.run_step(Step::Reopen, self.source.reopen(lock)).await?;
                     return Ok(Some(Phase::Untouched));
                 }
                 Some(error) => return Err(error.into()),
@@ -90,122 +91,134 @@ impl Migration {
         }
     }
 
-    async fn bring_revisions(
+    async fn replicate_revisions(
         &self,
         lock: &Lock,
-        closed: &Closed,
-        mut mark: Mark,
+        gate_info: &GateInfo,
+        mut position: RollbackPosition,
         revisions: Vec<WatchResponse>,
-    ) -> Result<Option<Mark>, MigrateError> {
+    ) -> Result<Option<RollbackPosition>, MigrateError> {
         let mut changes = Changes::new();
         for WatchResponse { revision, events, .. } in revisions {
             changes.extend(events.into_iter().map(|event| (event.key, event.value)));
-            mark.reached = revision.max(mark.reached);
+            position.replicated = revision.max(position.replicated);
         }
         if changes.is_empty() {
-            return Ok(Some(mark));
+            return Ok(Some(position));
         }
-        self.bring(lock, closed, mark, changes).await
+        self.write_changes(lock, gate_info, position, changes).await
     }
 
-    /// Writes changes, and with the last of them how far they reach: who is interrupted before writes them again, while
-    /// nobody reads there.
-    async fn bring(
+    /// Writes changes, and records the position in the last transaction. After an interruption they are
+    /// written again, which is safe because the gate blocks readers.
+    async fn write_changes(
         &self,
         lock: &Lock,
-        closed: &Closed,
-        mark: Mark,
+        gate_info: &GateInfo,
+        position: RollbackPosition,
         changes: Changes,
-    ) -> Result<Option<Mark>, MigrateError> {
-        let (mut parts, mut written) = (transactions(changes).into_iter().peekable(), None);
+    ) -> Result<Option<RollbackPosition>, MigrateError> {
+        let mut parts = transactions(changes).into_iter().peekable();
+        let mut written_at = None;
         while let Some(part) = parts.next() {
-            let reached = parts.peek().is_none().then_some(mark.reached);
-            let bring = self.source.bring(lock, closed, mark.at, part, reached);
-            written = self.take(Step::BringBack, bring).await?;
-            if written.is_none() {
+            let replicated = parts.peek().is_none().then_some(position.replicated);
+            let write = self.source.write_back(lock, gate_info, position.recorded_at, part, replicated);
+            written_at = self.run_step(Step::BringBack, write).await?;
+            if written_at.is_none() {
                 break;
             }
         }
-        Ok(written.map(|at| Mark { at, ..mark }))
+        Ok(written_at.map(|recorded_at| RollbackPosition { recorded_at, ..position }))
     }
 
-    /// Makes a way back where one operator has ended it while another one had the records go it. Any of them may be gone from
-    /// ChainFire by now.
-    pub(super) async fn renew_way_back(
+    /// Recreates the rollback position after `complete` raced with `rollback`. Any record may already have
+    /// been deleted from ChainFire.
+    pub(super) async fn restore_rollback_position(
         &self,
         lock: &Lock,
-        closed: &Closed,
+        gate_info: &GateInfo,
         opened_at: u64,
     ) -> Result<(), MigrateError> {
-        self.bring_all(lock, closed, Mark { reached: opened_at, at: 0 }).await.map(drop)
+        self.resync(lock, gate_info, RollbackPosition { replicated: opened_at, recorded_at: 0 })
+            .await
+            .map(drop)
     }
 
-    /// Compares everything, and writes what is not the same or has been written since. Only the last transaction says how far
-    /// that reaches: who is interrupted begins anew.
-    async fn bring_all(
+    /// Compares all records, and writes those that differ or are newer than `position`. Only the last
+    /// transaction records the position, so an interrupted resync starts over.
+    async fn resync(
         &self,
         lock: &Lock,
-        closed: &Closed,
-        mark: Mark,
-    ) -> Result<Option<Mark>, MigrateError> {
+        gate_info: &GateInfo,
+        position: RollbackPosition,
+    ) -> Result<Option<RollbackPosition>, MigrateError> {
         let Some(namespace) = self.target.describe().await? else { return Ok(None) };
         tracing::warn!(
-            from = mark.reached,
+            from = position.replicated,
             "the changes to replicate back are unknown; comparing all records"
         );
-        let mut pairs = pairs(
-            self.source.records(0, Priority::Yes),
-            self.target.records(namespace.revision, Priority::Yes),
+        let mut pairs = join_by_key(
+            self.source.records(0, Priority::High),
+            self.target.records(namespace.revision, Priority::High),
         );
         let mut changes = Changes::new();
         while let Some((old, new)) = pairs.try_next().await? {
-            if is_brought(old.as_ref(), new.as_ref(), mark.reached) {
+            if is_replicated(old.as_ref(), new.as_ref(), position.replicated) {
                 continue;
             }
             let key = old.as_ref().or(new.as_ref()).map(|leaf| leaf.key.clone()).unwrap_or_default();
             changes.insert(key, new.map(|leaf| leaf.value));
             if changes.len() == OPS_MAX {
                 for part in transactions(std::mem::take(&mut changes)) {
-                    let bring = self.source.bring(lock, closed, mark.at, part, None);
-                    if self.take(Step::BringBack, bring).await?.is_none() {
+                    let write = self.source.write_back(lock, gate_info, position.recorded_at, part, None);
+                    if self.run_step(Step::BringBack, write).await?.is_none() {
                         return Ok(None);
                     }
                 }
             }
         }
-        self.bring(lock, closed, Mark { reached: namespace.revision, ..mark }, changes).await
+        self.write_changes(
+            lock,
+            gate_info,
+            RollbackPosition { replicated: namespace.revision, ..position },
+            changes,
+        )
+        .await
     }
 }
 
-/// Whether ChainFire has a record as it is in FlareDB. The same value that was written again is a new version.
-fn is_brought(old: Option<&Leaf>, new: Option<&Leaf>, reached: u64) -> bool {
+/// Whether ChainFire's copy of a record is current. Rewriting the same value counts as a change, because it
+/// creates a new version.
+fn is_replicated(old: Option<&Leaf>, new: Option<&Leaf>, replicated: u64) -> bool {
     let value = |leaf: Option<&Leaf>| leaf.map(|leaf| leaf.value.clone());
-    value(old) == value(new) && new.is_none_or(|new| new.version <= reached)
+    value(old) == value(new) && new.is_none_or(|new| new.version <= replicated)
 }
 
-/// Changes as operations of as many transactions as they need, which is one at least.
+/// Splits changes into transactions within the limits. Always returns at least one.
 fn transactions(changes: Changes) -> Vec<Vec<RequestOp>> {
-    let (mut full, mut last, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for (key, value) in changes {
         let size = key.len() + value.as_ref().map_or(0, Bytes::len);
-        if last.len() == OPS_MAX || (!last.is_empty() && bytes + size > BYTES_MAX) {
-            full.push(std::mem::take(&mut last));
+        if batch.len() == OPS_MAX || (!batch.is_empty() && bytes + size > BYTES_MAX) {
+            batches.push(std::mem::take(&mut batch));
             bytes = 0;
         }
         bytes += size;
-        last.push(match value {
+        batch.push(match value {
             Some(value) => put(key, value),
             None => delete(key),
         });
     }
-    full.push(last);
-    full
+    batches.push(batch);
+    batches
 }
 
-/// What came before an error, and the error.
-fn until_error(some: Vec<Result<WatchResponse, Error>>) -> (Vec<WatchResponse>, Option<Error>) {
+/// Splits a batch into the responses before the first error, and that error.
+fn split_at_error(batch: Vec<Result<WatchResponse, Error>>) -> (Vec<WatchResponse>, Option<Error>) {
     let mut revisions = Vec::new();
-    for next in some {
+    for next in batch {
         match next {
             Ok(revision) => revisions.push(revision),
             Err(error) => return (revisions, Some(error)),
@@ -228,23 +241,23 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_split_into_transactions_that_etcd_takes() {
+    fn transactions_stay_within_etcd_limits() {
         let sizes = |changes: Changes| transactions(changes).iter().map(Vec::len).collect::<Vec<_>>();
         let key = |number: u32| Bytes::from(format!("/x/{number:03}"));
         let large = Bytes::from(vec![0; BYTES_MAX]);
-        assert_eq!(sizes(Changes::new()), [0], "how far they reach is told all the same");
+        assert_eq!(sizes(Changes::new()), [0], "the position needs a transaction");
         assert_eq!(sizes((0..250).map(|number| (key(number), None)).collect()), [100, 100, 50]);
         let large_between = [(key(0), None), (key(1), Some(large)), (key(2), None), (key(3), None)];
         assert_eq!(sizes(large_between.into()), [1, 1, 2]);
     }
 
     #[test]
-    fn record_is_brought_back_if_it_was_written_since_or_is_not_the_same() {
+    fn newer_or_different_records_need_replication() {
         let old = leaf(5, "a");
-        assert!(is_brought(Some(&old), Some(&leaf(5, "a")), 100));
-        assert!(!is_brought(Some(&old), Some(&leaf(101, "a")), 100), "written to be the same again");
-        assert!(!is_brought(Some(&old), Some(&leaf(99, "b")), 100));
-        assert!(!is_brought(None, Some(&leaf(5, "a")), 100), "removed when the way back was ended");
-        assert!(!is_brought(Some(&old), None, 100));
+        assert!(is_replicated(Some(&old), Some(&leaf(5, "a")), 100));
+        assert!(!is_replicated(Some(&old), Some(&leaf(101, "a")), 100), "rewritten with the same value");
+        assert!(!is_replicated(Some(&old), Some(&leaf(99, "b")), 100));
+        assert!(!is_replicated(None, Some(&leaf(5, "a")), 100), "deleted by `complete`");
+        assert!(!is_replicated(Some(&old), None, 100));
     }
 }

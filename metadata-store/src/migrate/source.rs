@@ -1,7 +1,7 @@
-//! ChainFire's side of a move, or etcd's: by nothing but etcd's v3 API.
+//! The ChainFire or etcd side of a migration. It uses only the etcd v3 API.
 //!
-//! Beside the gate there are keys outside of the service's prefix: the lock, what its holder reports, whether the move is
-//! paused, and how far the way back is, which is there as long as the records can go back.
+//! Besides the gate, a migration has four keys outside the service's prefix: the lock, the progress report,
+//! the pause flag, and the rollback position, which exists for as long as a rollback is possible.
 
 use bytes::Bytes;
 use chainfire_client::{Client, PageRequest, Revision, WatchRequest};
@@ -24,83 +24,86 @@ use crate::{
     },
 };
 
-/// Where a move keeps its own keys.
-const FOLDER: &str = "/metadata-moves";
-/// Records that are removed at once.
-const REMOVED_MAX: i64 = 10_000;
+/// The prefix of the migration's own keys.
+const MIGRATION_PREFIX: &str = "/metadata-moves";
+/// Maximum number of records deleted per transaction.
+const DELETE_BATCH_MAX: i64 = 10_000;
 
-/// The cluster that the records leave.
+/// The cluster from which the records are migrated.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) client: Client,
     pub(super) namespace: Namespace,
-    /// Where the gate says that the records are.
-    flaredb: Vec<String>,
+    /// The endpoints to which the gate redirects.
+    flaredb_endpoints: Vec<String>,
 }
 
-/// The gate is there.
+/// An existing gate and its rollback position.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Closed {
-    /// Whose.
+pub(super) struct GateInfo {
     pub(super) service: String,
-    /// Since which revision.
+    /// The revision that wrote the gate.
     pub(super) revision: i64,
-    /// The revision of FlareDB's up to which everything is here as well, and the one of here that says so; `None`: the
-    /// records cannot go back any more.
-    pub(super) way_back: Option<(u64, i64)>,
+    /// The last FlareDB revision replicated back, and the ChainFire revision that recorded it. `None` once a
+    /// rollback is no longer possible.
+    pub(super) rollback_position: Option<(u64, i64)>,
 }
 
 impl Source {
-    pub(super) fn new(client: Client, namespace: Namespace, flaredb: Vec<String>) -> Source {
-        Source { client, namespace, flaredb }
+    pub(super) fn new(client: Client, namespace: Namespace, flaredb_endpoints: Vec<String>) -> Source {
+        Source { client, namespace, flaredb_endpoints }
     }
 
-    /// A key of the move's.
-    pub(super) fn own_key(&self, name: &str) -> String {
-        format!("{FOLDER}/{}/{name}", self.namespace.name)
+    pub(super) fn migration_key(&self, name: &str) -> String {
+        format!("{MIGRATION_PREFIX}/{}/{name}", self.namespace.name)
     }
 
     pub(super) fn lock_key(&self) -> String {
-        self.own_key("lock")
+        self.migration_key("lock")
     }
 
-    fn way_back_key(&self) -> Bytes {
-        self.own_key("back").into()
+    fn rollback_key(&self) -> Bytes {
+        self.migration_key("back").into()
     }
 
-    /// The newest revision, as somebody reads it who may read the service's records and nothing of the others'.
+    /// Returns the current revision. Needs read permission only on the service's prefix.
     pub(super) async fn revision(&self) -> Result<i64, MigrateError> {
-        let own = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec());
-        Ok(self.client.revision_at(&own).await?)
+        let range = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec());
+        Ok(self.client.revision_at(&range).await?)
     }
 
-    /// What the gate and the way back say, at one moment.
-    pub(super) async fn gate(&self) -> Result<Option<Closed>, MigrateError> {
-        let reads = vec![read(gate::key(&self.namespace), false), read(self.way_back_key(), false)];
-        let answer = self.client.txn(TxnRequest { success: reads, ..TxnRequest::default() }).await?;
-        let mut found = found(answer).into_iter();
-        let (gate, way_back) = (found.next().flatten(), found.next().flatten());
-        Ok(gate.map(|gate| Closed {
+    /// Reads the gate and the rollback position atomically.
+    pub(super) async fn gate(&self) -> Result<Option<GateInfo>, MigrateError> {
+        let reads = vec![read(gate::key(&self.namespace), false), read(self.rollback_key(), false)];
+        let response = self.client.txn(TxnRequest { success: reads, ..TxnRequest::default() }).await?;
+        let mut records = read_results(response).into_iter();
+        let gate = records.next().flatten();
+        let rollback_position = records.next().flatten();
+        Ok(gate.map(|gate| GateInfo {
             service: self.namespace.name.to_owned(),
             revision: gate.mod_revision,
-            way_back: way_back.map(|record| (number(&record.value), record.mod_revision)),
+            rollback_position: rollback_position
+                .map(|record| (parse_revision(&record.value), record.mod_revision)),
         }))
     }
 
-    /// The records as of a revision (0: now), behind a key, page by page.
+    /// Streams pages of the records after the key `after`, at `revision` (0 for the latest).
     pub(super) fn pages(
         &self,
         revision: i64,
         after: &[u8],
-        haste: Priority,
+        priority: Priority,
     ) -> impl Stream<Item = Result<Vec<Leaf>, MigrateError>> + Send + use<> {
-        let limit = haste.page_records();
+        let limit = priority.page_records();
         let (start, end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
         let start = if after.is_empty() { start } else { [after, &[0]].concat().into() };
-        let (client, gate) = (self.client.clone(), gate::key(&self.namespace));
+        let client = self.client.clone();
+        let gate = gate::key(&self.namespace);
         let first = PageRequest { range: KeyRange::new(start, end.clone()), limit, revision };
         stream::try_unfold(Some(first), move |request| {
-            let (client, gate, end) = (client.clone(), gate.clone(), end.clone());
+            let client = client.clone();
+            let gate = gate.clone();
+            let end = end.clone();
             async move {
                 let Some(request) = request else { return Ok(None) };
                 let page = client.page(request).await?;
@@ -112,31 +115,31 @@ impl Source {
         })
     }
 
-    /// Every record as of a revision (0: now).
+    /// Streams all records at `revision` (0 for the latest).
     pub(super) fn records(
         &self,
         revision: i64,
-        haste: Priority,
+        priority: Priority,
     ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
-        self.pages(revision, b"", haste).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
+        self.pages(revision, b"", priority).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
     }
 
-    /// How many records there are, and the newest revision.
+    /// Returns the number of records and the current revision.
     pub(super) async fn count(&self) -> Result<(u64, u64), MigrateError> {
         let (key, range_end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
         let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
-        let answer = self.client.range(request).await?;
-        let revision = answer.header.map_or(0, |header| header.revision);
-        Ok((u64::try_from(answer.count).unwrap_or(0), u64::try_from(revision).unwrap_or(0)))
+        let response = self.client.range(request).await?;
+        let revision = response.header.map_or(0, |header| header.revision);
+        Ok((u64::try_from(response.count).unwrap_or(0), u64::try_from(revision).unwrap_or(0)))
     }
 
-    /// A record as it is now.
+    /// Reads a record at the latest revision.
     pub(super) async fn record(&self, key: Bytes) -> Result<Option<Leaf>, MigrateError> {
-        let mut read = self.client.range(RangeRequest { key, ..RangeRequest::default() }).await?;
-        Ok(read.kvs.pop().map(leaf))
+        let mut response = self.client.range(RangeRequest { key, ..RangeRequest::default() }).await?;
+        Ok(response.kvs.pop().map(leaf))
     }
 
-    /// What happens from a revision on.
+    /// Watches the service's prefix from revision `from`.
     pub(super) async fn changes(
         &self,
         from: i64,
@@ -146,69 +149,75 @@ impl Source {
         Ok(changes.map_err(MigrateError::from))
     }
 
-    /// Puts the gate: from its revision on, the service writes nothing here. Returns whether it did; otherwise the gate is there
-    /// already, or the move is paused.
+    /// Writes the gate, which blocks the service's writes. Returns false if the gate already exists or the
+    /// migration is paused.
     pub(super) async fn close(&self, lock: &Lock) -> Result<bool, MigrateError> {
-        let place = Location { backend: Backend::Flaredb, endpoints: self.flaredb.clone() };
+        let location = Location { backend: Backend::Flaredb, endpoints: self.flaredb_endpoints.clone() };
         let gate = gate::key(&self.namespace);
-        let writes = vec![put(gate.clone(), gate::encode(&place)), put(self.way_back_key(), "0".into())];
-        let compares = vec![at_revision(gate, 0), self.goes_on()];
+        let writes = vec![put(gate.clone(), gate::encode(&location)), put(self.rollback_key(), "0".into())];
+        let compares = vec![at_revision(gate, 0), self.not_paused()];
         Ok(self.write(lock, compares, writes).await?.is_some())
     }
 
-    /// Writes what was changed in FlareDB up to a revision of there (`None`: not all of it yet). Returns the revision of here
-    /// that says so; `None`: the way back has been given up, or is another one by now.
-    pub(super) async fn bring(
+    /// Writes changes from FlareDB, and advances the rollback position to `revision` if given. Returns the
+    /// transaction's revision, or `None` if the gate or the position has changed or been deleted.
+    pub(super) async fn write_back(
         &self,
         lock: &Lock,
-        closed: &Closed,
-        at: i64,
+        gate_info: &GateInfo,
+        recorded_at: i64,
         changes: Vec<RequestOp>,
         revision: Option<u64>,
     ) -> Result<Option<i64>, MigrateError> {
-        let gate = at_revision(gate::key(&self.namespace), closed.revision);
-        let compares = vec![gate, at_revision(self.way_back_key(), at)];
-        let told = revision.map(|revision| put(self.way_back_key(), revision.to_string().into()));
-        self.write(lock, compares, changes.into_iter().chain(told).collect()).await
+        let gate = at_revision(gate::key(&self.namespace), gate_info.revision);
+        let compares = vec![gate, at_revision(self.rollback_key(), recorded_at)];
+        let put_position = revision.map(|revision| put(self.rollback_key(), revision.to_string().into()));
+        self.write(lock, compares, changes.into_iter().chain(put_position).collect()).await
     }
 
-    /// Takes the gate away: the service works here again.
+    /// Removes the gate, so that the service uses ChainFire again.
     pub(super) async fn reopen(&self, lock: &Lock) -> Result<(), MigrateError> {
-        let writes = vec![delete(gate::key(&self.namespace)), delete(self.way_back_key())];
+        let writes = vec![delete(gate::key(&self.namespace)), delete(self.rollback_key())];
         self.write(lock, Vec::new(), writes).await.map(drop)
     }
 
-    /// From now on the records cannot go back. Whoever brings them back notices.
-    pub(super) async fn forget_way_back(&self) -> Result<(), MigrateError> {
-        let key = self.way_back_key();
+    /// Deletes the rollback position, which also makes reverse replication stop.
+    pub(super) async fn disable_rollback(&self) -> Result<(), MigrateError> {
+        let key = self.rollback_key();
         self.client.delete_range(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }).await?;
         Ok(())
     }
 
-    /// Removes the records, and leaves the gate.
+    /// Deletes all records except the gate.
     pub(super) async fn clear(&self, lock: &Lock) -> Result<(), MigrateError> {
         let gate = gate::key(&self.namespace);
         let (start, end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
-        let behind: Bytes = [&gate[..], &[0]].concat().into();
-        for (start, end) in [(start, gate.clone()), (behind, end)] {
-            while let Some(last) = self.last_of(start.clone(), end.clone()).await? {
+        let after_gate: Bytes = [&gate[..], &[0]].concat().into();
+        for (start, end) in [(start, gate.clone()), (after_gate, end)] {
+            while let Some(last) = self.last_key_of_batch(start.clone(), end.clone()).await? {
                 let range_end = [&last[..], &[0]].concat().into();
                 let delete = DeleteRangeRequest { key: start.clone(), range_end, prev_kv: false };
                 let delete = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
-                self.write(lock, vec![closed(gate.clone())], vec![delete]).await?;
+                self.write(lock, vec![key_exists(gate.clone())], vec![delete]).await?;
             }
         }
         Ok(())
     }
 
-    /// The last key of as many as are removed at once.
-    async fn last_of(&self, key: Bytes, range_end: Bytes) -> Result<Option<Bytes>, MigrateError> {
-        let request =
-            RangeRequest { key, range_end, limit: REMOVED_MAX, keys_only: true, ..RangeRequest::default() };
+    /// Returns the last key of the next batch to delete.
+    async fn last_key_of_batch(&self, key: Bytes, range_end: Bytes) -> Result<Option<Bytes>, MigrateError> {
+        let request = RangeRequest {
+            key,
+            range_end,
+            limit: DELETE_BATCH_MAX,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
         Ok(self.client.range(request).await?.kvs.pop().map(|last| last.key))
     }
 
-    /// Writes as the holder of the lock, if the compares hold; returns the revision.
+    /// Runs a transaction fenced by the lock. Returns its revision, or `None` if one of the given compares
+    /// failed.
     pub(super) async fn write(
         &self,
         lock: &Lock,
@@ -217,18 +226,18 @@ impl Source {
     ) -> Result<Option<i64>, MigrateError> {
         compare.push(lock.compare());
         let failure = vec![read(self.lock_key().into(), true)];
-        let answer = self.client.txn(TxnRequest { compare, success, failure }).await?;
-        if answer.succeeded {
-            return Ok(answer.header.map(|header| header.revision));
+        let response = self.client.txn(TxnRequest { compare, success, failure }).await?;
+        if response.succeeded {
+            return Ok(response.header.map(|header| header.revision));
         }
-        let holder = found(answer).into_iter().next().flatten();
-        let own = holder.is_some_and(|holder| lock.is_made_at(holder.create_revision));
-        if own { Ok(None) } else { Err(MigrateError::LockLost) }
+        let holder = read_results(response).into_iter().next().flatten();
+        let holds_lock = holder.is_some_and(|holder| lock.was_created_at(holder.create_revision));
+        if holds_lock { Ok(None) } else { Err(MigrateError::LockLost) }
     }
 }
 
-/// That a key is there, whenever it was written.
-pub(super) fn closed(key: Bytes) -> Compare {
+/// A compare that holds if the key exists.
+pub(super) fn key_exists(key: Bytes) -> Compare {
     use chainfire_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
     Compare {
         result: CompareResult::Greater.into(),
@@ -240,11 +249,11 @@ pub(super) fn closed(key: Bytes) -> Compare {
 }
 
 pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
-    put_under(0, key, value)
+    put_with_lease(0, key, value)
 }
 
-/// A put that lives by a lease; 0: by none.
-pub(super) fn put_under(lease: i64, key: Bytes, value: Bytes) -> RequestOp {
+/// A put attached to `lease` (0 for no lease).
+pub(super) fn put_with_lease(lease: i64, key: Bytes, value: Bytes) -> RequestOp {
     RequestOp {
         request: Some(Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() })),
     }
@@ -255,13 +264,13 @@ pub(super) fn delete(key: Bytes) -> RequestOp {
     RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
 }
 
-/// What each read of a transaction found.
-pub(super) fn found(answer: TxnResponse) -> Vec<Option<KeyValue>> {
-    let found = answer.responses.into_iter().map(|response| match response.response {
+/// Returns the record, if any, from each read in a transaction.
+pub(super) fn read_results(txn_response: TxnResponse) -> Vec<Option<KeyValue>> {
+    let records = txn_response.responses.into_iter().map(|response| match response.response {
         Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
         _ => None,
     });
-    found.collect()
+    records.collect()
 }
 
 fn leaf(record: KeyValue) -> Leaf {
@@ -269,6 +278,6 @@ fn leaf(record: KeyValue) -> Leaf {
     Leaf { key, version: u64::try_from(mod_revision).unwrap_or(0), value, leased: lease != 0 }
 }
 
-fn number(text: &[u8]) -> u64 {
+fn parse_revision(text: &[u8]) -> u64 {
     std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }

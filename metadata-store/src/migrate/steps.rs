@@ -1,61 +1,61 @@
 //! Migration steps, reported before and after each runs.
 //!
-//! A step is one thing that a crash can come before or behind; the next one must go on from either place. Tests let a
-//! process end there.
+//! A migration must be able to resume after a crash before or after any step. Tests kill the process at these
+//! points.
 
 use std::{fmt, sync::Arc};
 
 use super::{MigrateError, Migration};
 
-/// What is done to the two clusters, in this order.
+/// The steps of a migration, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// Take the lock.
+    /// Acquire the lock.
     Lock,
-    /// Have FlareDB take records in.
+    /// Start the import in FlareDB.
     Begin,
     /// Copy a page of records.
     CopyPage,
-    /// Say that all have been copied.
+    /// Mark the initial copy as complete.
     EndCopy,
-    /// Take in changes.
+    /// Import later changes.
     Follow,
     /// Compare every record.
     Compare,
-    /// Put the gate.
+    /// Write the gate.
     Close,
-    /// Compare what has changed since every record was compared.
+    /// Compare the records changed since the full comparison.
     CompareLast,
     /// Open the namespace in FlareDB.
     Open,
-    /// Write to ChainFire what was written in FlareDB.
+    /// Replicate FlareDB's changes back to ChainFire.
     BringBack,
     /// Close the namespace in FlareDB.
     Leave,
     /// Remove the gate.
     Reopen,
-    /// End the way back.
+    /// Delete the rollback position, which rules out a rollback.
     EndWayBack,
     /// Remove ChainFire's records.
     Clear,
-    /// Give the lock back.
+    /// Release the lock.
     Unlock,
 }
 
-/// Where a step is.
+/// The point in a step at which the observer is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Moment {
-    /// It has not begun.
+    /// The step is about to start.
     Before,
-    /// It has succeeded.
+    /// The step has succeeded.
     After,
 }
 
-type Observe = dyn Fn(Step, Moment) + Send + Sync;
+type ObserverFn = dyn Fn(Step, Moment) + Send + Sync;
 
-/// Who is told.
+/// A callback that runs before and after each step.
 #[derive(Clone)]
-pub(super) struct Observer(Arc<Observe>);
+pub(super) struct Observer(Arc<ObserverFn>);
 
 impl Default for Observer {
     fn default() -> Observer {
@@ -70,21 +70,21 @@ impl fmt::Debug for Observer {
 }
 
 impl Migration {
-    /// Has somebody told of each step, in the task that takes it.
+    /// Calls `observe` before and after each step, on the task that runs the step.
     #[must_use]
     pub fn observed(self, observe: impl Fn(Step, Moment) + Send + Sync + 'static) -> Migration {
         Migration { observer: Observer(Arc::new(observe)), ..self }
     }
 
-    /// Takes a step, and tells of it.
-    pub(super) async fn take<T>(
+    /// Runs a step and notifies the observer.
+    pub(super) async fn run_step<T>(
         &self,
         step: Step,
         work: impl Future<Output = Result<T, MigrateError>>,
     ) -> Result<T, MigrateError> {
         (self.observer.0)(step, Moment::Before);
-        let done = work.await?;
+        let output = work.await?;
         (self.observer.0)(step, Moment::After);
-        Ok(done)
+        Ok(output)
     }
 }

@@ -1,4 +1,4 @@
-//! FlareDB's side of a move.
+//! The FlareDB side of a migration.
 
 use bytes::Bytes;
 use flaredb_client::{Error, RdbClient, ScanRequest, WatchResponse};
@@ -10,21 +10,21 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use super::{MigrateError, digest::Leaf, lock::Lock, throttle::Priority};
 use crate::Namespace;
 
-/// The cluster that the records go to.
+/// The cluster to which the records are migrated.
 #[derive(Debug, Clone)]
 pub(super) struct Target {
     client: RdbClient,
     namespace: Namespace,
-    /// Where the namespace says that the records come from.
-    chainfire: Vec<String>,
+    /// The endpoints to which the namespace redirects while it is closed.
+    chainfire_endpoints: Vec<String>,
 }
 
 impl Target {
-    pub(super) fn new(client: RdbClient, namespace: Namespace, chainfire: Vec<String>) -> Target {
-        Target { client, namespace, chainfire }
+    pub(super) fn new(client: RdbClient, namespace: Namespace, chainfire_endpoints: Vec<String>) -> Target {
+        Target { client, namespace, chainfire_endpoints }
     }
 
-    /// The namespace, if there is one.
+    /// Returns the namespace if it exists.
     pub(super) async fn describe(&self) -> Result<Option<v1::Namespace>, MigrateError> {
         match self.client.namespaces().describe(self.namespace.name).await {
             Ok(namespace) => Ok(Some(namespace)),
@@ -33,29 +33,29 @@ impl Target {
         }
     }
 
-    /// Begins to take in records as of a revision of the source, or goes on with that. What was there before is forgotten if
-    /// it was opened at the revision that is named, which is that of records that have gone back.
+    /// Starts or resumes an import at a source revision. Records left from a rollback are discarded only if
+    /// the namespace was last opened at `opened_at`.
     pub(super) async fn begin(
         &self,
         lock: &Lock,
         revision: i64,
-        anew: bool,
+        restart: bool,
         opened_at: u64,
     ) -> Result<v1::Namespace, MigrateError> {
         let request = BeginImportRequest {
             namespace: self.namespace.name.to_owned(),
             key_prefix: self.namespace.prefix.into(),
             epoch: lock.epoch(),
-            endpoints: self.chainfire.clone(),
+            endpoints: self.chainfire_endpoints.clone(),
             revision: u64::try_from(revision).unwrap_or(0),
-            anew,
+            anew: restart,
             opened_at,
         };
         Ok(self.client.moves().begin_import(request).await?)
     }
 
-    /// Takes in records; `copied`: these were the last.
-    pub(super) async fn take_records(
+    /// Imports records. `copied` marks the end of the initial copy.
+    pub(super) async fn import_records(
         &self,
         lock: &Lock,
         records: Vec<Leaf>,
@@ -66,8 +66,7 @@ impl Target {
         self.import(lock, ImportRequest { records, copied, ..ImportRequest::default() }).await
     }
 
-    /// Takes in whole revisions.
-    pub(super) async fn take_revisions(
+    pub(super) async fn import_revisions(
         &self,
         lock: &Lock,
         revisions: Vec<ImportedRevision>,
@@ -81,7 +80,7 @@ impl Target {
         Ok(self.client.moves().import(request).await?)
     }
 
-    /// Opens the namespace, which holds everything up to a revision of the source.
+    /// Opens the namespace, which must hold all changes up to the source's `revision`.
     pub(super) async fn open(&self, lock: &Lock, revision: i64) -> Result<(), MigrateError> {
         let request = EndImportRequest {
             namespace: self.namespace.name.to_owned(),
@@ -92,27 +91,27 @@ impl Target {
         Ok(())
     }
 
-    /// Closes the namespace, under the epoch of whoever moves the records.
+    /// Closes the namespace, using the current migrator's epoch.
     pub(super) async fn leave(&self) -> Result<(), MigrateError> {
         let namespace = self.client.namespaces().describe(self.namespace.name).await?;
         let request = LeaveRequest {
             namespace: namespace.name,
-            epoch: namespace.r#move.map_or(0, |known| known.epoch),
-            endpoints: self.chainfire.clone(),
+            epoch: namespace.r#move.map_or(0, |last_move| last_move.epoch),
+            endpoints: self.chainfire_endpoints.clone(),
         };
         self.client.moves().leave(request).await?;
         Ok(())
     }
 
-    /// Every record as of a revision.
+    /// Streams all records at `revision`.
     pub(super) fn records(
         &self,
         revision: u64,
-        haste: Priority,
+        priority: Priority,
     ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
         let client = self.client.clone();
-        let limit = haste.page_records();
-        let first = ScanRequest { revision, limit, ..self.scan(Bytes::new(), Bytes::new()) };
+        let limit = priority.page_records();
+        let first = ScanRequest { revision, limit, ..self.scan_request(Bytes::new(), Bytes::new()) };
         let pages = stream::try_unfold(Some(first), move |request| {
             let client = client.clone();
             async move {
@@ -125,18 +124,19 @@ impl Target {
         pages.map_ok(|page| stream::iter(page.into_iter().map(leaf)).map(Ok)).try_flatten()
     }
 
-    /// A record as it is now.
+    /// Reads a record at the latest revision.
     pub(super) async fn record(&self, key: Bytes) -> Result<Option<Leaf>, MigrateError> {
         let end = [&key[..], &[0]].concat().into();
-        Ok(self.client.scan_page(self.scan(key, end)).await?.records.pop().map(leaf))
+        let mut page = self.client.scan_page(self.scan_request(key, end)).await?;
+        Ok(page.records.pop().map(leaf))
     }
 
-    fn scan(&self, start_key: Bytes, end_key: Bytes) -> ScanRequest {
+    fn scan_request(&self, start_key: Bytes, end_key: Bytes) -> ScanRequest {
         let namespace = self.namespace.name.to_owned();
         ScanRequest { namespace, start_key, end_key, moving: true, ..ScanRequest::default() }
     }
 
-    /// What happens from a revision on.
+    /// Watches the namespace from revision `from`.
     pub(super) async fn changes(
         &self,
         from: u64,

@@ -1,89 +1,89 @@
-//! Throttles the migrator, so that the clusters' clients notice little of it. Pure.
+//! Throttles the migrator to limit its effect on the clusters' other clients. No I/O.
 //!
-//! It is asked all the time how long the clusters take to answer. It works in half of its time at most. Where
-//! answers take long, its share is halved at once; where they do not, it grows step by step.
+//! The migrator works at most half of the time. Its share of time is halved when the probed latency is high,
+//! and grows in steps otherwise.
 
 use std::{collections::VecDeque, time::Duration};
 
 use flaredb_proto::limits::SCAN_RECORDS_MAX;
 
-/// All of its time, and the most and the least of it that it works.
-const FULL: u32 = 8;
-const MOST: u32 = 4;
-const LEAST: u32 = 1;
-/// Answers that are kept; what they say is of the last seconds.
-const ANSWERS_MAX: usize = 100;
-/// Nobody is spared who answers sooner.
-const SOON: Duration = Duration::from_millis(50);
+/// The share of time is measured in eighths.
+const SHARE_FULL: u32 = 8;
+const SHARE_MAX: u32 = 4;
+const SHARE_MIN: u32 = 1;
+/// Size of the latency window, which covers the last few seconds.
+const SAMPLES_MAX: usize = 100;
+/// Latencies up to this never count as slow.
+const LATENCY_THRESHOLD: Duration = Duration::from_millis(50);
 
-/// Whether somebody waits for what is done.
+/// How urgent a scan is. High priority is for work that the service may be waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    Yes,
-    No,
+    High,
+    Low,
 }
 
 impl Priority {
-    /// Records that are read at once. Where nobody waits for them, they are few enough that nobody waits long behind them.
+    /// The page size. Low-priority pages are small, so that they do not delay other clients' requests.
     pub(super) fn page_records(self) -> u32 {
         match self {
-            Self::Yes => u32::try_from(SCAN_RECORDS_MAX).unwrap_or(u32::MAX),
-            Self::No => 128,
+            Self::High => u32::try_from(SCAN_RECORDS_MAX).unwrap_or(u32::MAX),
+            Self::Low => 128,
         }
     }
 }
 
-/// The share, and what it follows from.
+/// Adapts the migrator's duty cycle to the clusters' latency.
 #[derive(Debug, Clone)]
 pub(super) struct Throttle {
-    answers: VecDeque<Duration>,
-    /// What the 99th percentile was before anything was copied.
-    quiet: Option<Duration>,
-    /// Eighths of its time that it works.
+    samples: VecDeque<Duration>,
+    /// The 99th percentile latency at the start of the migration.
+    baseline: Option<Duration>,
+    /// The fraction of time spent working, in eighths.
     share: u32,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { answers: VecDeque::new(), quiet: None, share: MOST }
+        Self { samples: VecDeque::new(), baseline: None, share: SHARE_MAX }
     }
 }
 
 impl Throttle {
-    /// Notes how long a cluster took to answer.
-    pub(super) fn note(&mut self, took: Duration) {
-        if self.answers.len() == ANSWERS_MAX {
-            self.answers.pop_front();
+    pub(super) fn record_latency(&mut self, latency: Duration) {
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
         }
-        self.answers.push_back(took);
+        self.samples.push_back(latency);
     }
 
-    /// Changes the share by what was noted since it was lowered last.
+    /// Adjusts the share, based on the samples since it was last lowered.
     pub(super) fn adapt(&mut self) {
         let Some(p99) = self.p99() else { return };
-        let quiet = *self.quiet.get_or_insert(p99);
-        if p99 <= SOON.max(2 * quiet) {
-            self.share = (self.share + 1).min(MOST);
+        let baseline = *self.baseline.get_or_insert(p99);
+        if p99 <= LATENCY_THRESHOLD.max(2 * baseline) {
+            self.share = (self.share + 1).min(SHARE_MAX);
         } else {
-            self.share = (self.share / 2).max(LEAST);
-            self.answers.clear();
+            self.share = (self.share / 2).max(SHARE_MIN);
+            self.samples.clear();
         }
     }
 
-    /// The time to rest after working for so long.
-    pub(super) fn rest(&self, worked: Duration) -> Duration {
-        worked * (FULL - self.share) / self.share
+    /// Returns how long to sleep after working for `work_time`.
+    pub(super) fn delay_after(&self, work_time: Duration) -> Duration {
+        work_time * (SHARE_FULL - self.share) / self.share
     }
 
     /// The share in percent.
     pub(super) fn percent(&self) -> u32 {
-        100 * self.share / FULL
+        100 * self.share / SHARE_FULL
     }
 
     fn p99(&self) -> Option<Duration> {
-        let mut answers: Vec<_> = self.answers.iter().collect();
-        answers.sort();
-        answers.get(answers.len().saturating_sub(1) * 99 / 100).map(|p99| **p99)
+        let mut samples: Vec<_> = self.samples.iter().collect();
+        samples.sort();
+        let index = samples.len().saturating_sub(1) * 99 / 100;
+        samples.get(index).map(|p99| **p99)
     }
 }
 
@@ -91,41 +91,41 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    /// What the share is after each time that it was adapted, with answers that took so many milliseconds before.
-    fn shares(answers_ms: &[u64]) -> Vec<u32> {
-        let mut pace = Throttle::default();
-        let mut share = |took_ms: &u64| {
-            (0..10).for_each(|_| pace.note(Duration::from_millis(*took_ms)));
-            pace.adapt();
-            pace.percent()
+    /// Feeds each latency to one throttle in turn, and returns the share after each adjustment.
+    fn shares(latencies_ms: &[u64]) -> Vec<u32> {
+        let mut throttle = Throttle::default();
+        let mut share = |latency_ms: &u64| {
+            (0..10).for_each(|_| throttle.record_latency(Duration::from_millis(*latency_ms)));
+            throttle.adapt();
+            throttle.percent()
         };
-        answers_ms.iter().map(&mut share).collect()
+        latencies_ms.iter().map(&mut share).collect()
     }
 
     #[test]
-    fn share_is_halved_while_answers_are_slow_and_grows_again_step_by_step() {
+    fn share_halves_when_slow_and_recovers_stepwise() {
         assert_eq!(shares(&[1, 49, 60, 60, 60, 60, 10, 10]), [50, 50, 25, 12, 12, 12, 25, 37]);
     }
 
     #[test]
-    fn clusters_that_are_far_away_are_not_taken_for_slow_ones() {
+    fn high_baseline_latency_is_not_slow() {
         assert_eq!(shares(&[80, 150, 170]), [50, 50, 25]);
     }
 
     #[test]
-    fn one_slow_answer_of_a_hundred_changes_nothing() {
-        let mut pace = Throttle::default();
-        (0..99).for_each(|_| pace.note(Duration::from_millis(1)));
-        pace.note(Duration::from_secs(1));
-        pace.adapt();
-        assert_eq!(pace.percent(), 50);
+    fn single_outlier_is_ignored() {
+        let mut throttle = Throttle::default();
+        (0..99).for_each(|_| throttle.record_latency(Duration::from_millis(1)));
+        throttle.record_latency(Duration::from_secs(1));
+        throttle.adapt();
+        assert_eq!(throttle.percent(), 50);
     }
 
     #[test]
-    fn it_rests_as_long_as_its_share_says() {
-        let mut pace = Throttle::default();
-        assert_eq!(pace.rest(Duration::from_millis(10)), Duration::from_millis(10));
-        pace.share = 2;
-        assert_eq!(pace.rest(Duration::from_millis(10)), Duration::from_millis(30));
+    fn delay_matches_share() {
+        let mut throttle = Throttle::default();
+        assert_eq!(throttle.delay_after(Duration::from_millis(10)), Duration::from_millis(10));
+        throttle.share = 2;
+        assert_eq!(throttle.delay_after(Duration::from_millis(10)), Duration::from_millis(30));
     }
 }

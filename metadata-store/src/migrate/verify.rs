@@ -9,116 +9,125 @@ use tokio::time::Instant;
 
 use super::{Digest, MigrateError, Migration, Phase, digest::Leaf, throttle::Priority};
 
-/// Differences that are named; the others are counted.
-const NAMED_MAX: usize = 100;
-/// Records that are read at a time when single ones are compared.
-const READS: usize = 32;
+/// Maximum number of differences listed. The rest are only counted.
+const LISTED_DIFFERENCES_MAX: usize = 100;
+/// Number of individual keys that are compared concurrently.
+const COMPARE_CONCURRENCY: usize = 32;
 
-/// What a comparison found.
+/// The result of comparing both clusters.
 #[derive(Debug, Clone)]
 pub struct Verified {
-    /// The revision that both are of.
+    /// The revision at which both clusters were read.
     pub revision: u64,
-    /// What ChainFire holds.
+    /// The digest of ChainFire's records.
     pub source: Digest,
-    /// What FlareDB holds.
+    /// The digest of FlareDB's records.
     pub target: Digest,
-    /// How many records are not the same.
+    /// The number of records that differ.
     pub differing: usize,
-    /// The first of them.
+    /// The first differences, up to 100.
     pub differences: Vec<Difference>,
 }
 
-/// A record that is not the same on both sides.
+/// A record that differs between the clusters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// Its key.
+    /// The record's key.
     pub key: String,
-    /// Its version in ChainFire; `None`: it is not there.
+    /// The version in ChainFire, or `None` if the record is absent.
     pub source: Option<u64>,
-    /// Its version in FlareDB.
+    /// The version in FlareDB, or `None` if the record is absent.
     pub target: Option<u64>,
 }
 
 type Leaves = Pin<Box<dyn Stream<Item = Result<Leaf, MigrateError>> + Send>>;
-/// What the two sides have under one key.
+/// The source's and the target's record for one key.
 pub(super) type Pair = (Option<Leaf>, Option<Leaf>);
 
 impl Migration {
-    /// Compares every record, with its version, at the revision up to which they have been copied, or at which ChainFire was
-    /// closed.
+    /// Compares all records and their versions at the last imported revision or, after the cutover, at the
+    /// gate's revision.
     ///
     /// # Errors
-    /// When they are not there yet, or no longer on both sides; when a cluster does not answer, or has forgotten that revision.
+    /// If the initial copy is unfinished, the records are no longer in both clusters, a cluster does not
+    /// respond, or the revision has been compacted.
     pub async fn verify(&self) -> Result<Verified, MigrateError> {
-        let (closed, namespace) = (self.source.gate().await?, self.target.describe().await?);
-        let phase = Phase::of(closed.as_ref(), namespace.as_ref())?;
+        let gate_info = self.source.gate().await?;
+        let namespace = self.target.describe().await?;
+        let phase = Phase::from_state(gate_info.as_ref(), namespace.as_ref())?;
         let namespace = namespace.unwrap_or_default();
-        let moving = namespace.r#move.unwrap_or_default();
+        let progress = namespace.r#move.unwrap_or_default();
         match phase {
-            Phase::Copying | Phase::Closed if moving.copied => {
-                self.compare(namespace.revision, Priority::No).await
+            Phase::Copying | Phase::Closed if progress.copied => {
+                self.compare(namespace.revision, Priority::Low).await
             }
-            Phase::Moved => self.compare(moving.left_at, Priority::No).await,
-            // Before every record is there, it is clear that they differ.
+            Phase::Moved => self.compare(progress.left_at, Priority::Low).await,
+            // An incomplete copy always differs.
             _ => Err(MigrateError::NotNow { verb: "verified at this point", phase }),
         }
     }
 
     /// Compares everything at a revision that both have reached.
-    pub(super) async fn compare(&self, revision: u64, haste: Priority) -> Result<Verified, MigrateError> {
-        let at = i64::try_from(revision).unwrap_or(i64::MAX);
-        let mut pairs = pairs(self.source.records(at, haste), self.target.records(revision, haste));
-        let (source, target) = (Digest::default(), Digest::default());
-        let mut verified = Verified { revision, source, target, differing: 0, differences: Vec::new() };
-        let (mut since, mut looked_at) = (Instant::now(), 0);
+    pub(super) async fn compare(&self, revision: u64, priority: Priority) -> Result<Verified, MigrateError> {
+        let source_revision = i64::try_from(revision).unwrap_or(i64::MAX);
+        let mut pairs = join_by_key(
+            self.source.records(source_revision, priority),
+            self.target.records(revision, priority),
+        );
+        let source = Digest::default();
+        let target = Digest::default();
+        let mut comparison = Verified { revision, source, target, differing: 0, differences: Vec::new() };
+        let mut page_start = Instant::now();
+        let mut count = 0;
         while let Some((source, target)) = pairs.try_next().await? {
-            looked_at += 1;
-            if haste == Priority::No && looked_at % haste.page_records() == 0 {
-                self.pulse.rest(since.elapsed()).await;
-                since = Instant::now();
+            count += 1;
+            if priority == Priority::Low && count % priority.page_records() == 0 {
+                self.monitor.throttle(page_start.elapsed()).await;
+                page_start = Instant::now();
             }
-            source.iter().for_each(|leaf| verified.source.add(leaf));
-            target.iter().for_each(|leaf| verified.target.add(leaf));
+            source.iter().for_each(|leaf| comparison.source.add(leaf));
+            target.iter().for_each(|leaf| comparison.target.add(leaf));
             if !is_same(source.as_ref(), target.as_ref()) {
-                verified.note(source.as_ref(), target.as_ref());
+                comparison.add_difference(source.as_ref(), target.as_ref());
             }
         }
-        Ok(verified)
+        Ok(comparison)
     }
 
-    /// Compares single records as they are now.
-    pub(super) async fn compare_now(
+    /// Compares the given keys at the latest revision.
+    pub(super) async fn compare_keys(
         &self,
         keys: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), MigrateError> {
         let compare = |key: Bytes| async move {
-            let pair = (self.source.record(key.clone()), self.target.record(key.clone()));
-            let (source, target) = tokio::try_join!(pair.0, pair.1)?;
+            let read_source = self.source.record(key.clone());
+            let read_target = self.target.record(key.clone());
+            let (source, target) = tokio::try_join!(read_source, read_target)?;
             if is_same(source.as_ref(), target.as_ref()) {
                 return Ok(());
             }
             Err(MigrateError::Differs { count: 1, key: String::from_utf8_lossy(&key).into_owned() })
         };
-        stream::iter(keys).map(compare).buffer_unordered(READS).try_collect().await
+        stream::iter(keys).map(compare).buffer_unordered(COMPARE_CONCURRENCY).try_collect().await
     }
 }
 
 impl Verified {
-    fn note(&mut self, source: Option<&Leaf>, target: Option<&Leaf>) {
+    fn add_difference(&mut self, source: Option<&Leaf>, target: Option<&Leaf>) {
         self.differing += 1;
-        if self.differences.len() < NAMED_MAX {
+        if self.differences.len() < LISTED_DIFFERENCES_MAX {
             let key = source.or(target).map(|leaf| String::from_utf8_lossy(&leaf.key).into_owned());
             let version = |leaf: Option<&Leaf>| leaf.map(|leaf| leaf.version);
-            let (source, target) = (version(source), version(target));
+            let source = version(source);
+            let target = version(target);
             self.differences.push(Difference { key: key.unwrap_or_default(), source, target });
         }
     }
 
-    /// Refuses what is not the same.
+    /// Checks that no records differ.
     ///
     /// # Errors
-    /// [`MigrateError::Differs`], with the first record that does.
+    /// [`MigrateError::Differs`], with the first differing key.
     pub fn check(&self) -> Result<(), MigrateError> {
         match self.differences.first() {
             None => Ok(()),
@@ -129,18 +138,19 @@ impl Verified {
 
 fn is_same(source: Option<&Leaf>, target: Option<&Leaf>) -> bool {
     match (source, target) {
-        (Some(source), Some(target)) => source.is(target),
+        (Some(source), Some(target)) => source.matches(target),
         (source, target) => source.is_none() && target.is_none(),
     }
 }
 
-/// Two sets of records, key by key, each in the order of its keys.
-pub(super) fn pairs(
+/// Merges two sorted record streams into one pair per key (a full outer join).
+pub(super) fn join_by_key(
     source: impl Stream<Item = Result<Leaf, MigrateError>> + Send + 'static,
     target: impl Stream<Item = Result<Leaf, MigrateError>> + Send + 'static,
 ) -> Pin<Box<dyn Stream<Item = Result<Pair, MigrateError>> + Send>> {
-    let (source, target): (Leaves, Leaves) = (Box::pin(source), Box::pin(target));
-    let start = Merge { source, target, waiting: None };
+    let source: Leaves = Box::pin(source);
+    let target: Leaves = Box::pin(target);
+    let start = Merge { source, target, peeked: None };
     Box::pin(stream::try_unfold(start, |mut merge| async move {
         Ok(merge.next().await?.map(|pair| (pair, merge)))
     }))
@@ -149,14 +159,14 @@ pub(super) fn pairs(
 struct Merge {
     source: Leaves,
     target: Leaves,
-    /// The next of each, once they have been read.
-    waiting: Option<Pair>,
+    /// The next record of each stream, if already read.
+    peeked: Option<Pair>,
 }
 
 impl Merge {
     async fn next(&mut self) -> Result<Option<Pair>, MigrateError> {
-        let (source, target) = match self.waiting.take() {
-            Some(waiting) => waiting,
+        let (source, target) = match self.peeked.take() {
+            Some(peeked) => peeked,
             None => tokio::try_join!(self.source.try_next(), self.target.try_next())?,
         };
         let order = match (&source, &target) {
@@ -168,11 +178,11 @@ impl Merge {
         Ok(Some(match order {
             Ordering::Equal => (source, target),
             Ordering::Less => {
-                self.waiting = Some((self.source.try_next().await?, target));
+                self.peeked = Some((self.source.try_next().await?, target));
                 (source, None)
             }
             Ordering::Greater => {
-                self.waiting = Some((source, self.target.try_next().await?));
+                self.peeked = Some((source, self.target.try_next().await?));
                 (None, target)
             }
         }))
@@ -191,7 +201,7 @@ mod tests {
     }
 
     async fn merged(source: &'static [&'static str], target: &'static [&'static str]) -> Vec<String> {
-        let pairs: Vec<Pair> = pairs(leaves(source), leaves(target)).try_collect().await.unwrap();
+        let pairs: Vec<Pair> = join_by_key(leaves(source), leaves(target)).try_collect().await.unwrap();
         let key = |leaf: &Option<Leaf>| {
             leaf.as_ref()
                 .map_or_else(|| "-".to_owned(), |leaf| String::from_utf8_lossy(&leaf.key).into_owned())
@@ -200,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_key_of_either_side_comes_once_and_in_order() {
+    async fn join_yields_each_key_once_in_order() {
         assert_eq!(merged(&["a", "b", "d"], &["b", "c", "d", "e"]).await, ["a-", "bb", "-c", "dd", "-e"]);
         assert_eq!(merged(&[], &["a"]).await, ["-a"]);
         assert_eq!(merged(&["a"], &[]).await, ["a-"]);

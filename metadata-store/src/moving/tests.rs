@@ -1,19 +1,19 @@
-//! Commits of unknown outcome, between two clusters that answer what they are told to.
+//! Tests of commits with an unknown outcome, against two scripted clusters.
 
 use super::*;
 use crate::{Conflict, Write};
 
-/// Answers commits with these, in their order, and nothing else.
-struct Scripted(Mutex<VecDeque<Result<Version, StoreError>>>);
+/// Returns these results for successive commits, and rejects other operations.
+struct ScriptedStore(Mutex<VecDeque<Result<Version, StoreError>>>);
 
 #[async_trait]
-impl MetadataStore for Scripted {
+impl MetadataStore for ScriptedStore {
     async fn get(&self, _key: &str, _at_least: Version) -> Result<Option<Record>, StoreError> {
-        Err(StoreError::unavailable("commits alone"))
+        Err(StoreError::unavailable("only commits are scripted"))
     }
 
     async fn page(&self, _scan: &Scan, _token: Option<&Token>) -> Result<Page, StoreError> {
-        Err(StoreError::unavailable("commits alone"))
+        Err(StoreError::unavailable("only commits are scripted"))
     }
 
     async fn commit(&self, _commit: Commit) -> Result<Version, StoreError> {
@@ -21,26 +21,31 @@ impl MetadataStore for Scripted {
     }
 
     async fn watch(&self, _prefix: &str, _from: Version) -> Result<Watch, StoreError> {
-        Err(StoreError::unavailable("commits alone"))
+        Err(StoreError::unavailable("only commits are scripted"))
     }
 }
 
-fn home(backend: Backend, answers: impl IntoIterator<Item = Result<Version, StoreError>>) -> Arc<Home> {
-    let answers = Mutex::new(answers.into_iter().collect());
-    Arc::new(Home {
-        place: Location { backend, endpoints: Vec::new() },
-        store: Arc::new(Scripted(answers)),
+fn scripted_cluster(
+    backend: Backend,
+    results: impl IntoIterator<Item = Result<Version, StoreError>>,
+) -> Arc<ClusterStore> {
+    let results = Mutex::new(results.into_iter().collect());
+    Arc::new(ClusterStore {
+        location: Location { backend, endpoints: Vec::new() },
+        store: Arc::new(ScriptedStore(results)),
         credentials: Credentials::default(),
     })
 }
 
-/// A store that begins at the first of two clusters.
-async fn between(first: Arc<Home>, second: Arc<Home>) -> MovingStore {
-    let (place, timeout) = (first.place.clone(), Duration::from_secs(5));
+/// Creates a store that knows both clusters and starts on `first`.
+async fn moving_store(first: Arc<ClusterStore>, second: Arc<ClusterStore>) -> MovingStore {
+    let location = first.location.clone();
+    let timeout = Duration::from_secs(5);
     let namespace = crate::SERVICES[0];
-    let first = Home { place, store: Arc::clone(&first.store), credentials: Credentials::default() };
+    let first =
+        ClusterStore { location, store: Arc::clone(&first.store), credentials: Credentials::default() };
     let store = MovingStore::new(first, namespace, timeout, Credentials::default());
-    store.0.known.lock().await.push(second);
+    store.0.clusters.lock().await.push(second);
     store
 }
 
@@ -49,8 +54,8 @@ fn commit() -> Commit {
     Commit { writes: vec![write], idempotency_id: Some(IdempotencyId::random()), ..Commit::default() }
 }
 
-fn unknown() -> StoreError {
-    StoreError::Indeterminate { id: None, source: "the answer was lost".into() }
+fn indeterminate() -> StoreError {
+    StoreError::Indeterminate { id: None, source: "the response was lost".into() }
 }
 
 fn moved(backend: Backend) -> StoreError {
@@ -62,40 +67,45 @@ fn conflict() -> StoreError {
 }
 
 #[tokio::test]
-async fn commit_of_unknown_outcome_is_asked_for_where_it_was_sent_until_that_answers() {
-    let away = StoreError::unavailable("away for a moment");
-    let chainfire = home(Backend::Chainfire, [Err(unknown()), Err(away), Ok(Version(7))]);
-    let flaredb = home(Backend::Flaredb, [Err(conflict())]);
-    let store = between(chainfire, Arc::clone(&flaredb)).await;
+async fn in_doubt_commit_is_retried_on_original_cluster() {
+    let unavailable = StoreError::unavailable("temporary outage");
+    let chainfire =
+        scripted_cluster(Backend::Chainfire, [Err(indeterminate()), Err(unavailable), Ok(Version(7))]);
+    let flaredb = scripted_cluster(Backend::Flaredb, [Err(conflict())]);
+    let store = moving_store(chainfire, Arc::clone(&flaredb)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
-    // Another operation has followed the records.
-    store.0.home.store(flaredb);
-    assert!(store.commit(commit.clone()).await.unwrap_err().is_passing());
+    // Simulate another operation that followed the redirect.
+    store.0.current.store(flaredb);
+    assert!(store.commit(commit.clone()).await.unwrap_err().is_transient());
     assert_eq!(store.commit(commit).await.unwrap(), Version(7));
-    assert!(lock(&store.0.doubts).is_empty());
+    assert!(lock(&store.0.in_doubt).is_empty());
 }
 
 #[tokio::test]
-async fn commit_that_was_sent_to_both_is_asked_for_in_both() {
-    let chainfire = home(Backend::Chainfire, [Err(unknown()), Err(moved(Backend::Flaredb)), Err(conflict())]);
-    let flaredb = home(Backend::Flaredb, [Err(unknown()), Ok(Version(9))]);
-    let store = between(chainfire, Arc::clone(&flaredb)).await;
+async fn commit_in_doubt_on_both_clusters_is_retried_on_both() {
+    let chainfire = scripted_cluster(
+        Backend::Chainfire,
+        [Err(indeterminate()), Err(moved(Backend::Flaredb)), Err(conflict())],
+    );
+    let flaredb = scripted_cluster(Backend::Flaredb, [Err(indeterminate()), Ok(Version(9))]);
+    let store = moving_store(chainfire, Arc::clone(&flaredb)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
-    store.0.home.store(flaredb);
+    store.0.current.store(flaredb);
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
     assert_eq!(store.commit(commit).await.unwrap(), Version(9));
 }
 
 #[tokio::test]
-async fn commit_that_arrived_late_and_came_back_with_the_records_is_no_conflict() {
+async fn delayed_commit_does_not_conflict_with_itself_after_rollback() {
     let to_chainfire = moved(Backend::Chainfire);
-    let flaredb = home(Backend::Flaredb, [Err(unknown()), Err(to_chainfire), Ok(Version(9))]);
-    let chainfire = home(Backend::Chainfire, [Err(conflict())]);
-    let store = between(flaredb, Arc::clone(&chainfire)).await;
+    let flaredb =
+        scripted_cluster(Backend::Flaredb, [Err(indeterminate()), Err(to_chainfire), Ok(Version(9))]);
+    let chainfire = scripted_cluster(Backend::Chainfire, [Err(conflict())]);
+    let store = moving_store(flaredb, Arc::clone(&chainfire)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
-    store.0.home.store(chainfire);
+    store.0.current.store(chainfire);
     assert_eq!(store.commit(commit).await.unwrap(), Version(9));
 }

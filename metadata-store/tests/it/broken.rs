@@ -1,4 +1,4 @@
-//! Backends that break one thing each: the suite has to notice.
+//! Backends with one deliberate bug each, which the conformance suite must detect.
 
 mod commits;
 mod reads;
@@ -14,9 +14,9 @@ use metadata_store::{
     Commit, MetadataStore, Page, Record, Scan, StoreError, Token, Version, Watch, conformance,
 };
 
-use crate::harness::Embedded;
+use crate::harness::EmbeddedHarness;
 
-/// One thing that a backend does wrong. What is not overridden is right.
+/// A bug injected into a backend. Methods that are not overridden behave correctly.
 #[async_trait]
 pub(crate) trait Bug: Send + Sync {
     async fn get(
@@ -50,20 +50,20 @@ pub(crate) trait Bug: Send + Sync {
         store.watch(prefix, from).await
     }
 
-    /// Whether a crash takes what was acknowledged last.
-    fn loses_the_tail(&self) -> bool {
+    /// Whether a crash loses the last acknowledged write.
+    fn loses_log_tail(&self) -> bool {
         false
     }
 }
 
-/// A right backend behind a bug.
-pub(crate) struct Broken {
+/// A correct backend wrapped in a [`Bug`].
+pub(crate) struct BrokenStore {
     pub(crate) store: Arc<dyn MetadataStore>,
     pub(crate) bug: Arc<dyn Bug>,
 }
 
 #[async_trait]
-impl MetadataStore for Broken {
+impl MetadataStore for BrokenStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         self.bug.get(self.store.as_ref(), key, at_least).await
     }
@@ -81,32 +81,32 @@ impl MetadataStore for Broken {
     }
 }
 
-/// Says yes every so many times.
+/// A counter that fires on every nth call.
 #[derive(Default)]
-pub(crate) struct Every(AtomicUsize);
+pub(crate) struct CallCounter(AtomicUsize);
 
-impl Every {
-    pub(crate) fn nth(&self, n: usize) -> bool {
+impl CallCounter {
+    pub(crate) fn every_nth(&self, n: usize) -> bool {
         (self.0.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(n)
     }
 }
 
-/// The promise is among those of the suite, and the suite finds it broken.
-pub(crate) async fn breaks(promise: &str, bug: impl Bug + 'static) {
-    let report = conformance::run_only(&Embedded::broken(bug).await, 1, |name| name == promise).await;
-    assert_eq!(report.outcomes.len(), 1, "no promise is called {promise}");
+/// Asserts that the named check exists and fails with `bug`.
+pub(crate) async fn assert_check_fails(check: &str, bug: impl Bug + 'static) {
+    let report = conformance::run_only(&EmbeddedHarness::broken(bug).await, 1, |name| name == check).await;
+    assert_eq!(report.outcomes.len(), 1, "no check is named {check}");
     let violation = report.outcomes[0].violation.as_deref();
-    let how = violation.unwrap_or_else(|| panic!("the suite did not notice: {report}"));
-    assert!(!how.starts_with("the harness failed"), "{how}");
+    let message = violation.unwrap_or_else(|| panic!("the suite missed the bug: {report}"));
+    assert!(!message.starts_with("the harness failed"), "{message}");
 }
 
-/// One test for each bug, named after it: which promise it breaks.
+/// Generates one test per `name: bug => check` entry, which asserts that the check detects the bug.
 macro_rules! each_breaks {
-    ($($test:ident: $bug:expr => $promise:ident),* $(,)?) => {
+    ($($test:ident: $bug:expr => $check:ident),* $(,)?) => {
         $(
             #[tokio::test(flavor = "multi_thread")]
             async fn $test() {
-                crate::broken::breaks(stringify!($promise), $bug).await;
+                crate::broken::assert_check_fails(stringify!($check), $bug).await;
             }
         )*
     };

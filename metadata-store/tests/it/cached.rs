@@ -1,4 +1,4 @@
-//! The list-watch cache over the embedded backend, through crashes and forgotten history.
+//! Tests of the list-watch cache on the embedded backend, including crashes and compaction.
 
 use std::{
     sync::{Arc, Mutex},
@@ -12,30 +12,31 @@ use metadata_store::{
     conformance::Harness as _,
 };
 
-use crate::harness::Embedded;
+use crate::harness::EmbeddedHarness;
 
-const SOON: Duration = Duration::from_secs(20);
-const FOLDER: &str = "/suite/cached/";
+const TIMEOUT: Duration = Duration::from_secs(20);
+const PREFIX: &str = "/suite/cached/";
 
-/// Whatever store lives at the moment, as a client of a cluster would find it.
+/// Reconnects for every call, so that it survives crashes like a cluster client. The flag simulates an
+/// outage.
 #[derive(Clone)]
-struct Living(Arc<Embedded>, Arc<Mutex<bool>>);
+struct ReconnectingStore(Arc<EmbeddedHarness>, Arc<Mutex<bool>>);
 
-impl Living {
+impl ReconnectingStore {
     async fn store(&self) -> Result<Arc<dyn MetadataStore>, StoreError> {
         if *self.1.lock().unwrap() {
-            return Err(StoreError::unavailable("kept away"));
+            return Err(StoreError::unavailable("simulated outage"));
         }
         self.0.connect().await.map_err(StoreError::unavailable)
     }
 
-    fn keep_away(&self, away: bool) {
-        *self.1.lock().unwrap() = away;
+    fn set_unavailable(&self, is_unavailable: bool) {
+        *self.1.lock().unwrap() = is_unavailable;
     }
 }
 
 #[async_trait]
-impl MetadataStore for Living {
+impl MetadataStore for ReconnectingStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         self.store().await?.get(key, at_least).await
     }
@@ -53,17 +54,17 @@ impl MetadataStore for Living {
     }
 }
 
-async fn living() -> Living {
-    Living(Arc::new(Embedded::start().await), Arc::default())
+async fn start_store() -> ReconnectingStore {
+    ReconnectingStore(Arc::new(EmbeddedHarness::start().await), Arc::default())
 }
 
-fn cache(store: &Living, limits: CacheLimits) -> Cache {
-    Cache::start(Arc::new(store.clone()), FOLDER, limits)
+fn cache(store: &ReconnectingStore, limits: CacheLimits) -> Cache {
+    Cache::start(Arc::new(store.clone()), PREFIX, limits)
 }
 
-async fn write(store: &Embedded, names: &[&str], value: &'static str) -> Version {
+async fn write(store: &EmbeddedHarness, names: &[&str], value: &'static str) -> Version {
     let put = |name: &&str| Write::Put {
-        key: format!("{FOLDER}{name}"),
+        key: format!("{PREFIX}{name}"),
         value: Bytes::from_static(value.as_bytes()),
     };
     let commit = Commit { writes: names.iter().map(put).collect(), ..Commit::default() };
@@ -71,21 +72,21 @@ async fn write(store: &Embedded, names: &[&str], value: &'static str) -> Version
 }
 
 fn names(cache: &Cache) -> Vec<String> {
-    cache.snapshot().under(FOLDER).map(|record| record.key.replace(FOLDER, "")).collect()
+    cache.snapshot().under(PREFIX).map(|record| record.key.replace(PREFIX, "")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cache_has_what_was_there_and_what_comes() {
-    let store = living().await;
+async fn cache_lists_then_follows_changes() {
+    let store = start_store().await;
     write(&store.0, &["a", "b"], "1").await;
     let cache = cache(&store, CacheLimits::default());
-    assert!(cache.wait_for(Version::ABSENT, SOON).await, "the first list");
+    assert!(cache.wait_for(Version::ABSENT, TIMEOUT).await, "the first list");
     assert_eq!(names(&cache), ["a", "b"]);
     let version = write(&store.0, &["c"], "1").await;
-    assert!(cache.wait_for(version, SOON).await);
+    assert!(cache.wait_for(version, TIMEOUT).await);
     assert_eq!(names(&cache), ["a", "b", "c"]);
-    let deleted = store.compare_and_delete(&format!("{FOLDER}c"), version).await.unwrap();
-    assert!(cache.wait_for(deleted, SOON).await);
+    let deleted = store.compare_and_delete(&format!("{PREFIX}c"), version).await.unwrap();
+    assert!(cache.wait_for(deleted, TIMEOUT).await);
     assert_eq!(names(&cache), ["a", "b"]);
     let staleness = cache.staleness();
     assert!(staleness.fresh_at.is_some() && staleness.problem.is_none(), "{staleness:?}");
@@ -93,14 +94,14 @@ async fn cache_has_what_was_there_and_what_comes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_never_sees_half_a_revision() {
-    let store = living().await;
+    let store = start_store().await;
     let names = ["a", "b", "c", "d"];
     let cache = Arc::new(cache(&store, CacheLimits::default()));
-    let reading = Arc::clone(&cache);
+    let reader_cache = Arc::clone(&cache);
     let reader = tokio::task::spawn_blocking(move || {
-        while reading.snapshot().get(&format!("{FOLDER}end")).is_none() {
-            let snapshot = reading.snapshot();
-            let mut records = snapshot.under(FOLDER).filter(|record| !record.key.ends_with("end"));
+        while reader_cache.snapshot().get(&format!("{PREFIX}end")).is_none() {
+            let snapshot = reader_cache.snapshot();
+            let mut records = snapshot.under(PREFIX).filter(|record| !record.key.ends_with("end"));
             let first = records.next().map(|record| record.version);
             assert!(records.all(|record| Some(record.version) == first), "{snapshot:?}");
         }
@@ -109,51 +110,51 @@ async fn reader_never_sees_half_a_revision() {
         write(&store.0, &names, "1").await;
     }
     write(&store.0, &["end"], "1").await;
-    tokio::time::timeout(SOON, reader).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, reader).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cache_goes_on_after_a_crash_and_says_that_it_was_alone() {
-    let store = living().await;
+async fn cache_reports_outage_and_resumes_after_crash() {
+    let store = start_store().await;
     let first = write(&store.0, &["a"], "1").await;
     let cache = cache(&store, CacheLimits::default());
-    assert!(cache.wait_for(first, SOON).await);
-    store.keep_away(true);
+    assert!(cache.wait_for(first, TIMEOUT).await);
+    store.set_unavailable(true);
     store.0.crash().await.unwrap();
     let missed = write(&store.0, &["b"], "1").await;
     while cache.staleness().problem.is_none() {
         tokio::task::yield_now().await;
     }
-    assert_eq!(names(&cache), ["a"], "it answers from what it has");
-    store.keep_away(false);
-    assert!(cache.wait_for(missed, SOON).await);
+    assert_eq!(names(&cache), ["a"], "the last snapshot is still served");
+    store.set_unavailable(false);
+    assert!(cache.wait_for(missed, TIMEOUT).await);
     assert_eq!(names(&cache), ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cache_lists_anew_when_what_it_missed_is_forgotten() {
-    let store = living().await;
+async fn cache_relists_after_compaction() {
+    let store = start_store().await;
     let first = write(&store.0, &["a", "gone"], "1").await;
     let cache = cache(&store, CacheLimits::default());
-    assert!(cache.wait_for(first, SOON).await);
-    store.keep_away(true);
+    assert!(cache.wait_for(first, TIMEOUT).await);
+    store.set_unavailable(true);
     store.0.crash().await.unwrap();
-    let live = store.0.connect().await.unwrap();
-    live.compare_and_delete(&format!("{FOLDER}gone"), first).await.unwrap();
+    let connection = store.0.connect().await.unwrap();
+    connection.compare_and_delete(&format!("{PREFIX}gone"), first).await.unwrap();
     let missed = write(&store.0, &["b"], "1").await;
     store.0.compact(missed).await.unwrap();
-    store.keep_away(false);
-    assert!(cache.wait_for(missed, SOON).await);
-    assert_eq!(names(&cache), ["a", "b"], "what was deleted meanwhile is not here");
+    store.set_unavailable(false);
+    assert!(cache.wait_for(missed, TIMEOUT).await);
+    assert_eq!(names(&cache), ["a", "b"], "the relist drops deleted records");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cache_that_is_full_stays_as_it_was_and_says_so() {
-    let store = living().await;
+async fn full_cache_keeps_snapshot_and_reports_limit() {
+    let store = start_store().await;
     let first = write(&store.0, &["a", "b"], "1").await;
     let cache = cache(&store, CacheLimits { records_max: 2, ..CacheLimits::default() });
-    assert!(cache.wait_for(first, SOON).await);
-    let more = write(&store.0, &["c"], "1").await;
+    assert!(cache.wait_for(first, TIMEOUT).await);
+    let overflow_version = write(&store.0, &["c"], "1").await;
     let problem = loop {
         match cache.staleness().problem {
             Some(problem) => break problem,
@@ -162,7 +163,7 @@ async fn cache_that_is_full_stays_as_it_was_and_says_so() {
     };
     assert!(problem.starts_with("3 records exceed") && cache.is_full(), "{problem}");
     assert_eq!(names(&cache), ["a", "b"]);
-    store.compare_and_delete(&format!("{FOLDER}c"), more).await.unwrap();
-    assert!(cache.wait_for(more.next(), SOON).await, "it fits again");
+    store.compare_and_delete(&format!("{PREFIX}c"), overflow_version).await.unwrap();
+    assert!(cache.wait_for(overflow_version.next(), TIMEOUT).await, "the records fit again");
     assert!(!cache.is_full());
 }

@@ -1,4 +1,4 @@
-//! Which stores a starting service accepts.
+//! Tests of which stores `StoreGuard` accepts at startup.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -15,7 +15,7 @@ fn guard(dir: &Path, store: &str) -> StoreGuard {
     StoreGuard::new(config, NAMESPACE, dir)
 }
 
-/// Returns the store, the refusal, or the first reason to wait.
+/// Returns the store, or the message of the first permanent or transient error.
 async fn start(guard: StoreGuard) -> Result<Arc<dyn MetadataStore>, String> {
     let open =
         |config, credentials| async move { metadata_store::open(&config, NAMESPACE, credentials).await };
@@ -41,9 +41,9 @@ async fn empty_store_is_refused_until_overridden() {
     start_and_create(dir, "old", RESOURCE).await;
 
     for _attempt in 0..2 {
-        let refusal = start(guard(dir, "new")).await.unwrap_err();
-        assert!(refusal.contains("photon migrate copy fiberlb --from embedded:"), "{refusal}");
-        assert!(refusal.ends_with(ACCEPT_EMPTY_FILE), "{refusal}");
+        let error = start(guard(dir, "new")).await.unwrap_err();
+        assert!(error.contains("photon migrate copy fiberlb --from embedded:"), "{error}");
+        assert!(error.ends_with(ACCEPT_EMPTY_FILE), "{error}");
     }
 
     fs::write(dir.join(ACCEPT_EMPTY_FILE), "").unwrap();
@@ -79,8 +79,8 @@ async fn released_data_directory_accepts_only_a_used_store() {
     fs::remove_file(dir.join("metadata-store.json")).unwrap();
 
     for _attempt in 0..2 {
-        let refusal = start(guard(dir, "new").with_local_data(|| true)).await.unwrap_err();
-        assert!(refusal.contains("shows that it had records"), "{refusal}");
+        let error = start(guard(dir, "new").with_local_data(|| true)).await.unwrap_err();
+        assert!(error.contains("shows that it had records"), "{error}");
     }
     start(guard(dir, "used").with_local_data(|| true)).await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! The embedded backend as the suite's harness: a crash is what a copy of the folder holds at that moment.
+//! The conformance harness for the embedded backend. It simulates a crash by reopening a copy of the live
+//! directory.
 
 use std::{
     fs, io,
@@ -16,85 +17,86 @@ use metadata_store::{
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::broken::{Broken, Bug};
+use crate::broken::{BrokenStore, Bug};
 
-pub(crate) const OURS: Namespace = Namespace { name: "suite", prefix: "/suite/" };
+pub(crate) const NAMESPACE: Namespace = Namespace { name: "suite", prefix: "/suite/" };
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One life of the store, from start to crash.
+/// One run of the store, from start to crash.
 #[derive(Clone)]
-struct Life {
-    folder: Arc<TempDir>,
+struct Incarnation {
+    dir: Arc<TempDir>,
     store: EmbeddedStore,
-    dead: CancellationToken,
+    crashed: CancellationToken,
 }
 
-impl Life {
-    async fn start(folder: TempDir) -> Result<Life, Cause> {
-        let store = EmbeddedStore::open(folder.path(), OURS, TIMEOUT).await?;
-        Ok(Life { folder: Arc::new(folder), store, dead: CancellationToken::new() })
+impl Incarnation {
+    async fn start(dir: TempDir) -> Result<Incarnation, Cause> {
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await?;
+        Ok(Incarnation { dir: Arc::new(dir), store, crashed: CancellationToken::new() })
     }
 }
 
-pub(crate) struct Embedded {
-    life: Mutex<Life>,
+pub(crate) struct EmbeddedHarness {
+    current: Mutex<Incarnation>,
     bug: Option<Arc<dyn Bug>>,
 }
 
-impl Embedded {
-    pub(crate) async fn start() -> Embedded {
-        let life = Life::start(TempDir::new().unwrap()).await.unwrap();
-        Embedded { life: Mutex::new(life), bug: None }
+impl EmbeddedHarness {
+    pub(crate) async fn start() -> EmbeddedHarness {
+        let incarnation = Incarnation::start(TempDir::new().unwrap()).await.unwrap();
+        EmbeddedHarness { current: Mutex::new(incarnation), bug: None }
     }
 
-    pub(crate) async fn broken(bug: impl Bug + 'static) -> Embedded {
-        Embedded { bug: Some(Arc::new(bug)), ..Embedded::start().await }
+    pub(crate) async fn broken(bug: impl Bug + 'static) -> EmbeddedHarness {
+        EmbeddedHarness { bug: Some(Arc::new(bug)), ..EmbeddedHarness::start().await }
     }
 
-    fn life(&self) -> Life {
-        self.life.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn current(&self) -> Incarnation {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 #[async_trait]
-impl Harness for Embedded {
+impl Harness for EmbeddedHarness {
     fn namespace(&self) -> Namespace {
-        OURS
+        NAMESPACE
     }
 
     async fn connect(&self) -> Result<Arc<dyn MetadataStore>, Cause> {
-        let life = self.life();
-        let store: Arc<dyn MetadataStore> = Arc::new(Mortal { store: life.store, dead: life.dead });
+        let incarnation = self.current();
+        let store: Arc<dyn MetadataStore> =
+            Arc::new(CrashableStore { store: incarnation.store, crashed: incarnation.crashed });
         Ok(match &self.bug {
-            Some(bug) => Arc::new(Broken { store, bug: Arc::clone(bug) }),
+            Some(bug) => Arc::new(BrokenStore { store, bug: Arc::clone(bug) }),
             None => store,
         })
     }
 
     async fn crash(&self) -> Result<(), Cause> {
-        let old = self.life();
-        old.dead.cancel();
-        let folder = TempDir::new()?;
-        copy(old.folder.path(), folder.path())?;
-        if self.bug.as_ref().is_some_and(|bug| bug.loses_the_tail()) {
-            cut(folder.path())?;
+        let old = self.current();
+        old.crashed.cancel();
+        let dir = TempDir::new()?;
+        copy_dir(old.dir.path(), dir.path())?;
+        if self.bug.as_ref().is_some_and(|bug| bug.loses_log_tail()) {
+            truncate_log(dir.path())?;
         }
-        let new = Life::start(folder).await?;
-        *self.life.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        let new = Incarnation::start(dir).await?;
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new;
         Ok(())
     }
 
     async fn compact(&self, up_to: Version) -> Result<(), Cause> {
-        Ok(self.life().store.compact(up_to).await?)
+        Ok(self.current().store.compact(up_to).await?)
     }
 }
 
-/// The files as they are, in whatever state the writer has them.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies the files without stopping the writer.
+fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         match fs::copy(entry.path(), to.join(entry.file_name())) {
-            // Gone since the folder was read.
+            // The file was deleted after the directory was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => drop(other?),
         }
@@ -102,56 +104,60 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes the end off the log, as a crash does with what was not synced.
-fn cut(folder: &Path) -> io::Result<()> {
-    let logs = fs::read_dir(folder)?.filter_map(|entry| Some(entry.ok()?.path()));
+/// Truncates the write-ahead log, as a crash does to unsynced writes.
+fn truncate_log(dir: &Path) -> io::Result<()> {
+    let logs = fs::read_dir(dir)?.filter_map(|entry| Some(entry.ok()?.path()));
     let newest = logs.filter(|path| path.extension().is_some_and(|kind| kind == "log")).max();
     let file = fs::OpenOptions::new().write(true).open(newest.unwrap())?;
     let bytes = file.metadata()?.len();
     file.set_len(bytes.saturating_sub(16))
 }
 
-/// A store of one life: after it, nothing is answered any more.
-struct Mortal {
+/// A store that fails every operation once its incarnation has crashed.
+struct CrashableStore {
     store: EmbeddedStore,
-    dead: CancellationToken,
+    crashed: CancellationToken,
 }
 
-fn died() -> StoreError {
+fn crash_error() -> StoreError {
     StoreError::unavailable("the store has died")
 }
 
-impl Mortal {
-    /// An answer counts only if it came before the death: what was written after that is not in the copy.
-    async fn alive<T>(
+impl CrashableStore {
+    /// Returns the result only if it arrived before the crash, because later writes may be missing from the
+    /// copy.
+    async fn unless_crashed<T>(
         &self,
-        answer: impl Future<Output = Result<T, StoreError>>,
+        operation: impl Future<Output = Result<T, StoreError>>,
     ) -> Option<Result<T, StoreError>> {
-        self.dead.run_until_cancelled(answer).await.filter(|_answer| !self.dead.is_cancelled())
+        self.crashed.run_until_cancelled(operation).await.filter(|_result| !self.crashed.is_cancelled())
     }
 }
 
 #[async_trait]
-impl MetadataStore for Mortal {
+impl MetadataStore for CrashableStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
-        self.alive(self.store.get(key, at_least)).await.unwrap_or_else(|| Err(died()))
+        self.unless_crashed(self.store.get(key, at_least)).await.unwrap_or_else(|| Err(crash_error()))
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
-        self.alive(self.store.page(scan, token)).await.unwrap_or_else(|| Err(died()))
+        self.unless_crashed(self.store.page(scan, token)).await.unwrap_or_else(|| Err(crash_error()))
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
-        if self.dead.is_cancelled() {
-            return Err(died());
+        if self.crashed.is_cancelled() {
+            return Err(crash_error());
         }
         let id = commit.idempotency_id.clone();
-        let answer = self.alive(self.store.commit(commit)).await;
-        answer.unwrap_or_else(|| Err(StoreError::Indeterminate { id, source: "the store has died".into() }))
+        let result = self.unless_crashed(self.store.commit(commit)).await;
+        result.unwrap_or_else(|| Err(StoreError::Indeterminate { id, source: "the store has died".into() }))
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
-        let watch = self.alive(self.store.watch(prefix, from)).await.unwrap_or_else(|| Err(died()))?;
-        Ok(watch.take_until(self.dead.clone().cancelled_owned()).boxed())
+        let watch = self
+            .unless_crashed(self.store.watch(prefix, from))
+            .await
+            .unwrap_or_else(|| Err(crash_error()))?;
+        Ok(watch.take_until(self.crashed.clone().cancelled_owned()).boxed())
     }
 }

@@ -1,4 +1,4 @@
-//! A process that is killed with `kill -9` while it writes: everything that it acknowledged is there.
+//! Tests that acknowledged commits survive a `kill -9` of the writing process.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -10,23 +10,23 @@ use bytes::Bytes;
 use metadata_store::{EmbeddedStore, MetadataStore, Version};
 use tempfile::TempDir;
 
-use crate::harness::{OURS, TIMEOUT};
+use crate::harness::{NAMESPACE, TIMEOUT};
 
-const FOLDER: &str = "METADATA_STORE_TEST_FOLDER";
-const ACKNOWLEDGED: usize = 200;
+const DIR_ENV: &str = "METADATA_STORE_TEST_FOLDER";
+const COMMITS_BEFORE_KILL: usize = 200;
 
-/// The process to be killed is this test again, told by the environment to be the writer.
+/// The test runs itself as a child process, which an environment variable turns into the writer.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_commits_survive_kill_9() {
-    match std::env::var_os(FOLDER) {
-        Some(folder) => write_until_killed(folder.as_ref()).await,
-        None => kill_while_it_writes().await,
+    match std::env::var_os(DIR_ENV) {
+        Some(dir) => write_until_killed(dir.as_ref()).await,
+        None => kill_writer_and_verify().await,
     }
 }
 
-/// Prints what was acknowledged. It ends as well when nobody reads that any more.
-async fn write_until_killed(folder: &Path) {
-    let store = EmbeddedStore::open(folder, OURS, TIMEOUT).await.unwrap();
+/// Prints each acknowledged commit. Also exits if the parent closes the pipe.
+async fn write_until_killed(dir: &Path) {
+    let store = EmbeddedStore::open(dir, NAMESPACE, TIMEOUT).await.unwrap();
     for number in 0.. {
         let key = format!("/suite/{number}");
         let version = store.create(&key, Bytes::from_static(b"{}")).await.unwrap();
@@ -36,11 +36,11 @@ async fn write_until_killed(folder: &Path) {
     }
 }
 
-async fn kill_while_it_writes() {
-    let folder = TempDir::new().unwrap();
+async fn kill_writer_and_verify() {
+    let dir = TempDir::new().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "kill::acknowledged_commits_survive_kill_9", "--nocapture"])
-        .env(FOLDER, folder.path())
+        .env(DIR_ENV, dir.path())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -53,15 +53,15 @@ async fn kill_while_it_writes() {
         // The last line may have been cut by the kill.
         let Some((number, version)) = rest.split_once(' ') else { continue };
         acknowledged.push((number.to_owned(), version.to_owned()));
-        if acknowledged.len() == ACKNOWLEDGED && kill.take().is_some() {
+        if acknowledged.len() == COMMITS_BEFORE_KILL && kill.take().is_some() {
             child.kill().unwrap();
         }
     }
     child.wait().unwrap();
-    assert!(acknowledged.len() >= ACKNOWLEDGED, "only {} commits", acknowledged.len());
-    let store = EmbeddedStore::open(folder.path(), OURS, TIMEOUT).await.unwrap();
+    assert!(acknowledged.len() >= COMMITS_BEFORE_KILL, "only {} commits", acknowledged.len());
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     for (number, version) in acknowledged {
         let found = store.get(&format!("/suite/{number}"), Version::ABSENT).await.unwrap();
-        assert_eq!(found.map(|record| record.version.to_string()), Some(version), "of {number}");
+        assert_eq!(found.map(|record| record.version.to_string()), Some(version), "commit {number}");
     }
 }

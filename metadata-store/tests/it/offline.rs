@@ -35,7 +35,8 @@ fn copy(source: &Path, target: &Path) -> OfflineCopy {
 #[tokio::test]
 async fn interrupted_copy_never_opens_a_partial_target() {
     let dir = tempfile::tempdir().unwrap();
-    let [source, target] = ["a", "b"].map(|name| dir.path().join(name));
+    let source = dir.path().join("a");
+    let target = dir.path().join("b");
     let expected = fill(&source, 150).await;
 
     for last in [Step::Begin, Step::CopyPage, Step::Compare, Step::Close] {
@@ -57,7 +58,8 @@ async fn interrupted_copy_never_opens_a_partial_target() {
 #[tokio::test]
 async fn copy_back_replaces_retired_records_and_keeps_versions_rising() {
     let dir = tempfile::tempdir().unwrap();
-    let [first, second] = ["a", "b"].map(|name| dir.path().join(name));
+    let first = dir.path().join("a");
+    let second = dir.path().join("b");
     let mut expected = fill(&first, 3).await;
     copy(&first, &second).run().await.unwrap();
     let Record { key, value, version } = expected.remove(0);
@@ -74,7 +76,10 @@ async fn copy_back_replaces_retired_records_and_keeps_versions_rising() {
 #[tokio::test]
 async fn refused_copy_changes_no_store() {
     let dir = tempfile::tempdir().unwrap();
-    let [source, occupied, empty, missing] = ["a", "b", "c", "d"].map(|name| dir.path().join(name));
+    let source = dir.path().join("a");
+    let occupied = dir.path().join("b");
+    let empty = dir.path().join("c");
+    let missing = dir.path().join("d");
     let before = [fill(&source, 2).await, fill(&occupied, 1).await, records(&empty).await];
 
     assert!(matches!(copy(&source, &occupied).run().await, Err(CopyError::Occupied { .. })));

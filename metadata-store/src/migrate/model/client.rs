@@ -1,10 +1,11 @@
-//! A service that increments the counter: it reads it, and writes it if the version is still the same.
+//! A model client that increments the counter with a read followed by a compare-and-swap.
 //!
-//! It may ask either cluster at any time, as a `MovingStore` does that has not heard yet of a move, or of its end.
+//! It may call either cluster at any time, like a `MovingStore` that has not noticed a migration or rollback
+//! yet.
 
-use super::{Cluster, Safety, State};
+use super::{Cluster, Safeguard, State};
 
-/// No client compares the same version twice, so it is the commit's idempotency id as well.
+/// A client never compares the same version twice, so the version doubles as the idempotency id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Commit {
     version: u32,
@@ -14,18 +15,18 @@ pub(super) struct Commit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub(super) struct Client {
     /// Increments that were not acknowledged yet.
-    pub(super) left: u8,
-    /// Answers to commits that will be lost.
-    pub(super) lost_answers: u8,
-    wanted: Option<Commit>,
-    /// Where the commit was sent, if its outcome is not known.
-    pub(super) doubt: Option<Cluster>,
-    /// It was asked for there, had not arrived, and the records have left.
-    asked: bool,
-    /// Where it has arrived since: that cluster knows its id.
+    pub(super) remaining: u8,
+    /// How many more commit responses may be lost.
+    pub(super) timeouts_left: u8,
+    pending: Option<Commit>,
+    /// The cluster to which the pending commit was sent, if its outcome is unknown.
+    pub(super) in_doubt_on: Option<Cluster>,
+    /// True if a retry on that cluster found the commit unapplied and the records migrated.
+    was_redirected: bool,
+    /// The cluster that applied the delayed commit, and so knows its id.
     marker: Option<Cluster>,
-    /// A request that nobody waits for any more, and that may still arrive.
-    late: Option<(Cluster, Commit)>,
+    /// A request that timed out but may still arrive.
+    delayed: Option<(Cluster, Commit)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -37,95 +38,108 @@ pub(super) enum Call {
 }
 
 #[derive(PartialEq)]
-enum Answer {
-    Done,
+enum CommitResult {
+    Committed,
     Conflict,
     Moved,
 }
 
 impl Client {
-    pub(super) fn new(left: u8) -> Client {
-        Client { left, ..Client::default() }
+    pub(super) fn new(remaining: u8) -> Client {
+        Client { remaining, ..Client::default() }
     }
 
-    pub(super) fn calls(&self, without: Option<Safety>) -> Vec<Call> {
-        let both = [Cluster::ChainFire, Cluster::FlareDb];
-        let mut calls: Vec<Call> = self.late.iter().map(|_| Call::ArriveLate).collect();
-        let goes_anywhere = self.asked || without == Some(Safety::DoubtsAreAskedWhereTheyAre);
-        match (self.wanted, self.doubt) {
-            (None, _) if self.left > 0 => calls.extend(both.map(Call::Read)),
-            (Some(_), Some(home)) if !goes_anywhere => calls.push(Call::Commit(home)),
-            (Some(_), _) => calls.extend(both.map(Call::Commit)),
+    pub(super) fn calls(&self, disabled: Option<Safeguard>) -> Vec<Call> {
+        let clusters = [Cluster::ChainFire, Cluster::FlareDb];
+        let mut calls: Vec<Call> = self.delayed.iter().map(|_| Call::ArriveLate).collect();
+        let may_retry_anywhere = self.was_redirected || disabled == Some(Safeguard::RetryOnOriginalCluster);
+        match (self.pending, self.in_doubt_on) {
+            (None, _) if self.remaining > 0 => calls.extend(clusters.map(Call::Read)),
+            (Some(_), Some(cluster)) if !may_retry_anywhere => calls.push(Call::Commit(cluster)),
+            (Some(_), _) => calls.extend(clusters.map(Call::Commit)),
             _ => {}
         }
-        if self.wanted.is_some() && self.doubt.is_none() && self.lost_answers > 0 {
-            calls.extend(both.map(Call::TimeOut));
+        if self.pending.is_some() && self.in_doubt_on.is_none() && self.timeouts_left > 0 {
+            calls.extend(clusters.map(Call::TimeOut));
         }
         calls
     }
 }
 
 impl State {
-    pub(super) fn call(&mut self, who: usize, call: Call) {
-        let client = &mut self.clients[who];
-        match (call, client.wanted, client.late) {
-            (Call::Read(at), ..) => self.read(who, at),
-            (Call::Commit(at), Some(commit), _) => self.commit(who, at, commit),
-            (Call::TimeOut(at), Some(commit), _) => {
-                (client.late, client.doubt) = (Some((at, commit)), Some(at));
-                client.lost_answers -= 1;
+    pub(super) fn call(&mut self, index: usize, call: Call) {
+        let client = &mut self.clients[index];
+        match (call, client.pending, client.delayed) {
+            (Call::Read(cluster), ..) => self.read(index, cluster),
+            (Call::Commit(cluster), Some(commit), _) => self.commit(index, cluster, commit),
+            (Call::TimeOut(cluster), Some(commit), _) => {
+                client.delayed = Some((cluster, commit));
+                client.in_doubt_on = Some(cluster);
+                client.timeouts_left -= 1;
             }
-            (Call::ArriveLate, _, Some((at, commit))) => {
-                client.late = None;
-                if self.carry_out(who, at, commit) == Answer::Done {
-                    self.clients[who].marker = Some(at);
+            (Call::ArriveLate, _, Some((cluster, commit))) => {
+                client.delayed = None;
+                if self.execute_commit(index, cluster, commit) == CommitResult::Committed {
+                    self.clients[index].marker = Some(cluster);
                 }
             }
             _ => {}
         }
     }
 
-    fn read(&mut self, who: usize, at: Cluster) {
-        let is_unguarded = at == Cluster::ChainFire && self.without == Some(Safety::GateInReads);
-        let Some(counter) = self.counter(at).filter(|_| is_unguarded || self.serves(at)) else { return };
-        self.read_too_old |= counter.value < self.acknowledged();
-        self.clients[who].wanted = Some(Commit { version: counter.version, value: counter.value + 1 });
+    fn read(&mut self, index: usize, cluster: Cluster) {
+        let is_unguarded = cluster == Cluster::ChainFire && self.disabled == Some(Safeguard::GateInReads);
+        let Some(counter) = self.counter(cluster).filter(|_| is_unguarded || self.serves(cluster)) else {
+            return;
+        };
+        self.saw_stale_read |= counter.value < self.acknowledged();
+        self.clients[index].pending = Some(Commit { version: counter.version, value: counter.value + 1 });
     }
 
-    fn commit(&mut self, who: usize, at: Cluster, commit: Commit) {
-        let mut answer = self.carry_out(who, at, commit);
-        let doubt = self.clients[who].doubt.filter(|_| self.without.is_none() && answer == Answer::Conflict);
-        // It may have arrived there since it was asked for.
-        if doubt.is_some_and(|doubt| self.carry_out(who, doubt, commit) == Answer::Done) {
-            answer = Answer::Done;
+    fn commit(&mut self, index: usize, cluster: Cluster, commit: Commit) {
+        let mut result = self.execute_commit(index, cluster, commit);
+        let original_cluster = self.clients[index]
+            .in_doubt_on
+            .filter(|_| self.disabled.is_none() && result == CommitResult::Conflict);
+        // The delayed request may have reached the original cluster since the last retry.
+        if original_cluster.is_some_and(|original_cluster| {
+            self.execute_commit(index, original_cluster, commit) == CommitResult::Committed
+        }) {
+            result = CommitResult::Committed;
         }
-        let client = &mut self.clients[who];
-        if answer == Answer::Moved && client.doubt == Some(at) {
-            client.asked = true;
+        let client = &mut self.clients[index];
+        if result == CommitResult::Moved && client.in_doubt_on == Some(cluster) {
+            client.was_redirected = true;
         }
-        if answer != Answer::Moved {
-            let Client { left, lost_answers, late, .. } = *client;
-            let left = left - u8::from(answer == Answer::Done);
-            *client = Client { left, lost_answers, late, ..Client::default() };
+        if result != CommitResult::Moved {
+            let Client { remaining, timeouts_left, delayed, .. } = *client;
+            let remaining = remaining - u8::from(result == CommitResult::Committed);
+            *client = Client { remaining, timeouts_left, delayed, ..Client::default() };
         }
     }
 
-    /// One transaction: the id, then where the records are, then the compare, then the write.
-    fn carry_out(&mut self, who: usize, at: Cluster, Commit { version, value }: Commit) -> Answer {
-        let client = self.clients[who];
-        if client.marker == Some(at) && client.wanted == Some(Commit { version, value }) {
-            return Answer::Done;
+    /// Models one transaction: checks the idempotency id, the gate and the compare, in that order, then
+    /// writes.
+    fn execute_commit(
+        &mut self,
+        index: usize,
+        cluster: Cluster,
+        Commit { version, value }: Commit,
+    ) -> CommitResult {
+        let client = self.clients[index];
+        if client.marker == Some(cluster) && client.pending == Some(Commit { version, value }) {
+            return CommitResult::Committed;
         }
-        if !self.serves(at) {
-            return Answer::Moved;
+        if !self.serves(cluster) {
+            return CommitResult::Moved;
         }
-        if self.counter(at).is_none_or(|counter| counter.version != version) {
-            return Answer::Conflict;
+        if self.counter(cluster).is_none_or(|counter| counter.version != version) {
+            return CommitResult::Conflict;
         }
-        match (at, &mut self.flaredb) {
-            (Cluster::FlareDb, Some(known)) => known.put(value),
+        match (cluster, &mut self.flaredb) {
+            (Cluster::FlareDb, Some(namespace)) => namespace.put(value),
             _ => drop(self.chainfire.put(value)),
         }
-        Answer::Done
+        CommitResult::Committed
     }
 }

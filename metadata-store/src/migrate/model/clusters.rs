@@ -1,11 +1,12 @@
-//! The two clusters with one record, a counter, and what a move knows of it. Each function is one transaction.
+//! Models of both clusters, each with one counter record and its migration state. Each function is one
+//! transaction.
 
 use flaredb_proto::v1::{self, r#move::State as MoveState};
 
-use super::{Safety, State};
-use crate::migrate::{Phase, source::Closed};
+use super::{Safeguard, State};
+use crate::migrate::{Phase, source::GateInfo};
 
-/// Stands for the gap between ChainFire's revisions and those of each stay in FlareDB.
+/// Models the revision jump that occurs each time FlareDB opens the namespace.
 const REVISION_GAP: u32 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -20,7 +21,8 @@ pub(super) struct Counter {
     pub(super) version: u32,
 }
 
-/// The gate's revision, and the way back: up to which revision of FlareDB's, and the revision that says so.
+/// The gate's revision and the rollback position: the last replicated FlareDB revision, and the ChainFire
+/// revision that recorded it.
 pub(super) type Gate = (u32, Option<(u32, u32)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -28,7 +30,7 @@ pub(super) struct ChainFire {
     pub(super) revision: u32,
     pub(super) counter: Option<Counter>,
     pub(super) gate: Option<Gate>,
-    /// The epoch of who holds it.
+    /// The lock holder's epoch.
     pub(super) lock: Option<u32>,
     pub(super) paused: bool,
 }
@@ -45,9 +47,9 @@ impl ChainFire {
 pub(super) struct Namespace {
     pub(super) state: MoveState,
     pub(super) epoch: u32,
-    /// ChainFire's that it has reached, or its own once it is open.
+    /// The last imported ChainFire revision, or FlareDB's own revision once the namespace is open.
     pub(super) revision: u32,
-    /// Of the last stay, if there is none now.
+    /// The revision at which the namespace was last opened.
     pub(super) opened_at: u32,
     pub(super) counter: Counter,
 }
@@ -59,84 +61,94 @@ impl Namespace {
     }
 }
 
-/// FlareDB or ChainFire does not do what it was asked for.
-pub(super) struct Refused;
+/// FlareDB or ChainFire rejected the request.
+pub(super) struct Rejected;
 
 impl State {
-    fn named(&mut self, epoch: u32) -> Result<&mut Namespace, Refused> {
-        let any_epoch = self.without == Some(Safety::EpochCheck);
-        self.flaredb.as_mut().filter(|known| any_epoch || known.epoch <= epoch).ok_or(Refused)
+    fn namespace_for_epoch(&mut self, epoch: u32) -> Result<&mut Namespace, Rejected> {
+        let any_epoch = self.disabled == Some(Safeguard::EpochCheck);
+        self.flaredb.as_mut().filter(|namespace| any_epoch || namespace.epoch <= epoch).ok_or(Rejected)
     }
 
-    /// Begins with a copy as of a revision, or goes on with what has begun.
-    pub(super) fn begin(&mut self, epoch: u32, now: u32, copy: Counter, seen: u32) -> Result<(), Refused> {
-        let forgets_any = self.without == Some(Safety::OnlyWhatIsBackIsForgotten);
+    /// Starts an import at `revision`, or resumes the one in progress.
+    pub(super) fn begin(
+        &mut self,
+        epoch: u32,
+        revision: u32,
+        copy: Counter,
+        seen_opened_at: u32,
+    ) -> Result<(), Rejected> {
+        let skip_opened_at_check = self.disabled == Some(Safeguard::OpenedAtCheck);
         if self.flaredb.is_some() {
-            let known = self.named(epoch)?;
-            match known.state {
+            let namespace = self.namespace_for_epoch(epoch)?;
+            match namespace.state {
                 MoveState::Arriving => {
-                    known.epoch = epoch;
+                    namespace.epoch = epoch;
                     return Ok(());
                 }
-                MoveState::Gone if known.opened_at == seen || forgets_any => {}
-                _ => return Err(Refused),
+                MoveState::Gone if namespace.opened_at == seen_opened_at || skip_opened_at_check => {}
+                _ => return Err(Rejected),
             }
         }
-        let (state, opened_at) = (MoveState::Arriving, seen);
-        self.flaredb = Some(Namespace { state, epoch, revision: now, opened_at, counter: copy });
+        let state = MoveState::Arriving;
+        let opened_at = seen_opened_at;
+        self.flaredb = Some(Namespace { state, epoch, revision, opened_at, counter: copy });
         Ok(())
     }
 
-    /// Begins with a copy anew, unless the last one was opened meanwhile.
-    pub(super) fn forget_copy(&mut self, epoch: u32, seen: u32) -> Result<(), Refused> {
-        if self.without == Some(Safety::CopyIsForgottenFirst) {
+    /// Restarts the import, unless the namespace was opened in the meantime.
+    pub(super) fn discard_copy(&mut self, epoch: u32, seen_opened_at: u32) -> Result<(), Rejected> {
+        if self.disabled == Some(Safeguard::DiscardCopyBeforeReopening) {
             return Ok(());
         }
         let ChainFire { revision, counter, .. } = self.chainfire;
-        let (state, counter) = (MoveState::Arriving, counter.ok_or(Refused)?);
-        let known = self.named(epoch)?;
-        if known.state != state {
-            return Err(Refused);
+        let state = MoveState::Arriving;
+        let counter = counter.ok_or(Rejected)?;
+        let namespace = self.namespace_for_epoch(epoch)?;
+        if namespace.state != state {
+            return Err(Rejected);
         }
-        *known = Namespace { state, epoch, revision, opened_at: seen, counter };
+        *namespace = Namespace { state, epoch, revision, opened_at: seen_opened_at, counter };
         Ok(())
     }
 
-    /// Takes in what ChainFire has. Returns the gate's revision, if that was the last one.
-    pub(super) fn import(&mut self, epoch: u32) -> Result<Option<u32>, Refused> {
+    /// Imports ChainFire's current state. Returns the gate's revision if the gate exists.
+    pub(super) fn import(&mut self, epoch: u32) -> Result<Option<u32>, Rejected> {
         let ChainFire { revision, counter, gate, .. } = self.chainfire;
-        let known = self.named(epoch)?;
-        if known.state != MoveState::Arriving {
-            return Err(Refused);
+        let namespace = self.namespace_for_epoch(epoch)?;
+        if namespace.state != MoveState::Arriving {
+            return Err(Rejected);
         }
-        (known.revision, known.counter) = (revision, counter.ok_or(Refused)?);
+        namespace.counter = counter.ok_or(Rejected)?;
+        namespace.revision = revision;
         Ok(gate.map(|(closed_at, _)| closed_at))
     }
 
-    pub(super) fn open(&mut self, epoch: u32, closed_at: u32) -> Result<(), Refused> {
-        let known = self.named(epoch)?;
-        match known.state {
+    pub(super) fn open(&mut self, epoch: u32, closed_at: u32) -> Result<(), Rejected> {
+        let namespace = self.namespace_for_epoch(epoch)?;
+        match namespace.state {
             MoveState::Here => return Ok(()),
-            MoveState::Gone => return Err(Refused),
-            MoveState::Arriving => known.state = MoveState::Here,
+            MoveState::Gone => return Err(Rejected),
+            MoveState::Arriving => namespace.state = MoveState::Here,
         }
-        known.opened_at = known.revision.max(closed_at).max(known.opened_at) + REVISION_GAP;
-        known.revision = known.opened_at;
+        namespace.opened_at = namespace.revision.max(closed_at).max(namespace.opened_at) + REVISION_GAP;
+        namespace.revision = namespace.opened_at;
         Ok(())
     }
 
-    /// What the code says of what the clusters show.
+    /// Derives the phase from the modelled state, using the production code.
     pub(super) fn phase(&self, gate: Option<Gate>) -> Option<Phase> {
-        let closed = gate.map(|(revision, way_back)| Closed {
+        let gate_info = gate.map(|(revision, rollback_position)| GateInfo {
             service: String::new(),
             revision: revision.into(),
-            way_back: way_back.map(|(reached, at)| (reached.into(), at.into())),
+            rollback_position: rollback_position
+                .map(|(replicated, recorded_at)| (replicated.into(), recorded_at.into())),
         });
-        let namespace = self.flaredb.map(|known| v1::Namespace {
+        let namespace = self.flaredb.map(|namespace| v1::Namespace {
             keys: 1,
-            r#move: Some(v1::Move { state: known.state.into(), ..v1::Move::default() }),
+            r#move: Some(v1::Move { state: namespace.state.into(), ..v1::Move::default() }),
             ..v1::Namespace::default()
         });
-        Phase::of(closed.as_ref(), namespace.as_ref()).ok()
+        Phase::from_state(gate_info.as_ref(), namespace.as_ref()).ok()
     }
 }

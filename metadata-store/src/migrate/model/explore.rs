@@ -1,4 +1,5 @@
-//! Every state that can be reached, breadth first, so the way to the first one that breaks a promise is a shortest one.
+//! Breadth-first search of all reachable states, which gives a shortest trace to the first invariant
+//! violation.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -7,62 +8,66 @@ use std::{
 
 use super::{Action, State};
 
-pub(super) struct Explored {
+pub(super) struct StateGraph {
     pub(super) states: Vec<State>,
-    /// From where each state was reached first, and how.
-    ways: Vec<Option<(usize, Action)>>,
-    /// From where a step leads to each state.
-    before: Vec<Vec<usize>>,
-    /// The promise that the last state breaks; nothing was explored behind it.
-    pub(super) broken: Option<&'static str>,
+    /// For each state, the state and action by which it was first reached.
+    parents: Vec<Option<(usize, Action)>>,
+    /// For each state, all states with a transition to it.
+    predecessors: Vec<Vec<usize>>,
+    /// The invariant that the last state violates, which ended the search.
+    pub(super) violation: Option<&'static str>,
 }
 
-impl Explored {
-    pub(super) fn from(start: State) -> Explored {
-        let mut known = HashMap::with_hasher(BuildHasherDefault::<FieldHasher>::new());
-        known.insert(start.representative(), 0_usize);
-        let mut found =
-            Explored { states: vec![start], ways: vec![None], before: vec![vec![]], broken: None };
-        let mut at = 0;
-        while at < found.states.len() && found.broken.is_none() {
-            for action in found.states[at].actions() {
-                let next = found.states[at].after(action);
-                match known.entry(next.representative()) {
-                    Entry::Occupied(same) => found.before[*same.get()].push(at),
-                    Entry::Vacant(new) => {
-                        new.insert(found.states.len());
-                        found.states.push(next);
-                        found.ways.push(Some((at, action)));
-                        found.before.push(vec![at]);
-                        found.broken = next.breaks();
+impl StateGraph {
+    pub(super) fn explore(start: State) -> StateGraph {
+        let mut visited = HashMap::with_hasher(BuildHasherDefault::<FieldHasher>::new());
+        visited.insert(start.canonical(), 0_usize);
+        let mut graph = StateGraph {
+            states: vec![start],
+            parents: vec![None],
+            predecessors: vec![vec![]],
+            violation: None,
+        };
+        let mut index = 0;
+        while index < graph.states.len() && graph.violation.is_none() {
+            for action in graph.states[index].actions() {
+                let next = graph.states[index].apply(action);
+                match visited.entry(next.canonical()) {
+                    Entry::Occupied(entry) => graph.predecessors[*entry.get()].push(index),
+                    Entry::Vacant(entry) => {
+                        entry.insert(graph.states.len());
+                        graph.states.push(next);
+                        graph.parents.push(Some((index, action)));
+                        graph.predecessors.push(vec![index]);
+                        graph.violation = next.violated_invariant();
                     }
                 }
-                if found.broken.is_some() {
+                if graph.violation.is_some() {
                     break;
                 }
             }
-            at += 1;
+            index += 1;
         }
-        found
+        graph
     }
 
-    /// The first state from which no way leads to a wanted one.
-    pub(super) fn dead_end(&self, wanted: impl Fn(&State) -> bool) -> Option<usize> {
-        let mut leads: Vec<bool> = self.states.iter().map(wanted).collect();
-        let mut open: Vec<usize> = (0..leads.len()).filter(|at| leads[*at]).collect();
-        while let Some(at) = open.pop() {
-            for &before in &self.before[at] {
-                if !std::mem::replace(&mut leads[before], true) {
-                    open.push(before);
+    /// Returns the first state from which no goal state is reachable.
+    pub(super) fn dead_end(&self, is_goal: impl Fn(&State) -> bool) -> Option<usize> {
+        let mut reaches_goal: Vec<bool> = self.states.iter().map(is_goal).collect();
+        let mut stack: Vec<usize> = (0..reaches_goal.len()).filter(|index| reaches_goal[*index]).collect();
+        while let Some(index) = stack.pop() {
+            for &predecessor in &self.predecessors[index] {
+                if !std::mem::replace(&mut reaches_goal[predecessor], true) {
+                    stack.push(predecessor);
                 }
             }
         }
-        leads.iter().position(|leads| !leads)
+        reaches_goal.iter().position(|reaches_goal| !reaches_goal)
     }
 
-    /// What was done until a state was reached, and the state.
+    /// Formats the actions that lead to a state, followed by that state.
     pub(super) fn path(&self, to: usize) -> String {
-        let steps = std::iter::successors(self.ways[to], |(before, _)| self.ways[*before]);
+        let steps = std::iter::successors(self.parents[to], |(predecessor, _)| self.parents[*predecessor]);
         let steps: Vec<String> = steps.map(|(_, action)| format!("- {action:?}\n")).collect();
         let steps: String = steps.into_iter().rev().collect();
         format!("{steps}{:?}", self.states[to])

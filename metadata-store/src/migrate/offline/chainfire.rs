@@ -18,7 +18,7 @@ use crate::{
     migrate::{
         digest::Leaf,
         lock::Lock,
-        source::{Source, closed, delete, put},
+        source::{Source, delete, key_exists, put},
         throttle::Priority,
     },
 };
@@ -58,7 +58,7 @@ impl ChainFireSide {
 #[async_trait]
 impl Side for ChainFireSide {
     async fn state(&self) -> Result<State, CopyError> {
-        if self.keys.gate().await?.is_some_and(|gate| gate.way_back.is_some()) {
+        if self.keys.gate().await?.is_some_and(|gate| gate.rollback_position.is_some()) {
             return Err(CopyError::Migrating);
         }
         let Some(record) = self.keys.record(self.gate.clone()).await? else { return Ok(State::Active) };
@@ -75,7 +75,7 @@ impl Side for ChainFireSide {
     }
 
     async fn read(&self, after: &[u8]) -> Result<Vec<Leaf>, CopyError> {
-        let mut pages = pin!(self.keys.pages(0, after, Priority::Yes));
+        let mut pages = pin!(self.keys.pages(0, after, Priority::High));
         while let Some(page) = pages.try_next().await? {
             // A page that held only the gate is empty.
             if !page.is_empty() {
@@ -92,7 +92,7 @@ impl Side for ChainFireSide {
                 let (key, range_end) = KeyRange::prefix(prefix).into_request();
                 Compare { range_end, ..at_revision(key, 0) }
             }
-            State::Receiving(_) | State::Retired(_) => closed(self.gate.clone()),
+            State::Receiving(_) | State::Retired(_) => key_exists(self.gate.clone()),
         };
         self.put_gate(vec![compare], Gate { location: source.clone(), receiving: true }).await?;
         Ok(self.keys.clear(&self.lock).await?)
@@ -100,7 +100,7 @@ impl Side for ChainFireSide {
 
     async fn write(&self, records: Vec<Leaf>) -> Result<(), CopyError> {
         let writes = records.into_iter().map(|record| put(record.key, record.value)).collect();
-        self.commit(vec![closed(self.gate.clone())], writes).await
+        self.commit(vec![key_exists(self.gate.clone())], writes).await
     }
 
     async fn retire(&self, target: &Location) -> Result<(), CopyError> {
@@ -108,7 +108,7 @@ impl Side for ChainFireSide {
     }
 
     async fn activate(&self, _revision: u64) -> Result<(), CopyError> {
-        self.commit(vec![closed(self.gate.clone())], vec![delete(self.gate.clone())]).await
+        self.commit(vec![key_exists(self.gate.clone())], vec![delete(self.gate.clone())]).await
     }
 
     async fn hold(&self) -> CopyError {

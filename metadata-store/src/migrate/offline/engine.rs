@@ -29,7 +29,7 @@ use crate::{
 pub(super) trait Engine: Send + Sync + 'static {
     async fn describe(&self, name: &str) -> Result<Option<v1::Namespace>, CopyError>;
 
-    /// The first records from a key on; none if the namespace does not exist.
+    /// Returns a page of records at or after `start`. It is empty if the namespace does not exist.
     async fn records(&self, name: &str, start: Bytes) -> Result<Vec<Record>, CopyError>;
 
     async fn execute(&self, command: Command) -> Result<(), CopyError>;

@@ -1,4 +1,4 @@
-//! Bugs of commits.
+//! Injected commit bugs.
 
 use std::collections::HashMap;
 
@@ -7,39 +7,37 @@ use bytes::Bytes;
 use metadata_store::{Commit, Compare, MetadataStore, Page, Record, Scan, StoreError, Token, Version, Write};
 use tokio::sync::Mutex;
 
-use super::{Bug, Every, each_breaks};
+use super::{Bug, CallCounter, each_breaks};
 
 each_breaks! {
-    lost_update_is_noticed: LostUpdate::default() => no_update_is_lost,
-    race_that_both_win_is_noticed: BothWin => of_two_racing_writers_exactly_one_wins,
-    delete_of_a_wrong_version_is_noticed: WrongDelete => delete_of_a_wrong_version_changes_nothing,
-    conflict_without_what_was_found_is_noticed: SilentConflict => conflict_reports_what_was_found,
-    children_that_are_not_looked_for_are_noticed: Childless
-        => nothing_is_under_a_prefix_or_the_first_record_is_told,
-    parent_that_goes_while_a_child_comes_is_noticed: Childless => parent_is_not_deleted_while_a_child_is_created,
-    partial_batch_is_noticed: PartialBatch => batch_is_all_or_nothing,
-    batch_written_in_pieces_is_noticed: Pieces => batch_is_read_whole,
-    id_that_takes_effect_twice_is_noticed: ForgottenId => commit_under_one_id_takes_effect_once,
-    version_that_starts_again_is_noticed: CountedVersions::default()
-        => versions_never_repeat_not_even_after_delete_and_create,
-    timeout_reported_as_failure_is_noticed: FalseFailure::default() => commit_that_failed_did_not_happen,
-    acknowledgement_without_a_write_is_noticed: Unwritten::default() => commit_that_failed_did_not_happen,
-    acknowledgement_before_the_sync_is_noticed: Unsynced => acknowledged_commits_survive_a_crash,
-    foreign_key_that_is_taken_is_noticed: Renamed => key_outside_the_prefix_is_refused,
-    bad_json_that_is_taken_is_noticed: AnyBytes => value_that_is_no_json_is_refused,
-    bytes_that_are_taken_for_text_are_noticed: AnyBytes => bytes_behind_a_format_byte_are_kept,
-    oversized_value_that_is_taken_is_noticed: AnySize => what_is_beyond_a_limit_is_refused,
+    detects_lost_update: LostUpdate::default() => no_update_is_lost,
+    detects_two_winners: BothWin => exactly_one_racing_writer_wins,
+    detects_unguarded_delete: WrongDelete => delete_of_a_wrong_version_changes_nothing,
+    detects_conflict_without_record: SilentConflict => conflict_reports_actual_records,
+    detects_ignored_prefix_compare: NoPrefixCompare => non_empty_prefix_reports_first_record,
+    detects_orphaned_child: NoPrefixCompare => parent_is_not_deleted_while_a_child_is_created,
+    detects_partial_batch: PartialBatch => batch_is_all_or_nothing,
+    detects_split_batch: SplitBatch => batch_is_read_whole,
+    detects_ignored_idempotency_id: IgnoredId => idempotent_commit_applies_once,
+    detects_reused_version: PerKeyVersions::default() => versions_never_repeat,
+    detects_timeout_reported_as_failure: FalseFailure::default() => failed_commit_is_not_applied,
+    detects_ack_without_write: Unwritten::default() => failed_commit_is_not_applied,
+    detects_ack_before_sync: Unsynced => acknowledged_commits_survive_a_crash,
+    detects_accepted_foreign_key: AnyKey => key_outside_the_prefix_is_refused,
+    detects_accepted_invalid_json: AnyBytes => invalid_json_is_rejected,
+    detects_mangled_binary_value: AnyBytes => binary_values_round_trip,
+    detects_accepted_oversized_value: AnySize => oversized_commit_is_rejected,
 }
 
-/// Now and then a lost race is written over the winner.
+/// Applies every fifth conflicting commit anyway.
 #[derive(Default)]
-struct LostUpdate(Every);
+struct LostUpdate(CallCounter);
 
 #[async_trait]
 impl Bug for LostUpdate {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
         match store.commit(commit.clone()).await {
-            Err(StoreError::Conflict(_)) if self.0.nth(5) => {
+            Err(StoreError::Conflict(_)) if self.0.every_nth(5) => {
                 store.commit(Commit { compares: Vec::new(), ..commit }).await
             }
             other => other,
@@ -47,7 +45,7 @@ impl Bug for LostUpdate {
     }
 }
 
-/// Compares count for nothing.
+/// Ignores all compares.
 struct BothWin;
 
 #[async_trait]
@@ -57,7 +55,7 @@ impl Bug for BothWin {
     }
 }
 
-/// Deletes whatever the version.
+/// Ignores the compares of a delete.
 struct WrongDelete;
 
 #[async_trait]
@@ -70,7 +68,7 @@ impl Bug for WrongDelete {
     }
 }
 
-/// Says that there was a conflict, but not with what.
+/// Omits the current records from conflicts.
 struct SilentConflict;
 
 #[async_trait]
@@ -86,36 +84,36 @@ impl Bug for SilentConflict {
     }
 }
 
-/// Takes it for granted that there is nothing under a prefix.
-struct Childless;
+/// Ignores `nothing_under`.
+struct NoPrefixCompare;
 
 #[async_trait]
-impl Bug for Childless {
+impl Bug for NoPrefixCompare {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
         store.commit(Commit { nothing_under: Vec::new(), ..commit }).await
     }
 }
 
-/// Of a batch that is refused, a write remains.
+/// Applies the last write of a rejected batch.
 struct PartialBatch;
 
 #[async_trait]
 impl Bug for PartialBatch {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
-        let answer = store.commit(commit.clone()).await;
-        if matches!(answer, Err(StoreError::Conflict(_))) {
+        let result = store.commit(commit.clone()).await;
+        if matches!(result, Err(StoreError::Conflict(_))) {
             let last = commit.writes.last().cloned();
             store.commit(Commit { writes: last.into_iter().collect(), ..Commit::default() }).await?;
         }
-        answer
+        result
     }
 }
 
-/// A batch is as many commits as it has writes.
-struct Pieces;
+/// Commits each write of a batch separately.
+struct SplitBatch;
 
 #[async_trait]
-impl Bug for Pieces {
+impl Bug for SplitBatch {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
         let mut version = Version::ABSENT;
         for write in commit.writes {
@@ -125,22 +123,22 @@ impl Bug for Pieces {
     }
 }
 
-/// Ids are not kept.
-struct ForgottenId;
+/// Drops idempotency ids.
+struct IgnoredId;
 
 #[async_trait]
-impl Bug for ForgottenId {
+impl Bug for IgnoredId {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
         store.commit(Commit { idempotency_id: None, ..commit }).await
     }
 }
 
-/// Each key counts its own versions, from 1 again when it is created again.
+/// Numbers versions per key, restarting at 1 when a key is recreated.
 #[derive(Default)]
-struct CountedVersions(Mutex<HashMap<String, (u64, Version)>>);
+struct PerKeyVersions(Mutex<HashMap<String, (u64, Version)>>);
 
-impl CountedVersions {
-    async fn counted(&self, mut record: Record) -> Record {
+impl PerKeyVersions {
+    async fn with_key_version(&self, mut record: Record) -> Record {
         if let Some((count, _)) = self.0.lock().await.get(&record.key) {
             record.version = Version(*count);
         }
@@ -149,7 +147,7 @@ impl CountedVersions {
 }
 
 #[async_trait]
-impl Bug for CountedVersions {
+impl Bug for PerKeyVersions {
     async fn get(
         &self,
         store: &dyn MetadataStore,
@@ -157,7 +155,7 @@ impl Bug for CountedVersions {
         _at_least: Version,
     ) -> Result<Option<Record>, StoreError> {
         match store.get(key, Version::ABSENT).await? {
-            Some(record) => Ok(Some(self.counted(record).await)),
+            Some(record) => Ok(Some(self.with_key_version(record).await)),
             None => Ok(None),
         }
     }
@@ -170,7 +168,7 @@ impl Bug for CountedVersions {
     ) -> Result<Page, StoreError> {
         let mut page = store.page(scan, token).await?;
         for record in &mut page.records {
-            *record = self.counted(record.clone()).await;
+            *record = self.with_key_version(record.clone()).await;
         }
         Ok(page)
     }
@@ -179,66 +177,66 @@ impl Bug for CountedVersions {
         let mut versions = self.0.lock().await;
         for Compare { key, version } in &mut commit.compares {
             *version = match versions.get(key) {
-                Some((count, real)) if *count == version.0 => *real,
-                // Of no record; but what is to be absent may be.
+                Some((count, revision)) if *count == version.0 => *revision,
+                // Use a version that matches no record, but keep 0 (absent) unchanged.
                 _ => Version(version.0.min(1) * u64::MAX),
             };
         }
-        let real = store.commit(commit.clone()).await?;
-        let mut counted = real;
+        let revision = store.commit(commit.clone()).await?;
+        let mut key_version = revision;
         for write in commit.writes {
             let key = write.key().to_owned();
             let count = versions.get(&key).map_or(0, |(count, _)| *count) + 1;
-            counted = Version(count);
+            key_version = Version(count);
             match write {
-                Write::Put { .. } => versions.insert(key, (count, real)),
+                Write::Put { .. } => versions.insert(key, (count, revision)),
                 Write::Delete { .. } => versions.remove(&key),
             };
         }
-        Ok(counted)
+        Ok(key_version)
     }
 }
 
-/// Now and then a commit that happened is reported as one that did not.
+/// Reports every seventh commit as failed after applying it.
 #[derive(Default)]
-struct FalseFailure(Every);
+struct FalseFailure(CallCounter);
 
 #[async_trait]
 impl Bug for FalseFailure {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
-        let answer = store.commit(commit).await;
-        if self.0.nth(7) { Err(StoreError::unavailable("deadline has elapsed")) } else { answer }
+        let result = store.commit(commit).await;
+        if self.0.every_nth(7) { Err(StoreError::unavailable("deadline has elapsed")) } else { result }
     }
 }
 
-/// Now and then a commit is acknowledged and forgotten.
+/// Acknowledges every ninth commit without writing it.
 #[derive(Default)]
-struct Unwritten(Every);
+struct Unwritten(CallCounter);
 
 #[async_trait]
 impl Bug for Unwritten {
     async fn commit(&self, store: &dyn MetadataStore, commit: Commit) -> Result<Version, StoreError> {
-        if self.0.nth(9) {
+        if self.0.every_nth(9) {
             return store.commit(Commit { writes: Vec::new(), ..commit }).await;
         }
         store.commit(commit).await
     }
 }
 
-/// Acknowledges before what it wrote is on disk.
+/// Acknowledges writes before they are on disk.
 struct Unsynced;
 
 impl Bug for Unsynced {
-    fn loses_the_tail(&self) -> bool {
+    fn loses_log_tail(&self) -> bool {
         true
     }
 }
 
-/// Moves foreign keys under its own prefix instead of refusing them.
-struct Renamed;
+/// Reports keys outside the prefix as absent instead of rejecting them.
+struct AnyKey;
 
 #[async_trait]
-impl Bug for Renamed {
+impl Bug for AnyKey {
     async fn get(
         &self,
         store: &dyn MetadataStore,
@@ -249,7 +247,7 @@ impl Bug for Renamed {
     }
 }
 
-/// Takes what is no JSON, somehow.
+/// Replaces values that are not UTF-8 with a placeholder.
 struct AnyBytes;
 
 #[async_trait]
@@ -266,7 +264,7 @@ impl Bug for AnyBytes {
     }
 }
 
-/// Takes a value of any size by cutting it.
+/// Replaces oversized values with a placeholder instead of rejecting them.
 struct AnySize;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! Bugs of reads and scans.
+//! Injected read and scan bugs.
 
 use std::{collections::HashMap, sync::Mutex};
 
@@ -9,20 +9,20 @@ use metadata_store::{MetadataStore, Page, Record, Scan, StoreError, Token, Versi
 use super::{Bug, each_breaks};
 
 each_breaks! {
-    stale_read_is_noticed: StaleRead::default() => every_read_sees_what_was_acknowledged_before,
-    truncated_value_is_noticed: Truncated => value_at_the_limit_is_kept_whole,
-    record_that_a_page_skips_is_noticed: SkippedRecord => pages_of_a_scan_are_of_one_revision,
-    record_that_two_pages_have_is_noticed: DoubledRecord => pages_of_a_scan_are_of_one_revision,
-    page_of_another_revision_is_noticed: NewestPage => pages_of_a_scan_are_of_one_revision,
-    delimiter_that_is_ignored_is_noticed: Unfolded => part_of_a_prefix_is_scanned_and_folded,
-    scan_that_always_starts_at_the_first_key_is_noticed: FromTheFirst => part_of_a_prefix_is_scanned_and_folded,
-    value_that_is_scanned_whole_is_noticed: WholeValues => beginnings_of_values_are_scanned,
-    neighbour_that_leaks_into_a_scan_is_noticed: Neighbours => prefix_matches_its_own_keys_and_no_neighbours,
-    old_token_that_starts_again_is_noticed: ForgivenToken => token_behind_history_is_told_so,
-    token_of_another_scan_that_is_taken_is_noticed: AnyToken => token_of_another_scan_is_refused,
+    detects_stale_read: StaleRead::default() => reads_see_acknowledged_writes,
+    detects_truncated_value: Truncated => largest_value_round_trips,
+    detects_skipped_record: SkippedRecord => scan_pages_share_one_revision,
+    detects_duplicate_record: DoubledRecord => scan_pages_share_one_revision,
+    detects_page_from_another_revision: NewestPage => scan_pages_share_one_revision,
+    detects_ignored_delimiter: IgnoredDelimiter => scan_applies_range_and_delimiter,
+    detects_ignored_start_key: IgnoredStartKey => scan_applies_range_and_delimiter,
+    detects_ignored_value_limit: WholeValues => scan_truncates_values,
+    detects_adjacent_key_in_scan: LoosePrefix => prefix_excludes_adjacent_keys,
+    detects_accepted_compacted_token: RestartedScan => compacted_token_is_too_old,
+    detects_accepted_foreign_token: AnyToken => token_of_another_scan_is_refused,
 }
 
-/// Answers what it read the last time.
+/// Returns the result of the key's previous read.
 #[derive(Default)]
 struct StaleRead(Mutex<HashMap<String, Option<Record>>>);
 
@@ -35,12 +35,12 @@ impl Bug for StaleRead {
         at_least: Version,
     ) -> Result<Option<Record>, StoreError> {
         let found = store.get(key, at_least).await?;
-        let before = self.0.lock().unwrap().insert(key.to_owned(), found.clone());
-        Ok(before.unwrap_or(found))
+        let previous = self.0.lock().unwrap().insert(key.to_owned(), found.clone());
+        Ok(previous.unwrap_or(found))
     }
 }
 
-/// Cuts large values.
+/// Truncates values to 64 KiB.
 struct Truncated;
 
 #[async_trait]
@@ -97,7 +97,7 @@ impl Bug for DoubledRecord {
     }
 }
 
-/// Later pages are of now, and say that they are of then.
+/// Reads later pages at the latest revision, but reports the scan's original revision.
 struct NewestPage;
 
 #[async_trait]
@@ -112,21 +112,21 @@ impl Bug for NewestPage {
         if token.is_none() {
             return Ok(page);
         }
-        let mut now = store.page(&Scan { limit: 0, ..scan.clone() }, None).await?;
-        let (first, last) = (page.records.first().cloned(), page.records.last().cloned());
-        now.records.retain(|record| {
+        let mut latest = store.page(&Scan { limit: 0, ..scan.clone() }, None).await?;
+        let first = page.records.first().cloned();
+        let last = page.records.last().cloned();
+        latest.records.retain(|record| {
             first.as_ref().is_some_and(|first| record.key >= first.key)
                 && last.as_ref().is_some_and(|last| record.key <= last.key)
         });
-        Ok(Page { records: now.records, ..page })
+        Ok(Page { records: latest.records, ..page })
     }
 }
 
-/// Folds nothing.
-struct Unfolded;
+struct IgnoredDelimiter;
 
 #[async_trait]
-impl Bug for Unfolded {
+impl Bug for IgnoredDelimiter {
     async fn page(
         &self,
         store: &dyn MetadataStore,
@@ -137,11 +137,10 @@ impl Bug for Unfolded {
     }
 }
 
-/// Begins where the prefix does, wherever it is told to.
-struct FromTheFirst;
+struct IgnoredStartKey;
 
 #[async_trait]
-impl Bug for FromTheFirst {
+impl Bug for IgnoredStartKey {
     async fn page(
         &self,
         store: &dyn MetadataStore,
@@ -152,7 +151,7 @@ impl Bug for FromTheFirst {
     }
 }
 
-/// Cuts no value.
+/// Ignores `value_bytes_max`.
 struct WholeValues;
 
 #[async_trait]
@@ -167,11 +166,11 @@ impl Bug for WholeValues {
     }
 }
 
-/// A prefix is taken without its last slash.
-struct Neighbours;
+/// Matches a prefix without its trailing slash.
+struct LoosePrefix;
 
 #[async_trait]
-impl Bug for Neighbours {
+impl Bug for LoosePrefix {
     async fn page(
         &self,
         store: &dyn MetadataStore,
@@ -186,11 +185,11 @@ impl Bug for Neighbours {
     }
 }
 
-/// A token that is too old begins again, at another revision.
-struct ForgivenToken;
+/// Restarts the scan at the latest revision if the token's revision was compacted.
+struct RestartedScan;
 
 #[async_trait]
-impl Bug for ForgivenToken {
+impl Bug for RestartedScan {
     async fn page(
         &self,
         store: &dyn MetadataStore,
@@ -204,7 +203,7 @@ impl Bug for ForgivenToken {
     }
 }
 
-/// A token of another scan begins this one.
+/// Restarts the scan if the token belongs to another scan.
 struct AnyToken;
 
 #[async_trait]

@@ -1,28 +1,28 @@
-//! Bugs of watches.
+//! Injected watch bugs.
 
 use async_trait::async_trait;
 use futures::{Stream, StreamExt as _, future::ready, stream};
 use metadata_store::{MetadataStore, Revision, StoreError, Version, Watch};
 
-use super::{Bug, Every, each_breaks};
+use super::{Bug, CallCounter, each_breaks};
 
 each_breaks! {
-    dropped_event_is_noticed: DroppedEvent => watch_sees_each_revision_whole_once_and_in_order,
-    dropped_revision_is_noticed: DroppedRevision::default() => watch_sees_each_revision_whole_once_and_in_order,
-    doubled_revision_is_noticed: DoubledRevision => watch_sees_each_revision_whole_once_and_in_order,
-    reordered_revisions_are_noticed: Reordered => watch_sees_each_revision_whole_once_and_in_order,
-    split_revision_is_noticed: Split => watch_sees_each_revision_whole_once_and_in_order,
-    delete_without_an_event_is_noticed: SilentDelete => watch_sees_each_revision_whole_once_and_in_order,
-    revision_that_a_new_watch_repeats_is_noticed: OneTooEarly => watch_goes_on_where_the_last_one_ended,
-    revision_that_a_new_watch_misses_is_noticed: OneTooLate => watch_goes_on_where_the_last_one_ended,
-    old_watch_that_starts_now_is_noticed: ForgivenWatch => watch_behind_history_is_told_so,
-    watch_that_waits_for_a_lost_revision_is_noticed: ForgivenWatch => watch_from_another_history_is_told_so,
-    watch_from_now_that_starts_before_is_noticed: FromTheStart => watch_from_now_sees_what_comes_next,
+    detects_dropped_event: DroppedEvent => watch_delivers_revisions_once_in_order,
+    detects_dropped_revision: DroppedRevision::default() => watch_delivers_revisions_once_in_order,
+    detects_duplicate_revision: DoubledRevision => watch_delivers_revisions_once_in_order,
+    detects_reordered_revisions: Reordered => watch_delivers_revisions_once_in_order,
+    detects_split_revision: Split => watch_delivers_revisions_once_in_order,
+    detects_missing_delete_event: SilentDelete => watch_delivers_revisions_once_in_order,
+    detects_repeat_on_resume: OneTooEarly => watch_resumes_without_gaps_or_repeats,
+    detects_gap_on_resume: OneTooLate => watch_resumes_without_gaps_or_repeats,
+    detects_accepted_compacted_revision: RestartedWatch => watch_from_compacted_revision_fails,
+    detects_accepted_future_revision: RestartedWatch => watch_from_future_revision_fails,
+    detects_replayed_history: FromTheStart => watch_from_now_sees_only_new_writes,
 }
 
 type Item = Result<Revision, StoreError>;
 
-/// A bug in what comes out of a right watch.
+/// Implements a bug that transforms a correct watch stream.
 macro_rules! watch_bug {
     ($(#[$about:meta])* $bug:ident, |$bug_self:ident, $watch:ident| $body:expr) => {
         #[async_trait]
@@ -33,14 +33,15 @@ macro_rules! watch_bug {
                 prefix: &str,
                 from: Version,
             ) -> Result<Watch, StoreError> {
-                let ($bug_self, $watch) = (self, store.watch(prefix, from).await?);
+                let $bug_self = self;
+                let $watch = store.watch(prefix, from).await?;
                 Ok($body.boxed())
             }
         }
     };
 }
 
-/// A revision of several events loses one.
+/// Drops the last event of each revision that has several.
 struct DroppedEvent;
 
 watch_bug!(DroppedEvent, |_bug, watch| watch.map(|item| {
@@ -50,24 +51,24 @@ watch_bug!(DroppedEvent, |_bug, watch| watch.map(|item| {
     })
 }));
 
-/// A revision is left out now and then.
+/// Drops every seventh revision.
 #[derive(Default)]
-struct DroppedRevision(std::sync::Arc<Every>);
+struct DroppedRevision(std::sync::Arc<CallCounter>);
 
 watch_bug!(DroppedRevision, |bug, watch| {
-    let every = std::sync::Arc::clone(&bug.0);
-    watch.filter(move |_item| ready(!every.nth(7)))
+    let counter = std::sync::Arc::clone(&bug.0);
+    watch.filter(move |_item| ready(!counter.every_nth(7)))
 });
 
-/// Each revision comes twice.
+/// Delivers each revision twice.
 struct DoubledRevision;
 
 watch_bug!(DoubledRevision, |_bug, watch| watch.flat_map(|item| {
-    let again = item.as_ref().ok().cloned().map(Ok);
-    stream::iter(std::iter::once(item).chain(again))
+    let duplicate = item.as_ref().ok().cloned().map(Ok);
+    stream::iter(std::iter::once(item).chain(duplicate))
 }));
 
-/// One revision comes after the one behind it.
+/// Swaps the third and fourth revisions.
 struct Reordered;
 
 watch_bug!(Reordered, |_bug, watch| {
@@ -88,7 +89,7 @@ watch_bug!(Reordered, |_bug, watch| {
         .flatten()
 });
 
-/// Each event is a revision.
+/// Delivers each event as a separate revision.
 struct Split;
 
 fn split(item: Item) -> impl Stream<Item = Item> {
@@ -103,7 +104,7 @@ fn split(item: Item) -> impl Stream<Item = Item> {
 
 watch_bug!(Split, |_bug, watch| watch.flat_map(split));
 
-/// Deletes are not told.
+/// Omits delete events.
 struct SilentDelete;
 
 watch_bug!(SilentDelete, |_bug, watch| watch.map(|item| {
@@ -113,7 +114,7 @@ watch_bug!(SilentDelete, |_bug, watch| watch.map(|item| {
     })
 }));
 
-/// Begins somewhere else than it was asked to.
+/// Implements a bug that starts the watch at the wrong revision.
 macro_rules! wrong_start {
     ($bug:ident, |$from:ident| $wrong:expr) => {
         #[async_trait]
@@ -130,26 +131,26 @@ macro_rules! wrong_start {
     };
 }
 
-/// Takes `from` for the last revision that was seen.
+/// Treats `from` as exclusive.
 struct OneTooLate;
 
 wrong_start!(OneTooLate, |from| if from == Version(0) { from } else { from.next() });
 
-/// Repeats the revision before.
+/// Starts one revision before `from`.
 struct OneTooEarly;
 
 wrong_start!(OneTooEarly, |from| Version(from.0.saturating_sub(1)));
 
-/// From now on is from the start.
+/// Replays the whole history when `from` is 0.
 struct FromTheStart;
 
 wrong_start!(FromTheStart, |from| Version(from.0.max(1)));
 
-/// A watch that is too old begins now.
-struct ForgivenWatch;
+/// Starts at the current revision instead of failing with `TooOld`.
+struct RestartedWatch;
 
 #[async_trait]
-impl Bug for ForgivenWatch {
+impl Bug for RestartedWatch {
     async fn watch(
         &self,
         store: &dyn MetadataStore,
