@@ -8,15 +8,15 @@ use flaredb_proto::{
 
 use crate::Error;
 
-/// A record's key and value.
+/// Checks a record's key and value against the size limits.
 pub(crate) fn sizes(key: &[u8], value: &[u8]) -> Result<(), Error> {
-    at_most("key", key.len(), KEY_BYTES_MAX)?;
-    at_most("value", value.len(), VALUE_BYTES_MAX)
+    check_limit("key", key.len(), KEY_BYTES_MAX)?;
+    check_limit("value", value.len(), VALUE_BYTES_MAX)
 }
 
-/// A whole batch.
+/// Validates a batch: size limits first, then the rules shared with the server.
 pub(crate) fn batch(request: &CommitRequest) -> Result<(), Error> {
-    at_most("operations", request.compares.len() + request.writes.len(), BATCH_OPS_MAX)?;
+    check_limit("operations", request.compares.len() + request.writes.len(), BATCH_OPS_MAX)?;
     let mut bytes = 0;
     for compare in &request.compares {
         sizes(&compare.key, b"")?;
@@ -27,16 +27,16 @@ pub(crate) fn batch(request: &CommitRequest) -> Result<(), Error> {
         sizes(&write.key, value)?;
         bytes += write.key.len() + value.len();
     }
-    at_most("batch", bytes, BATCH_BYTES_MAX)?;
-    accept(flaredb_proto::validate::commit(request))
+    check_limit("batch", bytes, BATCH_BYTES_MAX)?;
+    from_validation(flaredb_proto::validate::commit(request))
 }
 
-/// The verdict of a rule that client and server share.
-pub(crate) fn accept(checked: Result<(), InvalidField>) -> Result<(), Error> {
-    checked.map_err(Error::from)
+/// Converts the result of a `flaredb_proto::validate` rule to the client's error type.
+pub(crate) fn from_validation(result: Result<(), InvalidField>) -> Result<(), Error> {
+    result.map_err(Error::from)
 }
 
-fn at_most(what: &'static str, found: usize, accepted: usize) -> Result<(), Error> {
+fn check_limit(what: &'static str, found: usize, accepted: usize) -> Result<(), Error> {
     if found > accepted { Err(Error::TooLarge { what, found, accepted }) } else { Ok(()) }
 }
 
@@ -50,28 +50,28 @@ mod tests {
         Write { key: key.into(), op: Some(Op::Put(vec![0; bytes].into())) }
     }
 
-    fn checked(writes: Vec<Write>) -> Result<(), Error> {
+    fn check_writes(writes: Vec<Write>) -> Result<(), Error> {
         batch(&CommitRequest { namespace: "n".to_owned(), writes, ..Default::default() })
     }
 
     #[test]
-    fn batch_at_its_limits_is_accepted_and_over_them_is_too_large() {
-        assert!(checked(vec![put("k".to_owned(), VALUE_BYTES_MAX)]).is_ok());
-        let refused = checked(vec![put("k".to_owned(), VALUE_BYTES_MAX + 1)]).unwrap_err();
-        assert_eq!(refused.to_string(), "value: 1048577 is too large; accepted: at most 1048576");
-        let many = |count: usize, bytes| (0..count).map(|number| put(number.to_string(), bytes)).collect();
-        assert!(checked(many(BATCH_OPS_MAX, 1)).is_ok());
+    fn batch_limits_are_inclusive() {
+        assert!(check_writes(vec![put("k".to_owned(), VALUE_BYTES_MAX)]).is_ok());
+        let error = check_writes(vec![put("k".to_owned(), VALUE_BYTES_MAX + 1)]).unwrap_err();
+        assert_eq!(error.to_string(), "value: 1048577 is too large; accepted: at most 1048576");
+        let puts = |count: usize, bytes| (0..count).map(|number| put(number.to_string(), bytes)).collect();
+        assert!(check_writes(puts(BATCH_OPS_MAX, 1)).is_ok());
         assert!(matches!(
-            checked(many(BATCH_OPS_MAX + 1, 1)),
+            check_writes(puts(BATCH_OPS_MAX + 1, 1)),
             Err(Error::TooLarge { what: "operations", .. })
         ));
-        assert!(matches!(checked(many(9, VALUE_BYTES_MAX)), Err(Error::TooLarge { what: "batch", .. })));
+        assert!(matches!(check_writes(puts(9, VALUE_BYTES_MAX)), Err(Error::TooLarge { what: "batch", .. })));
     }
 
     #[test]
     fn batch_that_writes_a_key_twice_is_invalid() {
         assert!(matches!(
-            checked(vec![put("k".to_owned(), 1), put("k".to_owned(), 1)]),
+            check_writes(vec![put("k".to_owned(), 1), put("k".to_owned(), 1)]),
             Err(Error::Invalid { .. })
         ));
     }

@@ -1,4 +1,4 @@
-//! [`RdbClient`], and the one loop through which every call goes.
+//! [`RdbClient`] and the retry loop that all calls use.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -15,55 +15,55 @@ use crate::{
     pipeline::Pipeline, reads::ReadQueues, sessions::Sessions,
 };
 
-/// Largest answer that is read: a page with the overhead of its records, and the conflicts of a batch.
-pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// Maximum response size. Covers a scan page with its per-record overhead, and the conflicts of a batch.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// A client of one cluster. Clones share everything and cost nothing.
+/// A client of one cluster. Clones are cheap and share all state.
 #[derive(Clone)]
 pub struct RdbClient {
     pub(crate) shared: Arc<Shared>,
 }
 
 /// One node of a cluster.
-pub(crate) type Node = photon_dial::Node<Ways>;
+pub(crate) type Node = photon_dial::Node<NodeQueues>;
 
-/// How callers share calls to one node.
+/// Per-node queues that combine concurrent requests into shared RPCs.
 #[derive(Debug, Default)]
-pub(crate) struct Ways {
+pub(crate) struct NodeQueues {
     pub(crate) batches: Pipeline,
     pub(crate) reads: ReadQueues,
 }
 
-/// What clones share.
+/// State shared by all clones of a client.
 pub(crate) struct Shared {
-    pub(crate) pool: Pool<Ways>,
+    pub(crate) pool: Pool<NodeQueues>,
     pub(crate) clock: Clock,
-    /// Decides between equal timestamps of different clients.
+    /// Random client id that breaks ties between equal timestamps.
     pub(crate) origin: u64,
     pub(crate) sessions: Sessions,
     pub(crate) request_timeout: Duration,
     authorization: Option<MetadataValue<Ascii>>,
 }
 
-/// How a call is made.
+/// Routing, retry and timeout policy of a call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Plan {
+pub(crate) struct CallPolicy {
     pub(crate) route: Route,
     pub(crate) safety: Safety,
-    /// Its deadline, when it is not the client's.
+    /// Overrides the client's request timeout.
     pub(crate) timeout: Option<Duration>,
-    /// Whether the answer is a stream, which may outlive the deadline.
+    /// Whether the response is a stream, which may outlive the deadline.
     pub(crate) stream: bool,
 }
 
-impl Plan {
+impl CallPolicy {
     /// A linearizable read.
     pub(crate) const READ: Self = Self::new(Route::Leader, Safety::Read);
     /// A read at any replica.
     pub(crate) const REPLICA: Self = Self::new(Route::Replica, Safety::Read);
-    /// A write that must not be repeated blindly.
+    /// A write that must not be retried after an unknown outcome.
     pub(crate) const ONCE: Self = Self::new(Route::Leader, Safety::Once);
-    /// A write that may.
+    /// A write that is safe to retry.
     pub(crate) const IDEMPOTENT: Self = Self::new(Route::Leader, Safety::Idempotent);
 
     const fn new(route: Route, safety: Safety) -> Self {
@@ -78,10 +78,10 @@ impl fmt::Debug for RdbClient {
 }
 
 impl RdbClient {
-    /// A client that connects with its first call, so that it may be made before the cluster is up.
+    /// Creates a client that connects lazily, so the cluster does not have to be up yet.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a configuration that can never work.
+    /// [`Error::Invalid`] if the configuration is invalid.
     pub fn new(config: ClientConfig) -> Result<Self, Error> {
         let origin: u64 = rand::random();
         let home: u16 = rand::random();
@@ -96,45 +96,45 @@ impl RdbClient {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// A client that has reached a node.
+    /// Creates a client and connects to a node.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a configuration that can never work, [`Error::Unavailable`] when no node can be reached.
+    /// [`Error::Invalid`] if the configuration is invalid, [`Error::Unavailable`] if no node is reachable.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let client = Self::new(config)?;
-        let connected = client.shared.pool.connect(client.shared.request_timeout).await;
-        connected.map(|()| client).map_err(|source| Error::Unavailable { source })
+        let result = client.shared.pool.connect(client.shared.request_timeout).await;
+        result.map(|()| client).map_err(|source| Error::Unavailable { source })
     }
 
-    /// Tells it of a node that has joined the cluster. Redirects show it the leader alone.
+    /// Adds the endpoint of a node that joined the cluster. Redirects reveal only the leader.
     pub fn learn(&self, endpoint: &str) {
         self.shared.pool.learn(endpoint);
     }
 
-    /// The namespaces of the cluster.
+    /// Returns the namespace management API.
     pub fn namespaces(&self) -> Namespaces {
         Namespaces(self.clone())
     }
 
-    /// Records that come from another store, or go back to it.
+    /// Returns the API for migrating records from or to another store.
     pub fn moves(&self) -> Moves {
         Moves(self.clone())
     }
 
-    /// The nodes of the cluster.
+    /// Returns the status and membership API.
     pub fn cluster(&self) -> Cluster {
         Cluster(self.clone())
     }
 
-    /// Snapshots of the cluster.
+    /// Returns the snapshot and diagnostics API.
     pub fn maintenance(&self) -> Maintenance {
         Maintenance(self.clone())
     }
 
-    /// Makes a call: attempt after attempt until one is answered, refused, in doubt, or out of time.
+    /// Sends a request, retrying until it succeeds, is rejected, has an unknown outcome or times out.
     pub(crate) async fn call<T, R, F>(
         &self,
-        plan: Plan,
+        policy: CallPolicy,
         message: T,
         send: impl Fn(Channel, Request<T>) -> F,
     ) -> Result<R, Error>
@@ -142,13 +142,14 @@ impl RdbClient {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        Ok(self.call_node(plan, message, send).await?.1)
+        let (_node, response) = self.call_node(policy, message, send).await?;
+        Ok(response)
     }
 
-    /// Like [`RdbClient::call`], and says which node answered.
+    /// Like [`RdbClient::call`], but also returns the node that responded.
     pub(crate) async fn call_node<T, R, F>(
         &self,
-        plan: Plan,
+        policy: CallPolicy,
         message: T,
         send: impl Fn(Channel, Request<T>) -> F,
     ) -> Result<(Arc<Node>, R), Error>
@@ -156,36 +157,36 @@ impl RdbClient {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let attempt = |node: Arc<Node>, told| send(node.channel(), self.request(message.clone(), told));
-        self.until_answered(plan, attempt).await
+        let attempt = |node: Arc<Node>, timeout| send(node.channel(), self.request(message.clone(), timeout));
+        self.call_with_retries(policy, attempt).await
     }
 
-    /// Attempt after attempt, each at a node and with the time that the node is told.
-    pub(crate) async fn until_answered<R, F>(
+    /// Runs the retry loop. Each attempt receives the target node and the timeout to send to it.
+    pub(crate) async fn call_with_retries<R, F>(
         &self,
-        plan: Plan,
-        attempt_at: impl Fn(Arc<Node>, Option<Duration>) -> F,
+        policy: CallPolicy,
+        send_to: impl Fn(Arc<Node>, Option<Duration>) -> F,
     ) -> Result<(Arc<Node>, R), Error>
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let retries = self.retries(plan);
-        let attempt = |attempt: &Attempt<Ways>| {
-            // A stream has a deadline for its opening alone, of which the server must not hear.
-            attempt_at(Arc::clone(&attempt.node), (!plan.stream).then_some(attempt.left))
+        let retries = self.retries(policy);
+        let attempt = |attempt: &Attempt<NodeQueues>| {
+            // The deadline covers only opening a stream, so it must not be sent to the server.
+            send_to(Arc::clone(&attempt.node), (!policy.stream).then_some(attempt.left))
         };
-        until_answered(retries, attempt, outcome::of).await
+        until_answered(retries, attempt, outcome::from_status).await
     }
 
-    fn retries(&self, plan: Plan) -> Retries<'_, Ways> {
-        let timeout = plan.timeout.unwrap_or(self.shared.request_timeout);
-        Retries::new(&self.shared.pool, plan.route, plan.safety, timeout)
+    fn retries(&self, policy: CallPolicy) -> Retries<'_, NodeQueues> {
+        let timeout = policy.timeout.unwrap_or(self.shared.request_timeout);
+        Retries::new(&self.shared.pool, policy.route, policy.safety, timeout)
     }
 
-    /// A request with the caller's credentials.
+    /// Builds a request with the client's credentials.
     pub(crate) fn request<T>(&self, message: T, timeout: Option<Duration>) -> Request<T> {
         let mut request = Request::new(message);
-        // Asks followers for a redirect, so that later writes take one hop and can share a stream.
+        // This header makes followers redirect, so later writes take one hop and can share a stream.
         request.metadata_mut().insert(CLIENT_HEADER, MetadataValue::from_static("1"));
         if let Some(authorization) = &self.shared.authorization {
             request.metadata_mut().insert("authorization", authorization.clone());

@@ -1,8 +1,8 @@
-//! The hybrid logical clock that stamps eventual writes: 48 bits of milliseconds, 16 of counter.
+//! The hybrid logical clock for eventual writes: 48 bits of milliseconds and a 16-bit counter.
 //!
-//! A write is stamped once, before its first try: a retry with a new stamp could win over what others wrote since.
-//! Stamps that come back from servers are folded in, so that a write which follows a read also wins over what was
-//! read, whatever this machine's clock says.
+//! A write gets its timestamp once, before the first attempt, because a retry with a new timestamp could
+//! overwrite newer writes from other clients. Timestamps in responses advance the clock, so a write that
+//! follows a read supersedes the value read even if the local clock is behind.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -11,41 +11,41 @@ use std::{
 
 const COUNTER_BITS: u32 = 16;
 
-/// Gives stamps that only rise.
+/// Generates strictly increasing timestamps.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
     last: AtomicU64,
 }
 
 impl Clock {
-    /// The next stamp, above every one that was given or observed before.
+    /// Returns a timestamp greater than all issued or observed ones.
     pub(crate) fn now(&self) -> u64 {
         self.tick(wall_ms())
     }
 
-    /// Folds a server's stamp in.
+    /// Advances the clock to at least a timestamp received from a server.
     pub(crate) fn observe(&self, ts: u64) {
         self.last.fetch_max(ts, Ordering::AcqRel);
     }
 
-    /// Gives up what was observed, because a server says that it cannot be right.
-    pub(crate) fn begin_anew(&self) {
+    /// Discards observed timestamps. Called when a server rejects a timestamp as invalid.
+    pub(crate) fn reset(&self) {
         self.last.store(0, Ordering::Release);
     }
 
     fn tick(&self, wall_ms: u64) -> u64 {
         let wall = wall_ms << COUNTER_BITS;
-        let after = |last: u64| wall.max(last.saturating_add(1));
-        match self.last.fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(after(last))) {
-            Ok(last) | Err(last) => after(last),
+        let next_after = |last: u64| wall.max(last.saturating_add(1));
+        match self.last.fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(next_after(last))) {
+            Ok(last) | Err(last) => next_after(last),
         }
     }
 }
 
 fn wall_ms() -> u64 {
-    // A clock set before 1970 counts as 1970: stamps still rise, by the counter.
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX >> COUNTER_BITS)
+    // A time before 1970 is treated as 1970. The counter still keeps timestamps increasing.
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX >> COUNTER_BITS)
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn stamps_rise_whatever_the_wall_clock_and_the_servers_say(
+        fn timestamps_strictly_increase(
             steps in prop::collection::vec((0..1_u64 << 40, prop::option::of(0..1_u64 << 56)), 1..50),
         ) {
             let clock = Clock::default();
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_has_the_wall_clock_in_its_upper_bits() {
+    fn timestamp_has_wall_clock_in_upper_bits() {
         assert_eq!(Clock::default().tick(1_000), 1_000 << COUNTER_BITS);
     }
 }

@@ -1,7 +1,8 @@
-//! Many batches through one stream: what bulk writers use, to whom the cost of a call for each batch matters.
+//! Streaming commits, which save bulk writers the cost of one RPC per batch.
 //!
-//! Nothing is sent again behind the caller's back: the stream stays with one leader, and when that is gone, every batch
-//! without an answer may or may not have happened. Batches with idempotency ids can be sent again.
+//! There are no automatic retries. The stream is tied to one leader, and if that leader fails, every
+//! unacknowledged batch has an unknown outcome. The caller can safely resend batches that have idempotency
+//! ids.
 
 use std::{
     pin::Pin,
@@ -14,28 +15,29 @@ use std::{
 
 use flaredb_proto::v1::{CommitFailure, CommitOutcome, CommitRequest, CommitResponse, commit_outcome};
 use futures::{Stream, stream};
-use photon_dial::words;
+use photon_dial::describe_status;
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::{
     Error, NodeError, RdbClient, check,
-    client::Plan,
+    client::CallPolicy,
     outcome::{self, Outcome},
-    strong::{committed, strong},
+    strong::{cas_client, committed_revision},
 };
 
-/// Batches that wait to be sent; more wait in their callers.
-const WAITING_MAX: usize = 64;
+/// Capacity of the send queue. Senders wait when it is full.
+const SEND_QUEUE_CAPACITY: usize = 64;
 
-/// Opening a stream changes nothing.
-const PLAN: Plan = Plan { stream: true, ..Plan::READ };
+/// Opening a stream has no side effects, so it is retried like a read.
+const OPEN_POLICY: CallPolicy = CallPolicy { stream: true, ..CallPolicy::READ };
 
-/// The revisions of a stream's batches, in the order in which they were sent.
+/// The revisions of a stream's batches, in send order.
 ///
-/// The error of one batch does not stop the others. After [`Error::Unavailable`] the node may not lead any more: open
-/// another stream. As the last item it says that no batch without an answer before it has happened. [`Error::Indeterminate`] as the last item speaks for every batch that has had no answer before it.
+/// A failed batch does not stop the others. After [`Error::Unavailable`] the node may no longer be the
+/// leader, so open a new stream. If the last item is [`Error::Unavailable`], no unacknowledged batch was
+/// applied. If it is [`Error::Indeterminate`], every unacknowledged batch has an unknown outcome.
 pub struct Commits(Pin<Box<dyn Stream<Item = Result<u64, Error>> + Send>>);
 
 impl Stream for Commits {
@@ -52,7 +54,7 @@ impl std::fmt::Debug for Commits {
     }
 }
 
-/// Where the batches of a stream go in. When it is dropped, the stream ends once all are answered.
+/// The sending half of a commit stream. After it is dropped, the stream ends once every batch has a response.
 #[derive(Debug)]
 pub struct CommitSender {
     requests: mpsc::Sender<CommitRequest>,
@@ -60,75 +62,84 @@ pub struct CommitSender {
 }
 
 impl CommitSender {
-    /// Sends a batch, when there is room for it.
+    /// Queues a batch, waiting if the queue is full.
     ///
     /// # Errors
-    /// [`Error::Invalid`] and [`Error::TooLarge`] for a batch that would be refused, [`Error::Unavailable`] when the
-    /// stream has ended; it was not sent then.
+    /// [`Error::Invalid`] or [`Error::TooLarge`] if the batch fails validation, [`Error::Unavailable`] if the
+    /// stream is closed. In these cases the batch was not sent.
     pub async fn send(&self, request: CommitRequest) -> Result<(), Error> {
         check::batch(&request)?;
-        let sent = self.requests.send(request).await;
-        sent.map_err(|_ended| unavailable(String::new(), "the stream has ended".to_owned()))?;
+        let result = self.requests.send(request).await;
+        result.map_err(|_closed| unavailable(String::new(), "the stream has ended".to_owned()))?;
         self.sent.fetch_add(1, Ordering::Release);
         Ok(())
     }
 }
 
 impl RdbClient {
-    /// Opens a stream of batches at the leader. At most 64 of them are under way, in no promised order.
+    /// Opens a commit stream to the leader. Up to 64 batches are in flight, and they may be applied in any
+    /// order.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome.
+    /// Never a conflict or an unknown outcome.
     pub async fn commit_each(&self) -> Result<(CommitSender, Commits), Error> {
         let send = |channel, request: Request<()>| async move {
-            let (requests, waiting) = mpsc::channel(WAITING_MAX);
-            let opened = strong(channel).commit_each(request.map(|()| stream::unfold(waiting, next))).await?;
-            Ok(opened.map(|answers| (requests, answers)))
+            let (requests, receiver) = mpsc::channel(SEND_QUEUE_CAPACITY);
+            let request = request.map(|()| stream::unfold(receiver, next_request));
+            let response = cas_client(channel).commit_each(request).await?;
+            Ok(response.map(|responses| (requests, responses)))
         };
-        let (node, (requests, answers)) = self.call_node(PLAN, (), send).await?;
+        let (node, (requests, responses)) = self.call_node(OPEN_POLICY, (), send).await?;
         let sent = Arc::new(AtomicU64::new(0));
-        let open = Open { endpoint: node.address.clone(), answers, answered: 0, sent: Arc::clone(&sent) };
-        Ok((CommitSender { requests, sent }, Commits(Box::pin(stream::unfold(Some(open), step)))))
+        let state = ResponseStream {
+            endpoint: node.address.clone(),
+            responses,
+            received: 0,
+            sent: Arc::clone(&sent),
+        };
+        let results = stream::unfold(Some(state), next_result);
+        Ok((CommitSender { requests, sent }, Commits(Box::pin(results))))
     }
 }
 
-async fn next<T>(mut waiting: mpsc::Receiver<T>) -> Option<(T, mpsc::Receiver<T>)> {
-    Some((waiting.recv().await?, waiting))
+async fn next_request<T>(mut receiver: mpsc::Receiver<T>) -> Option<(T, mpsc::Receiver<T>)> {
+    Some((receiver.recv().await?, receiver))
 }
 
-/// A stream that is answered.
-struct Open {
+/// The receiving state of an open commit stream.
+struct ResponseStream {
     endpoint: String,
-    answers: Streaming<CommitOutcome>,
-    answered: u64,
+    responses: Streaming<CommitOutcome>,
+    received: u64,
     sent: Arc<AtomicU64>,
 }
 
-async fn step(open: Option<Open>) -> Option<(Result<u64, Error>, Option<Open>)> {
-    let mut open = open?;
-    match open.answers.message().await {
+async fn next_result(state: Option<ResponseStream>) -> Option<(Result<u64, Error>, Option<ResponseStream>)> {
+    let mut state = state?;
+    match state.responses.message().await {
         Ok(Some(outcome)) => {
-            open.answered += 1;
-            Some((read(outcome, &open.endpoint), Some(open)))
+            state.received += 1;
+            Some((outcome_to_revision(outcome, &state.endpoint), Some(state)))
         }
-        Ok(None) if open.all_answered() => None,
+        Ok(None) if state.all_received() => None,
         Ok(None) => {
             let message = "the stream ended".to_owned();
-            let well = ended_well(&mut open.answers).await;
-            let error = if well { unavailable(open.endpoint, message) } else { open.lost(message) };
+            let clean = closed_cleanly(&mut state.responses).await;
+            let error =
+                if clean { unavailable(state.endpoint, message) } else { state.disconnect_error(message) };
             Some((Err(error), None))
         }
-        Err(status) => Some((Err(open.lost(words(&status))), None)),
+        Err(status) => Some((Err(state.disconnect_error(describe_status(&status))), None)),
     }
 }
 
-impl Open {
-    fn all_answered(&self) -> bool {
-        self.answered >= self.sent.load(Ordering::Acquire)
+impl ResponseStream {
+    fn all_received(&self) -> bool {
+        self.received >= self.sent.load(Ordering::Acquire)
     }
 
-    fn lost(&self, message: String) -> Error {
-        if self.all_answered() {
+    fn disconnect_error(&self, message: String) -> Error {
+        if self.all_received() {
             return unavailable(self.endpoint.clone(), message);
         }
         Error::Indeterminate { source: NodeError { endpoint: self.endpoint.clone(), message } }
@@ -139,35 +150,36 @@ fn unavailable(endpoint: String, message: String) -> Error {
     Error::Unavailable { source: NodeError { endpoint, message } }
 }
 
-/// Whether the node, and nobody else, has ended the stream: then it has taken nothing but what it answered.
-pub(crate) async fn ended_well(answers: &mut Streaming<CommitOutcome>) -> bool {
-    matches!(answers.trailers().await, Ok(Some(_)))
+/// Whether the server itself closed the stream, with trailers. If so, it accepted only the batches it
+/// responded to.
+pub(crate) async fn closed_cleanly(responses: &mut Streaming<CommitOutcome>) -> bool {
+    matches!(responses.trailers().await, Ok(Some(_)))
 }
 
-/// The answer that a call of its own would have brought.
-pub(crate) fn answer(outcome: CommitOutcome) -> Result<Response<CommitResponse>, Status> {
+/// Converts a streamed outcome to the result that a unary `Commit` call would return.
+pub(crate) fn to_unary_result(outcome: CommitOutcome) -> Result<Response<CommitResponse>, Status> {
     match outcome.outcome {
-        Some(commit_outcome::Outcome::Answer(answer)) => Ok(Response::new(answer)),
-        Some(commit_outcome::Outcome::Failure(failure)) => Err(status(failure)),
+        Some(commit_outcome::Outcome::Answer(response)) => Ok(Response::new(response)),
+        Some(commit_outcome::Outcome::Failure(failure)) => Err(failure_to_status(failure)),
         None => Err(Status::unknown("an outcome of no known kind")),
     }
 }
 
-fn status(failure: CommitFailure) -> Status {
+fn failure_to_status(failure: CommitFailure) -> Status {
     let details = failure.detail.map(|detail| detail.encode_to_vec()).unwrap_or_default();
     Status::with_details(Code::from_i32(failure.code), failure.message, details.into())
 }
 
-fn read(outcome: CommitOutcome, endpoint: &str) -> Result<u64, Error> {
-    match answer(outcome) {
-        Ok(answer) => committed(answer.into_inner()),
-        Err(status) => Err(failed(&status, endpoint)),
+fn outcome_to_revision(outcome: CommitOutcome, endpoint: &str) -> Result<u64, Error> {
+    match to_unary_result(outcome) {
+        Ok(response) => committed_revision(response.into_inner()),
+        Err(status) => Err(status_to_error(&status, endpoint)),
     }
 }
 
-fn failed(status: &Status, endpoint: &str) -> Error {
-    let source = || NodeError { endpoint: endpoint.to_owned(), message: words(status) };
-    match outcome::of(status, endpoint) {
+fn status_to_error(status: &Status, endpoint: &str) -> Error {
+    let source = || NodeError { endpoint: endpoint.to_owned(), message: describe_status(status) };
+    match outcome::from_status(status, endpoint) {
         Outcome::Refused(error) => error,
         Outcome::Unknown => Error::Indeterminate { source: source() },
         Outcome::Redirected(_) | Outcome::Unreachable | Outcome::Unavailable | Outcome::Busy => {

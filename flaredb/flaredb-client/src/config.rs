@@ -7,21 +7,21 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::Error;
 
-/// How to reach a cluster.
+/// Connection settings for a cluster.
 #[derive(Clone)]
 pub struct ClientConfig {
-    /// The nodes to ask first, as `http://host:port`, or `https://host:port` with [`ClientConfig::tls`]. One that is up
-    /// is enough; the others are found by its redirects.
+    /// Seed nodes, as `http://host:port`, or `https://host:port` with [`ClientConfig::tls`]. One reachable
+    /// node is enough, because others are discovered through redirects.
     pub endpoints: Vec<String>,
     /// TLS; without it, everything is sent in plaintext.
     pub tls: Option<Tls>,
     /// The name that the nodes' certificates are checked against, when it is not the endpoint's host.
     pub tls_domain: Option<String>,
-    /// A bearer token. Never sent in plaintext to another machine.
+    /// A bearer token. Never sent in plaintext to a remote host.
     pub token: Option<String>,
-    /// Longest time that a call takes, all retries included. Streams are exempt; opening one is not.
+    /// Timeout for a call, including all retries. For a stream it covers only the opening.
     pub request_timeout: Duration,
-    /// Longest time until a connection is made, before the next node is tried.
+    /// Timeout for connecting to a node, after which the next node is tried.
     pub connect_timeout: Duration,
 }
 
@@ -38,7 +38,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// Shows no secrets.
+/// Redacts secrets.
 impl fmt::Debug for ClientConfig {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("ClientConfig")
@@ -53,17 +53,13 @@ impl fmt::Debug for ClientConfig {
 }
 
 impl ClientConfig {
-    /// What makes connections with these credentials.
     pub(crate) fn dialer(&self) -> Dialer {
-        let secret = self.token.is_some();
-        Dialer::new(self.tls.as_ref(), self.tls_domain.as_deref(), secret, self.connect_timeout)
+        let has_token = self.token.is_some();
+        Dialer::new(self.tls.as_ref(), self.tls_domain.as_deref(), has_token, self.connect_timeout)
     }
 }
 
-/// The token as it is sent.
-///
-/// # Errors
-/// [`Error::Invalid`] when it cannot be sent in a header.
+/// Builds the `authorization` header value for a bearer token.
 pub(crate) fn authorization(token: &str) -> Result<MetadataValue<Ascii>, Error> {
     let value = MetadataValue::try_from(format!("Bearer {token}"));
     let mut value = value.map_err(|_malformed| {
@@ -78,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_not_shown() {
+    fn debug_output_redacts_secrets() {
         let tls = Tls { ca: b"ca".to_vec(), identity: Some((b"cert".to_vec(), b"SECRET".to_vec())) };
         let config =
             ClientConfig { tls: Some(tls), token: Some("pct_SECRET".to_owned()), ..ClientConfig::default() };

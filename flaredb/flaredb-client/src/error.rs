@@ -4,120 +4,121 @@ use flaredb_proto::{v1::Conflict, validate::InvalidField};
 use photon_dial::{BadSetting, CallError, NodeError};
 use tonic::Code;
 
-/// Why a call did not do what was asked.
+/// An error from a client call.
 #[derive(Debug, thiserror::Error)]
 #[expect(clippy::error_impl_error, reason = "the crate's only error; callers name it with the crate")]
 pub enum Error {
-    /// The caller's input is not accepted; nothing was changed.
+    /// The input is invalid. Nothing was changed.
     #[error("{field}: {found} is not accepted; accepted: {accepted}")]
     Invalid {
         /// The field of the request or of the configuration.
         field: String,
-        /// What it held.
+        /// The rejected value.
         found: String,
-        /// What it may hold.
+        /// A description of the accepted values.
         accepted: String,
     },
     /// The caller's input is over a limit; nothing was sent.
     #[error("{what}: {found} is too large; accepted: at most {accepted}")]
     TooLarge {
-        /// Which part of the request.
+        /// The part of the request that exceeds the limit.
         what: &'static str,
-        /// Bytes or operations in it.
+        /// The actual size, in bytes or operations.
         found: usize,
         /// The limit, in the same unit.
         accepted: usize,
     },
-    /// What the call is about does not exist: a namespace or a member.
+    /// The namespace or member does not exist.
     #[error("{message}")]
     NotFound {
-        /// What does not exist, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// There is one of that name already.
+    /// A resource with that name already exists.
     #[error("{message}")]
     AlreadyExists {
-        /// What exists, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// Somebody else wrote first; nothing was changed. Read again and decide again.
-    #[error("{}", conflict_words(conflicts))]
+    /// Another client wrote first. Nothing was changed. Read the records again before retrying.
+    #[error("{}", conflict_message(conflicts))]
     Conflict {
-        /// Every compare that did not hold, with what was found instead.
+        /// The failed compares, each with the actual version.
         conflicts: Vec<Conflict>,
     },
-    /// The operation belongs to namespaces of the other mode.
+    /// The namespace's consistency mode does not support the operation.
     #[error("namespace {namespace:?} is {mode}: this operation is refused there")]
     WrongMode {
         /// The namespace.
         namespace: String,
-        /// The mode that it is in.
+        /// The namespace's consistency mode.
         mode: String,
     },
     /// The namespace is at its quota, or the disks are full; nothing was written.
     #[error("{message}")]
     NoSpace {
-        /// What is full, in the server's words.
+        /// The server's error message.
         message: String,
-        /// "keys" or "bytes"; "disk" when it is no quota but the disks.
+        /// The exceeded quota, "keys" or "bytes", or "disk" if the disks are full.
         quota: String,
-        /// The quota; 0 for the disks.
+        /// The quota's limit, or 0 for "disk".
         limit: u64,
     },
-    /// History does not reach back so far, or has not got so far, because the cluster was restored: read anew.
-    #[error("{}; read anew", too_old_words(*requested, *oldest))]
+    /// The revision is older than the retained history, or newer than it because the cluster was restored.
+    /// Read the current state again.
+    #[error("{}; read anew", too_old_message(*requested, *oldest))]
     TooOld {
-        /// The revision that was asked for.
+        /// The requested revision.
         requested: u64,
-        /// The oldest revision there is.
+        /// The oldest retained revision.
         oldest: u64,
     },
     /// The records of the namespace are in another store; nothing was read or written here.
     #[error("{message}")]
     Moved {
-        /// Where they are, in the server's words.
+        /// The server's error message.
         message: String,
         /// The namespace.
         namespace: String,
-        /// They are on their way here.
+        /// True if the records are being imported into this cluster.
         arriving: bool,
-        /// The other store.
+        /// The endpoints of the other store.
         endpoints: Vec<String>,
     },
-    /// The state of the cluster does not allow it now; repeating alone does not help.
+    /// The cluster's current state does not allow the operation. Retrying helps only after the state changes.
     #[error("{message}")]
     NotNow {
-        /// Why, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The caller may not do this.
+    /// The caller lacks permission.
     #[error("{message}")]
     Denied {
-        /// What was denied, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The server does not know the caller.
+    /// The caller's credentials are missing or invalid.
     #[error("{message}")]
     Unauthenticated {
-        /// What is missing, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// It did not happen: no node could do it before the deadline.
+    /// No node could serve the request before the deadline. It was not applied.
     #[error("FlareDB is unavailable; nothing was done")]
     Unavailable {
-        /// The last thing that went wrong.
+        /// The last attempt's error.
         source: NodeError,
     },
-    /// It may or may not have happened.
+    /// The request may or may not have been applied.
     #[error("the outcome is unknown: it may or may not have happened")]
     Indeterminate {
-        /// The last thing that went wrong.
+        /// The last attempt's error.
         source: NodeError,
     },
-    /// The server answered what this client does not understand: their versions do not fit.
+    /// The client cannot interpret the response, because the client and server versions are incompatible.
     #[error("the response uses a different protocol version than this client")]
     Protocol {
-        /// What was answered.
+        /// The node and a description of its response.
         source: NodeError,
     },
 }
@@ -133,20 +134,19 @@ impl CallError for Error {
 }
 
 impl From<BadSetting> for Error {
-    fn from(bad: BadSetting) -> Self {
-        Self::invalid(bad.field, bad.found, bad.accepted)
+    fn from(setting: BadSetting) -> Self {
+        Self::invalid(setting.field, setting.found, setting.accepted)
     }
 }
 
 impl Error {
-    /// Whether the request was judged and refused, so that the same request meets the same refusal. False when the
-    /// database was away ([`Error::Unavailable`]: it did not happen) and when nobody knows
-    /// ([`Error::Indeterminate`]).
+    /// Whether the request was evaluated and rejected, so that resending it gives the same error. False for
+    /// [`Error::Unavailable`] and [`Error::Indeterminate`].
     pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Unavailable { .. } | Self::Indeterminate { .. })
     }
 
-    /// The gRPC code of this kind of failure, for those who tell kinds apart by codes.
+    /// Returns the corresponding gRPC status code.
     pub fn code(&self) -> Code {
         match self {
             Self::Invalid { .. } | Self::TooLarge { .. } => Code::InvalidArgument,
@@ -182,14 +182,14 @@ impl From<InvalidField> for Error {
     }
 }
 
-fn too_old_words(requested: u64, oldest: u64) -> String {
+fn too_old_message(requested: u64, oldest: u64) -> String {
     if requested < oldest {
         return format!("revision {requested} is older than the retained history, which starts at {oldest}");
     }
     format!("revision {requested} does not belong to this history, which continues at {oldest}")
 }
 
-fn conflict_words(conflicts: &[Conflict]) -> String {
+fn conflict_message(conflicts: &[Conflict]) -> String {
     let Some(first) = conflicts.first() else { return "a compare did not hold".to_owned() };
     let key = String::from_utf8_lossy(&first.key);
     let found = match first.actual {
@@ -208,28 +208,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_conflict_names_the_key_and_what_was_found() {
+    fn conflict_message_has_key_and_actual_version() {
         let conflict = |actual| Conflict { key: "k".into(), expected: 3, actual, ..Conflict::default() };
-        let words = |conflicts| Error::Conflict { conflicts }.to_string();
+        let message = |conflicts| Error::Conflict { conflicts }.to_string();
         assert_eq!(
-            words(vec![conflict(5)]),
+            message(vec![conflict(5)]),
             "\"k\": expected version 3, found version 5; nothing was changed"
         );
         assert_eq!(
-            words(vec![conflict(0), conflict(5)]),
+            message(vec![conflict(0), conflict(5)]),
             "\"k\": expected version 3, found no record (and 1 more); nothing was changed"
         );
     }
 
     #[test]
-    fn revision_that_is_not_retained_is_told_from_one_of_another_history() {
-        let words = |requested, oldest| Error::TooOld { requested, oldest }.to_string();
-        assert!(words(3, 9).starts_with("revision 3 is older than the retained history, which starts at 9"));
-        assert!(words(9, 3).starts_with("revision 9 does not belong to this history"));
+    fn too_old_message_distinguishes_compacted_from_future_revision() {
+        let message = |requested, oldest| Error::TooOld { requested, oldest }.to_string();
+        assert!(
+            message(3, 9).starts_with("revision 3 is older than the retained history, which starts at 9")
+        );
+        assert!(message(9, 3).starts_with("revision 9 does not belong to this history"));
     }
 
     #[test]
-    fn only_absence_and_doubt_are_not_definite() {
+    fn unavailable_and_indeterminate_are_not_definite() {
         let source = NodeError { endpoint: "e".to_owned(), message: "m".to_owned() };
         assert!(!Error::Unavailable { source: source.clone() }.is_definite());
         assert!(!Error::Indeterminate { source: source.clone() }.is_definite());

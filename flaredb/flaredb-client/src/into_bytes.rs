@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-/// Something that is a key or a value.
+/// A type that can be used as a key or a value.
 pub trait IntoBytes {
-    /// Its bytes; copied only when they are borrowed.
+    /// Converts to bytes, copying only borrowed data.
     fn into_bytes(self) -> Bytes;
 }
 

@@ -1,19 +1,19 @@
-//! FlareDB's client: it finds the leader, follows redirects, gives every call a deadline, and retries only what cannot
-//! take effect twice.
+//! The FlareDB client. It finds the leader, follows redirects, applies a deadline to every call, and retries
+//! only requests that cannot take effect twice.
 //!
-//! Start from [`RdbClient`]; [`RdbClient::namespace`] binds it to one namespace. What it promises:
+//! Start from [`RdbClient`]; [`RdbClient::namespace`] binds it to one namespace. Guarantees:
 //!
-//! - **A write that may have happened is never reported as one that failed**: that is [`Error::Indeterminate`], and it
-//!   alone. [`Error::Unavailable`] means that nothing was written.
-//! - **Retries are safe.** Reads are repeated until the deadline, at another node if need be. So is every write that
-//!   certainly did not happen. A write whose outcome is unknown is repeated only if it carries an idempotency id
-//!   ([`RdbClient::commit`]) or decides by a timestamp that it keeps (the `raw_` writes).
-//! - **What the server would refuse by its limits never leaves the process.**
-//! - **Scans are lazy and of one revision; watches resume** over lost connections and new leaders, without gap or
-//!   repetition, until history no longer reaches back far enough ([`Error::TooOld`]).
+//! - **A write that may have been committed is never reported as failed.** It always returns
+//!   [`Error::Indeterminate`]. [`Error::Unavailable`] means that nothing was written.
+//! - **Retries are safe.** Reads, and writes that were definitely not applied, are retried until the
+//!   deadline, on another node if necessary. A write with an unknown outcome is retried only if it carries an
+//!   idempotency id ([`RdbClient::commit`]) or a fixed timestamp (the `raw_` writes).
+//! - **Requests that exceed the server's limits are rejected locally.**
+//! - **Scans are lazy and read a single revision. Watches resume** after lost connections and leader changes,
+//!   without gaps or duplicates, unless the revision is no longer retained ([`Error::TooOld`]).
 //!
-//! A stream works while it is polled, a call while it is awaited. Background tasks only carry what callers share (batches and
-//! reads that are under way together), and end with the client.
+//! Streams and calls make progress only while they are polled. Background tasks only drive the RPCs that
+//! concurrent batches and reads share, and stop when the client is dropped.
 
 mod check;
 mod client;

@@ -1,4 +1,4 @@
-//! The steps by which the records of a namespace come from another store, and go back.
+//! Migration of a namespace's records from another store, and back to it.
 
 use flaredb_proto::{
     v1::{
@@ -8,48 +8,48 @@ use flaredb_proto::{
     validate,
 };
 
-use crate::{Error, RdbClient, check, client::Plan};
+use crate::{Error, RdbClient, check, client::CallPolicy};
 
-/// Moves between stores: [`RdbClient::moves`]. Every step may be repeated, and is until it is answered.
+/// The migration API, from [`RdbClient::moves`]. Every step is idempotent and is retried automatically.
 #[derive(Debug, Clone)]
 pub struct Moves(pub(crate) RdbClient);
 
 impl Moves {
-    /// Begins to take in records, or goes on with what another epoch has begun.
+    /// Starts an import, or resumes one started in another epoch.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotNow`] when the namespace has records of its own, or somebody else moves them now.
+    /// [`Error::NotNow`] if the namespace has records of its own, or another process now owns the migration.
     pub async fn begin_import(&self, request: BeginImportRequest) -> Result<Namespace, Error> {
-        check::accept(validate::begin_import(&request))?;
+        check::from_validation(validate::begin_import(&request))?;
         let send = |channel, request| async move { MovesClient::new(channel).begin_import(request).await };
-        self.0.call(Plan::IDEMPOTENT, request, send).await
+        self.0.call(CallPolicy::IDEMPOTENT, request, send).await
     }
 
-    /// Takes in records or whole revisions.
+    /// Imports records or whole revisions.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotNow`] when somebody else moves them now.
+    /// [`Error::NotNow`] if another process now owns the migration.
     pub async fn import(&self, request: ImportRequest) -> Result<Namespace, Error> {
-        check::accept(validate::import(&request))?;
+        check::from_validation(validate::import(&request))?;
         let send = |channel, request| async move { MovesClient::new(channel).import(request).await };
-        self.0.call(Plan::IDEMPOTENT, request, send).await
+        self.0.call(CallPolicy::IDEMPOTENT, request, send).await
     }
 
-    /// Opens the namespace for its service.
+    /// Finishes the import and opens the namespace to its service.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotNow`] when somebody else moves them now.
+    /// [`Error::NotNow`] if another process now owns the migration.
     pub async fn end_import(&self, request: EndImportRequest) -> Result<Namespace, Error> {
         let send = |channel, request| async move { MovesClient::new(channel).end_import(request).await };
-        self.0.call(Plan::IDEMPOTENT, request, send).await
+        self.0.call(CallPolicy::IDEMPOTENT, request, send).await
     }
 
-    /// Closes the namespace, whose records go back.
+    /// Closes the namespace so that its records can migrate back to the other store.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotNow`] when somebody else moves them now.
+    /// [`Error::NotNow`] if another process now owns the migration.
     pub async fn leave(&self, request: LeaveRequest) -> Result<Namespace, Error> {
         let send = |channel, request| async move { MovesClient::new(channel).leave(request).await };
-        self.0.call(Plan::IDEMPOTENT, request, send).await
+        self.0.call(CallPolicy::IDEMPOTENT, request, send).await
     }
 }

@@ -1,8 +1,10 @@
-//! A client that is bound to one namespace, with byte vectors for keys and values and gRPC statuses for errors.
+//! A client that is bound to one namespace, with byte vectors for keys and values and gRPC statuses for
+//! errors.
 //!
-//! Routing, deadlines and retries are those of [`crate::RdbClient`]. A status has the code of [`Error::code`], and the
-//! [`Error`] as its source. `UNKNOWN` means that a write may have been committed. The `cas_` methods need a Strong
-//! namespace and the `raw_` methods an Eventual one; in the other mode they return `FAILED_PRECONDITION`.
+//! Routing, deadlines and retries are those of [`crate::RdbClient`]. A status has the code of
+//! [`Error::code`], and the [`Error`] as its source. `UNKNOWN` means that a write may have been committed.
+//! The `cas_` methods need a Strong namespace and the `raw_` methods an Eventual one; in the other mode they
+//! return `FAILED_PRECONDITION`.
 
 use std::{error::Error as _, sync::Arc};
 
@@ -20,7 +22,8 @@ pub struct RdbClient {
 }
 
 impl crate::RdbClient {
-    /// Returns a client of one namespace, which shares this client's connections. An empty name means `default`.
+    /// Returns a client of one namespace, which shares this client's connections. An empty name means
+    /// `default`.
     pub fn namespace(&self, name: impl AsRef<str>) -> RdbClient {
         let namespace = resolve_namespace(name.as_ref()).to_owned();
         RdbClient { client: self.clone(), namespace }
@@ -30,12 +33,12 @@ impl crate::RdbClient {
 impl RdbClient {
     /// Returns a record's version and value, or `None` if it is absent. The read is linearizable.
     pub async fn cas_get(&mut self, key: Vec<u8>) -> Result<Option<(u64, Vec<u8>)>, Status> {
-        let read = self.client.get(&self.namespace, key).await.map_err(status)?;
+        let read = self.client.get(&self.namespace, key).await.map_err(to_status)?;
         Ok(read.record.map(|record| (record.version, record.value.into())))
     }
 
-    /// Writes a record if it has `expected_version`, where 0 means absent. Returns the new version, or `None` if the
-    /// version did not match.
+    /// Writes a record if it has `expected_version`, where 0 means absent. Returns the new version, or `None`
+    /// if the version did not match.
     pub async fn cas_put(
         &mut self,
         key: Vec<u8>,
@@ -43,7 +46,7 @@ impl RdbClient {
         expected_version: u64,
     ) -> Result<Option<u64>, Status> {
         let swap = self.client.cas_put(&self.namespace, key, value, expected_version).await;
-        match swap.map_err(status)? {
+        match swap.map_err(to_status)? {
             Swap::Done(version) => Ok(Some(version)),
             Swap::Conflict { .. } => Ok(None),
         }
@@ -54,45 +57,47 @@ impl RdbClient {
     /// # Errors
     /// `INVALID_ARGUMENT` if `expected_version` is 0.
     pub async fn cas_delete(&mut self, key: Vec<u8>, expected_version: u64) -> Result<bool, Status> {
-        let swap = self.client.cas_delete(&self.namespace, key, expected_version).await.map_err(status)?;
+        let swap = self.client.cas_delete(&self.namespace, key, expected_version).await.map_err(to_status)?;
         Ok(matches!(swap, Swap::Done(_)))
     }
 
-    /// Returns a record's value from any replica, or `None` if it is absent. The read includes this client's writes.
+    /// Returns a record's value from any replica, or `None` if it is absent. The read includes this client's
+    /// writes.
     pub async fn raw_get(&mut self, key: Vec<u8>) -> Result<Option<Vec<u8>>, Status> {
-        let read = self.client.raw_get(&self.namespace, key).await.map_err(status)?;
+        let read = self.client.raw_get(&self.namespace, key).await.map_err(to_status)?;
         Ok(read.record.map(|record| record.value.into()))
     }
 
     /// Writes a record. The last writer wins.
     pub async fn raw_put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Status> {
-        self.client.raw_put(&self.namespace, key, value).await.map_err(status)?;
+        self.client.raw_put(&self.namespace, key, value).await.map_err(to_status)?;
         Ok(())
     }
 
     /// Deletes a record. Deleting an absent record succeeds.
     pub async fn raw_delete(&mut self, key: Vec<u8>) -> Result<(), Status> {
-        self.client.raw_delete(&self.namespace, key).await.map_err(status)?;
+        self.client.raw_delete(&self.namespace, key).await.map_err(to_status)?;
         Ok(())
     }
 
-    /// Returns all keys under a prefix with their values, in key order, in either mode. In a Strong namespace they are
-    /// of one revision. For more records than fit in memory, use [`crate::RdbClient::scan_prefix`].
+    /// Returns all keys under a prefix with their values, in key order, in either mode. In a Strong namespace
+    /// they are read at a single revision. For more records than fit in memory, use
+    /// [`crate::RdbClient::scan_prefix`].
     pub async fn scan_prefix(&mut self, prefix: Vec<u8>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Status> {
         // Try the Eventual scan first: it needs no quorum.
         let records = self.client.raw_scan_prefix(&self.namespace, &prefix);
         let pairs = records.map_ok(|record| (Vec::from(record.key), Vec::from(record.value)));
         match pairs.try_collect().await {
             Err(Error::WrongMode { .. }) => {}
-            result => return result.map_err(status),
+            result => return result.map_err(to_status),
         }
         let records = self.client.scan_prefix(&self.namespace, prefix);
         let pairs = records.map_ok(|record| (Vec::from(record.key), Vec::from(record.value)));
-        pairs.try_collect().await.map_err(status)
+        pairs.try_collect().await.map_err(to_status)
     }
 }
 
-fn status(error: Error) -> Status {
+fn to_status(error: Error) -> Status {
     let message = match error.source() {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),

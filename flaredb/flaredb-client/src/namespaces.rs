@@ -1,4 +1,4 @@
-//! Namespaces: made, listed, described and deleted.
+//! Creating, listing, describing and deleting namespaces.
 
 use flaredb_proto::{
     v1::{
@@ -10,59 +10,56 @@ use flaredb_proto::{
 
 use crate::{
     Error, RdbClient, check,
-    client::{ANSWER_BYTES_MAX, Plan},
+    client::{CallPolicy, RESPONSE_BYTES_MAX},
 };
 
-/// The namespaces of a cluster: [`RdbClient::namespaces`].
+/// The namespace management API, from [`RdbClient::namespaces`].
 #[derive(Debug, Clone)]
 pub struct Namespaces(pub(crate) RdbClient);
 
 impl Namespaces {
-    /// Makes a namespace.
+    /// Creates a namespace.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::AlreadyExists`] when there is one of that name.
+    /// [`Error::AlreadyExists`] if the name is taken.
     pub async fn create(&self, request: CreateNamespaceRequest) -> Result<Namespace, Error> {
-        check::accept(validate::create_namespace(&request))?;
+        check::from_validation(validate::create_namespace(&request))?;
         let send =
             |channel, request| async move { NamespacesClient::new(channel).create_namespace(request).await };
-        self.0.call(Plan::ONCE, request, send).await
+        self.0.call(CallPolicy::ONCE, request, send).await
     }
 
     /// Lists the namespaces that the caller may read.
-    ///
-    /// # Errors
-    /// Any [`Error`].
     pub async fn list(&self) -> Result<Vec<Namespace>, Error> {
         let send = |channel, request| async move {
-            let client = NamespacesClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-            { client }.list_namespaces(request).await
+            let mut client = NamespacesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            client.list_namespaces(request).await
         };
-        Ok(self.0.call(Plan::READ, ListNamespacesRequest {}, send).await?.namespaces)
+        Ok(self.0.call(CallPolicy::READ, ListNamespacesRequest {}, send).await?.namespaces)
     }
 
     /// Describes one namespace.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotFound`] when there is none of that name.
+    /// [`Error::NotFound`] if the namespace does not exist.
     pub async fn describe(&self, name: &str) -> Result<Namespace, Error> {
-        check::accept(validate::namespace(name))?;
+        check::from_validation(validate::namespace(name))?;
         let request = DescribeNamespaceRequest { name: name.to_owned() };
         let send = |channel, request| async move {
             NamespacesClient::new(channel).describe_namespace(request).await
         };
-        self.0.call(Plan::READ, request, send).await
+        self.0.call(CallPolicy::READ, request, send).await
     }
 
-    /// Deletes a namespace with everything in it.
+    /// Deletes a namespace and all its records.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::NotFound`] when there is none of that name.
+    /// [`Error::NotFound`] if the namespace does not exist.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
-        check::accept(validate::namespace(name))?;
+        check::from_validation(validate::namespace(name))?;
         let request = DeleteNamespaceRequest { name: name.to_owned() };
         let send =
             |channel, request| async move { NamespacesClient::new(channel).delete_namespace(request).await };
-        self.0.call(Plan::ONCE, request, send).await.map(drop)
+        self.0.call(CallPolicy::ONCE, request, send).await.map(drop)
     }
 }

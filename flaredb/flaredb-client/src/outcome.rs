@@ -1,9 +1,8 @@
-//! Classifies a failed attempt: rejected, not executed, or indeterminate. Pure.
+//! Classifies a failed attempt as rejected, not executed, or indeterminate. Does no I/O.
 //!
-//! The one dangerous mistake is to take "unknown" for "not done": a write would then be repeated, or reported as one
-//! that failed. So only three things count as "not done": a server's own UNAVAILABLE or RESOURCE_EXHAUSTED, which
-//! FlareDB gives to nothing that it proposed, and a connection that could not be made. Everything that is not
-//! understood is unknown.
+//! Mistaking an unknown outcome for "not executed" would repeat a write or report it as failed. So only three
+//! failures count as "not executed": UNAVAILABLE and RESOURCE_EXHAUSTED from the server itself, which FlareDB
+//! never returns for a proposed write, and a failure to connect. Anything unrecognized is indeterminate.
 
 use flaredb_proto::v1::{ErrorDetail, error_detail::Kind};
 use photon_dial::{is_local, message_of, was_not_sent};
@@ -12,32 +11,31 @@ use tonic::{Code, Status};
 
 use crate::Error;
 
-/// What is known after an attempt that brought no answer.
+/// The classification of a failed attempt.
 pub(crate) type Outcome = photon_dial::Outcome<Error>;
 
-/// What a status says.
-pub(crate) fn of(status: &Status, endpoint: &str) -> Outcome {
+pub(crate) fn from_status(status: &Status, endpoint: &str) -> Outcome {
     if is_local(status) {
-        // Whatever its code.
+        // The code of a locally generated status does not show whether the request was sent.
         return if was_not_sent(status) { Outcome::Unreachable } else { Outcome::Unknown };
     }
     let kind = ErrorDetail::decode(status.details()).ok().and_then(|detail| detail.kind);
     match kind {
-        Some(kind) => by_detail(kind, status),
-        None => by_code(status, endpoint),
+        Some(kind) => from_detail(kind, status),
+        None => from_code(status, endpoint),
     }
 }
 
-fn by_detail(kind: Kind, status: &Status) -> Outcome {
+fn from_detail(kind: Kind, status: &Status) -> Outcome {
     Outcome::Refused(match kind {
         Kind::NotLeader(hint) => {
             return Outcome::Redirected((!hint.leader_endpoint.is_empty()).then_some(hint.leader_endpoint));
         }
         Kind::Indeterminate(_) => return Outcome::Unknown,
-        Kind::TooOld(old) => Error::TooOld { requested: old.requested, oldest: old.oldest },
+        Kind::TooOld(too_old) => Error::TooOld { requested: too_old.requested, oldest: too_old.oldest },
         Kind::InvalidField(invalid) => Error::invalid(invalid.field, invalid.found, invalid.accepted),
-        Kind::QuotaExceeded(full) => {
-            Error::NoSpace { message: message_of(status), quota: full.quota, limit: full.limit }
+        Kind::QuotaExceeded(over_quota) => {
+            Error::NoSpace { message: message_of(status), quota: over_quota.quota, limit: over_quota.limit }
         }
         Kind::NoSpace(_) => {
             Error::NoSpace { message: message_of(status), quota: "disk".to_owned(), limit: 0 }
@@ -48,11 +46,13 @@ fn by_detail(kind: Kind, status: &Status) -> Outcome {
             arriving: moved.arriving,
             endpoints: moved.endpoints,
         },
-        Kind::WrongMode(wrong) => Error::WrongMode { namespace: wrong.namespace, mode: wrong.mode },
+        Kind::WrongMode(wrong_mode) => {
+            Error::WrongMode { namespace: wrong_mode.namespace, mode: wrong_mode.mode }
+        }
     })
 }
 
-fn by_code(status: &Status, endpoint: &str) -> Outcome {
+fn from_code(status: &Status, endpoint: &str) -> Outcome {
     let message = || message_of(status);
     Outcome::Refused(match status.code() {
         Code::InvalidArgument => Error::invalid("request", message(), "what the API's description says"),
@@ -62,15 +62,15 @@ fn by_code(status: &Status, endpoint: &str) -> Outcome {
         Code::Unauthenticated => Error::Unauthenticated { message: message() },
         Code::FailedPrecondition => Error::NotNow { message: message() },
         Code::Unimplemented => Error::protocol(endpoint, message()),
-        Code::Unavailable if !is_a_proxys(status) => return Outcome::Unavailable,
+        Code::Unavailable if !is_from_proxy(status) => return Outcome::Unavailable,
         Code::ResourceExhausted => return Outcome::Busy,
         _ => return Outcome::Unknown,
     })
 }
 
-/// Whether something between us and the node answered (tonic's words for an HTTP status without a gRPC one). A
-/// gateway that lost its patience does not know what the node did.
-fn is_a_proxys(status: &Status) -> bool {
+/// Whether a proxy responded instead of the node. Matches tonic's message for an HTTP status without a gRPC
+/// status. A proxy that timed out cannot know whether the node applied the request.
+fn is_from_proxy(status: &Status) -> bool {
     status.message().starts_with("grpc-status header missing")
 }
 
@@ -83,25 +83,25 @@ mod tests {
 
     use super::*;
 
-    fn told(code: Code, kind: Kind) -> Outcome {
+    fn classify_detail(code: Code, kind: Kind) -> Outcome {
         let details = ErrorDetail { kind: Some(kind) }.encode_to_vec().into();
-        of(&Status::with_details(code, "words", details), "http://n")
+        from_status(&Status::with_details(code, "words", details), "http://n")
     }
 
-    fn bare(code: Code) -> Outcome {
-        of(&Status::new(code, "words"), "http://n")
+    fn classify_code(code: Code) -> Outcome {
+        from_status(&Status::new(code, "words"), "http://n")
     }
 
-    fn local(code: Code, source: impl StdError + Send + Sync + 'static) -> Outcome {
+    fn classify_local(code: Code, source: impl StdError + Send + Sync + 'static) -> Outcome {
         let mut status = Status::new(code, "words");
         status.set_source(Arc::new(source));
-        of(&status, "http://n")
+        from_status(&status, "http://n")
     }
 
     #[test]
-    fn redirect_names_the_leader_when_the_node_knows_it() {
+    fn redirect_includes_known_leader() {
         let redirect = |endpoint: &str| {
-            told(
+            classify_detail(
                 Code::Unavailable,
                 Kind::NotLeader(NotLeader { leader_id: 2, leader_endpoint: endpoint.to_owned() }),
             )
@@ -113,36 +113,42 @@ mod tests {
     }
 
     #[test]
-    fn only_a_servers_own_words_or_a_failed_connection_prove_that_nothing_happened() {
-        assert!(matches!(bare(Code::Unavailable), Outcome::Unavailable));
-        assert!(matches!(bare(Code::ResourceExhausted), Outcome::Busy));
-        let refused = || std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
-        assert!(matches!(local(Code::Unavailable, ConnectError(Box::new(refused()))), Outcome::Unreachable));
-        assert!(matches!(local(Code::Unavailable, refused()), Outcome::Unknown));
-        assert!(matches!(local(Code::ResourceExhausted, refused()), Outcome::Unknown));
+    fn not_executed_requires_server_status_or_connect_error() {
+        assert!(matches!(classify_code(Code::Unavailable), Outcome::Unavailable));
+        assert!(matches!(classify_code(Code::ResourceExhausted), Outcome::Busy));
+        let io_error = || std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+        assert!(matches!(
+            classify_local(Code::Unavailable, ConnectError(Box::new(io_error()))),
+            Outcome::Unreachable
+        ));
+        assert!(matches!(classify_local(Code::Unavailable, io_error()), Outcome::Unknown));
+        assert!(matches!(classify_local(Code::ResourceExhausted, io_error()), Outcome::Unknown));
         let gateway = Status::unavailable("grpc-status header missing, mapped from HTTP status code 504");
-        assert!(matches!(of(&gateway, "http://n"), Outcome::Unknown));
+        assert!(matches!(from_status(&gateway, "http://n"), Outcome::Unknown));
     }
 
     #[test]
-    fn every_other_code_without_words_of_its_own_is_unknown() {
+    fn other_codes_are_unknown() {
         let unknown = [Code::Unknown, Code::Cancelled, Code::DeadlineExceeded, Code::Internal, Code::Aborted];
         for code in unknown.into_iter().chain([Code::DataLoss, Code::OutOfRange, Code::Ok]) {
-            assert!(matches!(bare(code), Outcome::Unknown), "{code:?}");
+            assert!(matches!(classify_code(code), Outcome::Unknown), "{code:?}");
         }
-        assert!(matches!(told(Code::Unknown, Kind::Indeterminate(true)), Outcome::Unknown));
+        assert!(matches!(classify_detail(Code::Unknown, Kind::Indeterminate(true)), Outcome::Unknown));
     }
 
     #[test]
-    fn refusals_keep_their_types() {
-        let old = told(Code::OutOfRange, Kind::TooOld(TooOld { requested: 1, oldest: 5 }));
-        assert!(matches!(old, Outcome::Refused(Error::TooOld { requested: 1, oldest: 5 })));
-        let full = QuotaExceeded { quota: "keys".to_owned(), limit: 9 };
-        let full = told(Code::ResourceExhausted, Kind::QuotaExceeded(full));
-        assert!(matches!(full, Outcome::Refused(Error::NoSpace { limit: 9, .. })));
-        assert!(matches!(bare(Code::PermissionDenied), Outcome::Refused(Error::Denied { .. })));
-        assert!(matches!(bare(Code::Unauthenticated), Outcome::Refused(Error::Unauthenticated { .. })));
-        assert!(matches!(bare(Code::NotFound), Outcome::Refused(Error::NotFound { .. })));
-        assert!(matches!(bare(Code::AlreadyExists), Outcome::Refused(Error::AlreadyExists { .. })));
+    fn rejections_map_to_typed_errors() {
+        let too_old = classify_detail(Code::OutOfRange, Kind::TooOld(TooOld { requested: 1, oldest: 5 }));
+        assert!(matches!(too_old, Outcome::Refused(Error::TooOld { requested: 1, oldest: 5 })));
+        let over_quota = QuotaExceeded { quota: "keys".to_owned(), limit: 9 };
+        let over_quota = classify_detail(Code::ResourceExhausted, Kind::QuotaExceeded(over_quota));
+        assert!(matches!(over_quota, Outcome::Refused(Error::NoSpace { limit: 9, .. })));
+        assert!(matches!(classify_code(Code::PermissionDenied), Outcome::Refused(Error::Denied { .. })));
+        assert!(matches!(
+            classify_code(Code::Unauthenticated),
+            Outcome::Refused(Error::Unauthenticated { .. })
+        ));
+        assert!(matches!(classify_code(Code::NotFound), Outcome::Refused(Error::NotFound { .. })));
+        assert!(matches!(classify_code(Code::AlreadyExists), Outcome::Refused(Error::AlreadyExists { .. })));
     }
 }

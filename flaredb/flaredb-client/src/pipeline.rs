@@ -1,12 +1,12 @@
 //! Pipelines the batches of many callers over one stream to a node.
 //!
-//! A call of its own costs more than a small write does, on both sides. So batches that are under way together at a node
-//! share a stream (`KvCas.CommitEach`), which is opened when there are several. A batch that finds no place in a stream is
-//! a call of its own: the stream is never the only way, and opening it never delays a write.
+//! On both client and server, a unary RPC costs more than a small write. Concurrent batches to a node
+//! therefore share a `KvCas.CommitEach` stream, which is opened once several are in flight. If the stream is
+//! full or not open, a batch uses a unary RPC, so opening a stream never delays a write.
 //!
-//! What callers are told is what a call would have told them. A node answers in order what it takes from a stream, and
-//! one that ends a stream as it should has taken nothing beyond its last answer. So a batch without an answer did not
-//! happen if it was never sent or the stream ended well, and may have happened if the stream was lost.
+//! Callers get the same results as from a unary RPC. A node responds in request order, and if it closes the
+//! stream cleanly it has accepted nothing after its last response. So a batch without a response was not
+//! applied if it was never sent or the stream closed cleanly. If the stream broke, its outcome is unknown.
 
 use std::{
     collections::VecDeque,
@@ -19,7 +19,7 @@ use std::{
 
 use flaredb_proto::v1::{CommitOutcome, CommitRequest, CommitResponse};
 use futures::{Stream, stream};
-use photon_dial::words;
+use photon_dial::describe_status;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -27,72 +27,71 @@ use tokio::{
 };
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
-use crate::{RdbClient, client::Node, commits, strong::strong};
+use crate::{RdbClient, client::Node, commits, strong::cas_client};
 
-/// Batches in a stream, as many as a node works on at once. What is more goes by calls, which a node that has too much
-/// to do refuses, where a stream would only let them wait.
-const PLACES: usize = 64;
+/// Maximum batches in a stream, equal to the number a node processes concurrently. Further batches use unary
+/// RPCs, which an overloaded node can reject, whereas a stream would only queue them.
+const STREAM_CAPACITY: usize = 64;
 
-/// How long a node is left alone after it would not open a stream.
-const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+/// Delay before the next attempt after a stream fails to open.
+const REOPEN_DELAY: Duration = Duration::from_secs(1);
 
-type Answer = Result<Response<CommitResponse>, Status>;
+type CommitResult = Result<Response<CommitResponse>, Status>;
 
-/// The way of batches to one node.
+/// The commit pipeline to one node.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
-    /// Batches under way at the node, in the stream or not.
-    under_way: AtomicUsize,
-    line: Arc<Mutex<Line>>,
-    /// The stream's task, and those of streams that are ending.
+    /// Batches in flight to the node, streamed or unary.
+    in_flight: AtomicUsize,
+    state: Arc<Mutex<StreamState>>,
+    /// The tasks of the current stream and of streams that are still closing.
     tasks: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug, Default)]
-enum Line {
+enum StreamState {
     #[default]
     Closed,
     Opening,
-    Open(Open),
-    /// The node would not open one.
-    Refused(Instant),
+    Open(OpenStream),
+    /// Opening failed. No new attempt is made before this time.
+    Backoff(Instant),
 }
 
-/// An open stream.
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     batches: mpsc::Sender<Batch>,
-    taken: Arc<Taken>,
+    pending: Arc<PendingBatches>,
 }
 
 #[derive(Debug)]
 struct Batch {
     request: CommitRequest,
-    answer: oneshot::Sender<Answer>,
+    reply_tx: oneshot::Sender<CommitResult>,
 }
 
-/// The batches that the stream has sent and the node has not answered.
+/// The batches that were sent and are awaiting a response.
 #[derive(Debug, Default)]
-struct Taken(Mutex<Unanswered>);
+struct PendingBatches(Mutex<PendingState>);
 
 #[derive(Debug, Default)]
-struct Unanswered {
-    /// Who waits, in the order of sending.
-    answers: VecDeque<oneshot::Sender<Answer>>,
-    /// Nothing more may be sent.
-    over: bool,
+struct PendingState {
+    /// Reply channels, in send order.
+    waiters: VecDeque<oneshot::Sender<CommitResult>>,
+    /// True once the stream accepts no more batches.
+    closed: bool,
 }
 
-/// Ends a stream whose task was dropped, with its runtime.
-struct Ended<'a>(&'a Taken);
+/// Fails the pending batches if the stream's task is dropped, as when its runtime shuts down.
+struct CloseOnDrop<'a>(&'a PendingBatches);
 
-impl Drop for Ended<'_> {
+impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.end(&lost("its task was dropped"));
+        self.0.close(&stream_lost("its task was dropped"));
     }
 }
 
-/// A batch or read that is under way, counted.
+/// Decrements an in-flight counter when dropped.
 pub(crate) struct InFlight<'a>(pub(crate) &'a AtomicUsize);
 
 impl Drop for InFlight<'_> {
@@ -101,50 +100,50 @@ impl Drop for InFlight<'_> {
     }
 }
 
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RdbClient {
-    /// Commits a batch at a node; `told` is how long the node may take.
+    /// Commits a batch on `node`. `timeout` is sent to the server with a unary RPC.
     pub(crate) async fn commit_at(
         &self,
         node: &Node,
         batch: CommitRequest,
-        told: Option<Duration>,
-    ) -> Answer {
-        let beside_others = node.own.batches.under_way.fetch_add(1, Ordering::Relaxed) > 0;
-        let _under_way = InFlight(&node.own.batches.under_way);
-        match self.enter(node, batch, beside_others) {
-            // Nobody dropped it but the stream, before it sent the batch.
-            Ok(answered) => answered.await.unwrap_or_else(|_dropped| Err(not_taken())),
-            Err(batch) => strong(node.channel()).commit(self.request(batch, told)).await,
+        timeout: Option<Duration>,
+    ) -> CommitResult {
+        let is_concurrent = node.own.batches.in_flight.fetch_add(1, Ordering::Relaxed) > 0;
+        let _in_flight = InFlight(&node.own.batches.in_flight);
+        match self.try_enqueue(node, batch, is_concurrent) {
+            // The reply channel is dropped only if the stream closed before sending the batch.
+            Ok(reply_rx) => reply_rx.await.unwrap_or_else(|_dropped| Err(not_accepted())),
+            Err(batch) => cas_client(node.channel()).commit(self.request(batch, timeout)).await,
         }
     }
 
-    /// Puts a batch into the node's stream, or gives it back; where others are under way beside it, the stream is opened
-    /// for those to come.
-    fn enter(
+    /// Queues a batch on the node's stream, or returns it to be sent as a unary RPC. If there is no stream
+    /// and other batches are in flight, starts opening one for later batches.
+    fn try_enqueue(
         &self,
         node: &Node,
         batch: CommitRequest,
-        beside_others: bool,
-    ) -> Result<oneshot::Receiver<Answer>, CommitRequest> {
-        let mut line = locked(&node.own.batches.line);
-        match &*line {
-            Line::Open(open) => match open.send(batch) {
-                Ok(answered) => return Ok(answered),
+        is_concurrent: bool,
+    ) -> Result<oneshot::Receiver<CommitResult>, CommitRequest> {
+        let mut state = lock(&node.own.batches.state);
+        match &*state {
+            StreamState::Open(open) => match open.send(batch) {
+                Ok(reply_rx) => return Ok(reply_rx),
                 Err((batch, false)) => return Err(batch),
                 Err((batch, true)) => {
-                    *line = Line::Closed;
+                    *state = StreamState::Closed;
                     return Err(batch);
                 }
             },
-            Line::Opening => {}
-            Line::Refused(until) if *until > Instant::now() => {}
-            Line::Closed | Line::Refused(_) if !beside_others => {}
-            Line::Closed | Line::Refused(_) => {
-                *line = Line::Opening;
+            StreamState::Opening => {}
+            StreamState::Backoff(until) if *until > Instant::now() => {}
+            StreamState::Closed | StreamState::Backoff(_) if !is_concurrent => {}
+            StreamState::Closed | StreamState::Backoff(_) => {
+                *state = StreamState::Opening;
                 node.own.batches.open(node.channel(), self.request((), None));
             }
         }
@@ -154,119 +153,124 @@ impl RdbClient {
 
 impl Pipeline {
     fn open(&self, channel: Channel, request: Request<()>) {
-        let mut tasks = locked(&self.tasks);
+        let mut tasks = lock(&self.tasks);
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(open(Arc::clone(&self.line), channel, request));
+        tasks.spawn(run_stream(Arc::clone(&self.state), channel, request));
     }
 }
 
-impl Open {
-    /// Gives a batch back when there is no place, and says whether there will never be one.
-    fn send(&self, request: CommitRequest) -> Result<oneshot::Receiver<Answer>, (CommitRequest, bool)> {
-        let (over, sent) = self.taken.state();
-        let waiting = self.batches.max_capacity() - self.batches.capacity();
-        if over || sent + waiting >= PLACES {
-            return Err((request, over));
+impl OpenStream {
+    /// Queues a batch. On failure returns the batch, and true if the stream is closed rather than full.
+    fn send(&self, request: CommitRequest) -> Result<oneshot::Receiver<CommitResult>, (CommitRequest, bool)> {
+        let (closed, sent) = self.pending.state();
+        let queued = self.batches.max_capacity() - self.batches.capacity();
+        if closed || sent + queued >= STREAM_CAPACITY {
+            return Err((request, closed));
         }
-        let (answer, answered) = oneshot::channel();
-        match self.batches.try_send(Batch { request, answer }) {
-            Ok(()) => Ok(answered),
+        let (reply_tx, reply_rx) = oneshot::channel();
+        match self.batches.try_send(Batch { request, reply_tx }) {
+            Ok(()) => Ok(reply_rx),
             Err(mpsc::error::TrySendError::Full(batch)) => Err((batch.request, false)),
             Err(mpsc::error::TrySendError::Closed(batch)) => Err((batch.request, true)),
         }
     }
 }
 
-/// Opens a stream and hands out its answers until it ends.
-async fn open(line: Arc<Mutex<Line>>, channel: Channel, request: Request<()>) {
-    let (batches, waiting) = mpsc::channel(PLACES);
-    let taken = Arc::new(Taken::default());
-    let requests = requests(waiting, Arc::clone(&taken));
-    match strong(channel).commit_each(request.map(|()| requests)).await {
-        Ok(opened) => {
-            *locked(&line) = Line::Open(Open { batches, taken: Arc::clone(&taken) });
-            let _ended = Ended(&taken);
-            let end = taken.hand_out(opened.into_inner()).await;
-            taken.end(&end);
+/// Opens a stream and dispatches its responses until it closes.
+async fn run_stream(state: Arc<Mutex<StreamState>>, channel: Channel, request: Request<()>) {
+    let (batches, receiver) = mpsc::channel(STREAM_CAPACITY);
+    let pending = Arc::new(PendingBatches::default());
+    let requests = request_stream(receiver, Arc::clone(&pending));
+    match cas_client(channel).commit_each(request.map(|()| requests)).await {
+        Ok(response) => {
+            *lock(&state) = StreamState::Open(OpenStream { batches, pending: Arc::clone(&pending) });
+            let _guard = CloseOnDrop(&pending);
+            let status = pending.dispatch_responses(response.into_inner()).await;
+            pending.close(&status);
         }
         Err(status) => {
-            tracing::debug!(error = %words(&status), "no stream of writes; each is a call");
-            *locked(&line) = Line::Refused(Instant::now() + REOPEN_PAUSE);
+            tracing::debug!(error = %describe_status(&status), "no stream of writes; each is a call");
+            *lock(&state) = StreamState::Backoff(Instant::now() + REOPEN_DELAY);
         }
     }
 }
 
-/// The batches that wait, each noted as taken before it is sent.
-fn requests(waiting: mpsc::Receiver<Batch>, taken: Arc<Taken>) -> impl Stream<Item = CommitRequest> {
-    stream::unfold((waiting, taken), |(mut waiting, taken)| async move {
+/// Yields the queued batches, registering each as pending before it is sent.
+fn request_stream(
+    receiver: mpsc::Receiver<Batch>,
+    pending: Arc<PendingBatches>,
+) -> impl Stream<Item = CommitRequest> {
+    stream::unfold((receiver, pending), |(mut receiver, pending)| async move {
         loop {
-            let batch = waiting.recv().await?;
-            // Who has given up is not sent for.
-            if batch.answer.is_closed() {
+            let batch = receiver.recv().await?;
+            // Skip batches whose caller has cancelled.
+            if batch.reply_tx.is_closed() {
                 continue;
             }
-            return taken.note(batch.answer).then_some((batch.request, (waiting, taken)));
+            return pending.register(batch.reply_tx).then_some((batch.request, (receiver, pending)));
         }
     })
 }
 
-impl Taken {
-    /// Whether it is over, and how many have no answer yet.
+impl PendingBatches {
+    /// Returns whether the stream is closed, and the number of pending batches.
     fn state(&self) -> (bool, usize) {
-        let unanswered = locked(&self.0);
-        (unanswered.over, unanswered.answers.len())
+        let state = lock(&self.0);
+        (state.closed, state.waiters.len())
     }
 
-    /// Notes who waits for the batch that is sent next; false: nothing may be sent any more.
-    fn note(&self, answer: oneshot::Sender<Answer>) -> bool {
-        let mut unanswered = locked(&self.0);
-        if !unanswered.over {
-            unanswered.answers.push_back(answer);
+    /// Registers the reply channel of the next batch. Returns false if the stream is closed.
+    fn register(&self, reply_tx: oneshot::Sender<CommitResult>) -> bool {
+        let mut state = lock(&self.0);
+        if !state.closed {
+            state.waiters.push_back(reply_tx);
         }
-        !unanswered.over
+        !state.closed
     }
 
-    /// Hands out answers until there are no more; returns what that says of batches without one.
-    async fn hand_out(&self, mut outcomes: Streaming<CommitOutcome>) -> Status {
+    /// Dispatches responses until the stream closes. Returns the status for batches that are still pending.
+    async fn dispatch_responses(&self, mut outcomes: Streaming<CommitOutcome>) -> Status {
         loop {
             match outcomes.message().await {
                 Ok(Some(outcome)) => {
-                    if !self.answer(commits::answer(outcome)) {
-                        return lost("a response without a request");
+                    if !self.complete_oldest(commits::to_unary_result(outcome)) {
+                        return stream_lost("a response without a request");
                     }
                 }
-                Ok(None) if commits::ended_well(&mut outcomes).await => return not_taken(),
-                Ok(None) => return lost("it ended without a status"),
-                Err(status) => return lost(&words(&status)),
+                Ok(None) if commits::closed_cleanly(&mut outcomes).await => return not_accepted(),
+                Ok(None) => return stream_lost("it ended without a status"),
+                Err(status) => return stream_lost(&describe_status(&status)),
             }
         }
     }
 
-    /// Answers the batch that was sent first; false: there is none.
-    fn answer(&self, answer: Answer) -> bool {
-        let mut unanswered = locked(&self.0);
-        // A node that does not lead, or not for much longer, refuses what comes behind it as well.
-        unanswered.over |= answer.as_ref().is_err_and(|status| status.code() == Code::Unavailable);
-        // Who no longer waits has given up.
-        unanswered.answers.pop_front().map(|waiting| drop(waiting.send(answer))).is_some()
+    /// Delivers a result to the oldest pending batch. Returns false if no batch is pending.
+    fn complete_oldest(&self, result: CommitResult) -> bool {
+        let mut state = lock(&self.0);
+        // A node that is not the leader, or is stepping down, will also reject later batches.
+        state.closed |= result.as_ref().is_err_and(|status| status.code() == Code::Unavailable);
+        // The send fails only if the caller has cancelled.
+        let Some(waiter) = state.waiters.pop_front() else { return false };
+        drop(waiter.send(result));
+        true
     }
 
-    /// Nothing is sent any more, and what was sent gets no other answer than this.
-    fn end(&self, status: &Status) {
-        let mut unanswered = locked(&self.0);
-        unanswered.over = true;
-        for waiting in unanswered.answers.drain(..) {
-            drop(waiting.send(Err(status.clone())));
+    /// Stops accepting batches and fails all pending ones with `status`.
+    fn close(&self, status: &Status) {
+        let mut state = lock(&self.0);
+        state.closed = true;
+        for waiter in state.waiters.drain(..) {
+            drop(waiter.send(Err(status.clone())));
         }
     }
 }
 
-/// Did not happen.
-fn not_taken() -> Status {
+/// The status of a batch that was definitely not applied.
+fn not_accepted() -> Status {
     Status::unavailable("the stream of writes ended before this one was taken")
 }
 
-/// May have happened.
-fn lost(why: &str) -> Status {
-    Status::unknown(format!("the stream of writes was lost: {why}"))
+/// The status of a batch that may have been applied.
+fn stream_lost(reason: &str) -> Status {
+    Status::unknown(format!("the stream of writes was lost: {reason}"))
 }

@@ -1,10 +1,10 @@
-//! Records of Eventual namespaces: the last writer wins, any replica answers.
+//! Operations on Eventual namespaces: the last writer wins, and any replica serves reads.
 //!
-//! A client reads its own writes, and never less than it has read before: it carries what it has seen of a namespace
-//! to whichever replica it asks next.
+//! A client has read-your-writes and monotonic reads, because it sends its session token for the namespace
+//! with every read.
 //!
-//! A write carries this client's own timestamp, so that it may be sent again. If the server refuses that, one of the two
-//! clocks is wrong, and the server stamps the write.
+//! A write carries a client timestamp, which makes it safe to retry. If the server rejects the timestamp, one
+//! of the two clocks is wrong, and the client lets the server assign one.
 
 use std::time::Duration;
 
@@ -20,41 +20,38 @@ use tonic::transport::Channel;
 
 use crate::{
     Error, IntoBytes, RdbClient, check,
-    client::{ANSWER_BYTES_MAX, Plan},
+    client::{CallPolicy, RESPONSE_BYTES_MAX},
 };
 
-/// What an eventual read found.
+/// The result of an eventual read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RawRead {
-    /// The record; `None`: the replica holds none.
+    /// The record, or `None` if the replica does not have it.
     pub record: Option<RawRecord>,
-    /// How far the replica was.
+    /// How up to date the replica was.
     pub staleness: Staleness,
 }
 
-/// A write that is on a quorum's disks.
+/// The result of an eventual write, which is durable on a quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamped {
-    /// Its timestamp, which decides against other writes.
+    /// The write's timestamp, used for last-writer-wins.
     pub ts: u64,
-    /// Lets another client read it: [`RdbClient::join_session`].
+    /// Pass this to another client's [`RdbClient::join_session`] to make the write visible to it.
     pub session_token: Bytes,
 }
 
-fn eventual(channel: Channel) -> KvRawClient<Channel> {
-    KvRawClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+fn raw_client(channel: Channel) -> KvRawClient<Channel> {
+    KvRawClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// Whether a write was refused for its timestamp alone; then it did not happen.
-fn is_about_time(error: &Error) -> bool {
+/// Whether a write was rejected, and so not applied, because of its timestamp.
+fn is_timestamp_error(error: &Error) -> bool {
     matches!(error, Error::Invalid { field, .. } if field == "ts")
 }
 
 impl RdbClient {
-    /// Writes a record; a write with a larger timestamp wins over it.
-    ///
-    /// # Errors
-    /// Any [`Error`] but a conflict.
+    /// Writes a record. The write with the highest timestamp wins.
     pub async fn raw_put(
         &self,
         namespace: &str,
@@ -69,23 +66,20 @@ impl RdbClient {
             origin: self.shared.origin,
         };
         check::sizes(&request.key, &request.value)?;
-        check::accept(validate::raw_put(&request))?;
+        check::from_validation(validate::raw_put(&request))?;
         request.ts = self.shared.clock.now();
-        let send = |channel, request| async move { eventual(channel).raw_put(request).await };
-        let answer = match self.call(Plan::IDEMPOTENT, request.clone(), send).await {
-            Err(error) if is_about_time(&error) => {
-                self.shared.clock.begin_anew();
-                self.call(Plan::ONCE, RawPutRequest { ts: 0, ..request }, send).await?
+        let send = |channel, request| async move { raw_client(channel).raw_put(request).await };
+        let response = match self.call(CallPolicy::IDEMPOTENT, request.clone(), send).await {
+            Err(error) if is_timestamp_error(&error) => {
+                self.shared.clock.reset();
+                self.call(CallPolicy::ONCE, RawPutRequest { ts: 0, ..request }, send).await?
             }
-            answer => answer?,
+            response => response?,
         };
-        Ok(self.stamped(namespace, answer.ts, answer.session_token))
+        Ok(self.observe_write(namespace, response.ts, response.session_token))
     }
 
-    /// Deletes a record, whether it is there or not; a write with a larger timestamp wins over it.
-    ///
-    /// # Errors
-    /// Any [`Error`] but a conflict.
+    /// Deletes a record, which need not exist. The write with the highest timestamp wins.
     pub async fn raw_delete(&self, namespace: &str, key: impl IntoBytes) -> Result<Stamped, Error> {
         let mut request = RawDeleteRequest {
             key: key.into_bytes(),
@@ -94,32 +88,32 @@ impl RdbClient {
             origin: self.shared.origin,
         };
         check::sizes(&request.key, b"")?;
-        check::accept(validate::raw_delete(&request))?;
+        check::from_validation(validate::raw_delete(&request))?;
         request.ts = self.shared.clock.now();
-        let send = |channel, request| async move { eventual(channel).raw_delete(request).await };
-        let answer = match self.call(Plan::IDEMPOTENT, request.clone(), send).await {
-            Err(error) if is_about_time(&error) => {
-                self.shared.clock.begin_anew();
-                self.call(Plan::ONCE, RawDeleteRequest { ts: 0, ..request }, send).await?
+        let send = |channel, request| async move { raw_client(channel).raw_delete(request).await };
+        let response = match self.call(CallPolicy::IDEMPOTENT, request.clone(), send).await {
+            Err(error) if is_timestamp_error(&error) => {
+                self.shared.clock.reset();
+                self.call(CallPolicy::ONCE, RawDeleteRequest { ts: 0, ..request }, send).await?
             }
-            answer => answer?,
+            response => response?,
         };
-        Ok(self.stamped(namespace, answer.ts, answer.session_token))
+        Ok(self.observe_write(namespace, response.ts, response.session_token))
     }
 
-    /// Reads a record at some replica, which holds at least what this client has seen.
+    /// Reads a record from any replica that has caught up with this client's session.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome.
+    /// Never a conflict or an unknown outcome.
     pub async fn raw_get(&self, namespace: &str, key: impl IntoBytes) -> Result<RawRead, Error> {
         self.raw_get_within(namespace, key, Duration::ZERO).await
     }
 
-    /// Like [`RdbClient::raw_get`], at a replica whose records are no older than `lag_max`, which counts in whole
-    /// milliseconds; none: as old as they may be.
+    /// Like [`RdbClient::raw_get`], but the replica may lag by at most `lag_max`, truncated to milliseconds.
+    /// Zero means no limit.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome; [`Error::Unavailable`] when every replica is further behind.
+    /// [`Error::Unavailable`] if every replica lags further. Never a conflict or an unknown outcome.
     pub async fn raw_get_within(
         &self,
         namespace: &str,
@@ -134,52 +128,55 @@ impl RdbClient {
             max_lag_ms: u64::try_from(lag_max.as_millis()).unwrap_or(u64::MAX),
         };
         check::sizes(&key, b"")?;
-        check::accept(validate::raw_get(&request))?;
-        let sent = request.session_token.clone();
-        let send = |channel, request| async move { eventual(channel).raw_get(request).await };
-        let answer = self.call(Plan::REPLICA, request, send).await?;
-        let staleness = self.noted(namespace, &sent, answer.staleness);
-        self.shared.clock.observe(answer.ts);
-        let record = answer.found.then_some(RawRecord { key, value: answer.value, ts: answer.ts });
+        check::from_validation(validate::raw_get(&request))?;
+        let sent_token = request.session_token.clone();
+        let send = |channel, request| async move { raw_client(channel).raw_get(request).await };
+        let response = self.call(CallPolicy::REPLICA, request, send).await?;
+        let staleness = self.observe_read(namespace, &sent_token, response.staleness);
+        self.shared.clock.observe(response.ts);
+        let record = response.found.then_some(RawRecord { key, value: response.value, ts: response.ts });
         Ok(RawRead { record, staleness })
     }
 
-    /// Reads one page of a key range at some replica. This client's session is added to the request's own.
+    /// Reads one page of a key range from any replica. The request's session token is merged into this
+    /// client's session.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome.
+    /// Never a conflict or an unknown outcome.
     pub async fn raw_scan_page(&self, mut request: RawScanRequest) -> Result<RawScanResponse, Error> {
-        check::accept(validate::raw_scan(&request))?;
+        check::from_validation(validate::raw_scan(&request))?;
         self.join_session(&request.namespace, &request.session_token);
         request.session_token = self.session(&request.namespace);
-        let (namespace, sent) = (request.namespace.clone(), request.session_token.clone());
-        let send = |channel, request| async move { eventual(channel).raw_scan(request).await };
-        let mut answer = self.call(Plan::REPLICA, request, send).await?;
-        answer.staleness = Some(self.noted(&namespace, &sent, answer.staleness));
-        let newest = answer.records.iter().map(|record| record.ts).max();
+        let namespace = request.namespace.clone();
+        let sent_token = request.session_token.clone();
+        let send = |channel, request| async move { raw_client(channel).raw_scan(request).await };
+        let mut response = self.call(CallPolicy::REPLICA, request, send).await?;
+        response.staleness = Some(self.observe_read(&namespace, &sent_token, response.staleness));
+        let newest = response.records.iter().map(|record| record.ts).max();
         self.shared.clock.observe(newest.unwrap_or_default());
-        Ok(answer)
+        Ok(response)
     }
 
-    /// What this client has seen of an Eventual namespace, to hand to another client; empty: nothing.
+    /// Returns this client's session token for an Eventual namespace, to pass to another client. It is empty
+    /// before the first access.
     pub fn session(&self, namespace: &str) -> Bytes {
-        self.shared.sessions.of(namespace)
+        self.shared.sessions.token(namespace)
     }
 
-    /// From now on reads what another client has seen of the namespace.
+    /// Merges another client's session token, so that later reads include everything that client has seen.
     pub fn join_session(&self, namespace: &str, token: &Bytes) {
-        self.shared.sessions.note(namespace, token);
+        self.shared.sessions.advance(namespace, token);
     }
 
-    fn stamped(&self, namespace: &str, ts: u64, session_token: Bytes) -> Stamped {
+    fn observe_write(&self, namespace: &str, ts: u64, session_token: Bytes) -> Stamped {
         self.shared.clock.observe(ts);
-        self.shared.sessions.note(namespace, &session_token);
+        self.shared.sessions.advance(namespace, &session_token);
         Stamped { ts, session_token }
     }
 
-    fn noted(&self, namespace: &str, sent: &Bytes, staleness: Option<Staleness>) -> Staleness {
+    fn observe_read(&self, namespace: &str, sent_token: &Bytes, staleness: Option<Staleness>) -> Staleness {
         let staleness = staleness.unwrap_or_default();
-        self.shared.sessions.note_answer(namespace, sent, &staleness.session_token);
+        self.shared.sessions.observe_read(namespace, sent_token, &staleness.session_token);
         staleness
     }
 }

@@ -1,13 +1,13 @@
-//! Reads of many callers in one call to a node.
+//! Coalesces concurrent reads into one RPC to a node.
 //!
-//! A call costs more than reading a record does, on both sides. So reads that wait at the same time share one
-//! (`KvCas.GetMany`). A read that is alone is a call of its own and waits for nobody. Beside others, it goes to the queue of
-//! its namespace, where one call is under way: what comes meanwhile gathers for the next one. There is no timer that lets
-//! anybody wait for company.
+//! On both client and server, an RPC costs more than reading a record, so concurrent reads share a
+//! `KvCas.GetMany` call. If no other read is in flight, a read is sent immediately as a plain `Get`.
+//! Otherwise it joins its namespace's queue. A queue has one call in flight, and reads that arrive meanwhile
+//! form the next batch. There is no batching delay.
 //!
-//! A call is sent after everybody who shares it has asked, so each of them reads what was acknowledged before. Callers have
-//! their own deadlines and their own retries, and are told what a call of their own would have told them: where a shared
-//! one leaves that open, they make theirs.
+//! A call is sent only after all its reads were issued, so each read sees every write acknowledged before it.
+//! Callers keep their own deadlines and retries, and get the same result as from a plain `Get`. If a shared
+//! call's result is ambiguous, they fall back to one.
 
 use std::{
     mem,
@@ -35,66 +35,67 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::C
 use crate::{
     RdbClient,
     client::Node,
-    pipeline::{InFlight, locked},
-    strong::strong,
+    pipeline::{InFlight, lock},
+    strong::cas_client,
 };
 
-/// Reads that wait in a queue; more wait in their callers.
-const WAITING_MAX: usize = 4_096;
+/// Callers wait when the queue is full.
+const QUEUE_CAPACITY: usize = 4_096;
 
-/// Calls of a queue under way. While one is answered, the next one gathers. With a second one, hundreds of readers are served no
-/// faster, and a few cost a quarter more CPU.
+/// Calls in flight per queue. The next batch accumulates meanwhile. A second call does not serve hundreds of
+/// readers any faster, and costs 25% more CPU with a few readers.
 const CALLS_MAX: usize = 1;
 
-/// A call that takes longer no longer keeps others from being sent: it may be the only one that is stuck, or have large records.
-const TIMEOUT: Duration = Duration::from_millis(20);
+/// After this time a call stops blocking the next batch, because it may be stuck on its own or be returning
+/// large records.
+const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(20);
 
-/// Namespaces with a queue at one node. Reads of others are calls of their own.
+/// Maximum number of namespace queues per node. Reads in further namespaces are not batched.
 const QUEUES_MAX: usize = 16;
 
-/// How long a node that does not know calls of many is not asked for one.
-const UNKNOWN_PAUSE: Duration = Duration::from_secs(10);
+/// How long batching stays disabled for a node that does not implement `GetMany`.
+const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(10);
 
-type Answer = Result<Response<GetResponse>, Status>;
+type GetResult = Result<Response<GetResponse>, Status>;
 
-/// Answers the reads that share it; false: the node does not know such calls.
-type Call = BoxFuture<'static, bool>;
+/// A call that serves one batch of reads. Resolves to false if the node does not implement `GetMany`.
+type BatchCall = BoxFuture<'static, bool>;
 
-/// The queues at one node.
+/// The read queues of one node.
 #[derive(Debug, Default)]
 pub(crate) struct ReadQueues {
-    /// Reads under way at the node, in a queue or not.
-    under_way: AtomicUsize,
-    open: Mutex<Open>,
+    /// Reads in flight to the node, queued or not.
+    in_flight: AtomicUsize,
+    open: Mutex<OpenQueues>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenQueues {
     /// Dropped first, so that no task outlives its queue.
     tasks: JoinSet<()>,
     queues: Vec<ReadQueue>,
 }
 
-/// Where reads of one namespace wait.
+/// The read queue of one namespace.
 #[derive(Debug)]
 struct ReadQueue {
     namespace: String,
-    /// Closed while the node is not asked for calls of many.
-    waiting: mpsc::Sender<Waiting>,
+    /// Closed while batching is disabled.
+    sender: mpsc::Sender<QueuedRead>,
     task: AbortHandle,
 }
 
-/// A read that waits. Who gets no answer makes a call of their own.
+/// A queued read. If it is dropped without a reply, its caller falls back to a plain `Get`.
 #[derive(Debug)]
-struct Waiting {
+struct QueuedRead {
     key: Bytes,
-    /// How long the node may take.
-    told: Option<Duration>,
-    answer: oneshot::Sender<Answer>,
+    /// The timeout to send to the server.
+    rpc_timeout: Option<Duration>,
+    reply_tx: oneshot::Sender<GetResult>,
 }
 
-/// What all calls of a queue have in common.
-struct Calls {
+/// Sends the RPCs of one queue.
+struct BatchReader {
     channel: Channel,
     /// The caller's credentials.
     metadata: MetadataMap,
@@ -102,148 +103,161 @@ struct Calls {
 }
 
 impl RdbClient {
-    /// Reads a record at a node; `told` is how long the node may take.
-    pub(crate) async fn get_at(&self, node: &Node, request: &GetRequest, told: Option<Duration>) -> Answer {
-        let beside_others = node.own.reads.under_way.fetch_add(1, Ordering::Relaxed) > 0;
-        let _under_way = InFlight(&node.own.reads.under_way);
-        if beside_others && let Some(queue) = self.queue(node, &request.namespace) {
-            let (answer, answered) = oneshot::channel();
-            let read = Waiting { key: request.key.clone(), told, answer };
+    /// Reads a record from `node`, batched with concurrent reads if possible.
+    pub(crate) async fn get_at(
+        &self,
+        node: &Node,
+        request: &GetRequest,
+        rpc_timeout: Option<Duration>,
+    ) -> GetResult {
+        let is_concurrent = node.own.reads.in_flight.fetch_add(1, Ordering::Relaxed) > 0;
+        let _in_flight = InFlight(&node.own.reads.in_flight);
+        if is_concurrent && let Some(queue) = self.read_queue(node, &request.namespace) {
+            let (reply_tx, reply_rx) = oneshot::channel();
+            let read = QueuedRead { key: request.key.clone(), rpc_timeout, reply_tx };
             if queue.send(read).await.is_ok()
-                && let Ok(answer) = answered.await
+                && let Ok(result) = reply_rx.await
             {
-                return answer;
+                return result;
             }
         }
-        // Boxed, or each read in a queue would carry room for a call of its own.
-        Box::pin(async { strong(node.channel()).get(self.request(request.clone(), told)).await }).await
+        // Boxed so that the futures of queued reads do not include this large fallback future.
+        let unbatched_get = async {
+            let rpc_request = self.request(request.clone(), rpc_timeout);
+            cas_client(node.channel()).get(rpc_request).await
+        };
+        Box::pin(unbatched_get).await
     }
 
-    /// The queue of a namespace, opened if need be; `None`: there is none now.
-    fn queue(&self, node: &Node, namespace: &str) -> Option<mpsc::Sender<Waiting>> {
-        let mut open = locked(&node.own.reads.open);
-        let known = open.queues.iter().find(|queue| queue.namespace == namespace);
-        if let Some(queue) = known.filter(|queue| !queue.task.is_finished()) {
-            return (!queue.waiting.is_closed()).then(|| queue.waiting.clone());
+    /// Returns a namespace's queue, creating it if needed. `None` if batching is disabled or there are too
+    /// many queues.
+    fn read_queue(&self, node: &Node, namespace: &str) -> Option<mpsc::Sender<QueuedRead>> {
+        let mut open = lock(&node.own.reads.open);
+        let existing = open.queues.iter().find(|queue| queue.namespace == namespace);
+        if let Some(queue) = existing.filter(|queue| !queue.task.is_finished()) {
+            return (!queue.sender.is_closed()).then(|| queue.sender.clone());
         }
         while open.tasks.try_join_next().is_some() {}
         open.queues.retain(|queue| !queue.task.is_finished());
         if open.queues.len() >= QUEUES_MAX {
             return None;
         }
-        let (waiting, reads) = mpsc::channel(WAITING_MAX);
+        let (sender, reads) = mpsc::channel(QUEUE_CAPACITY);
         let (metadata, ..) = self.request((), None).into_parts();
-        let calls = Calls { channel: node.channel(), metadata, namespace: namespace.to_owned() };
-        let task = open.tasks.spawn(serve(Arc::new(calls), reads));
-        open.queues.push(ReadQueue { namespace: namespace.to_owned(), waiting: waiting.clone(), task });
-        Some(waiting)
+        let reader = BatchReader { channel: node.channel(), metadata, namespace: namespace.to_owned() };
+        let task = open.tasks.spawn(run_queue(Arc::new(reader), reads));
+        open.queues.push(ReadQueue { namespace: namespace.to_owned(), sender: sender.clone(), task });
+        Some(sender)
     }
 }
 
-/// A queue, from its opening until another one may be opened.
-async fn serve(calls: Arc<Calls>, mut reads: mpsc::Receiver<Waiting>) {
-    ask(calls, &mut reads).await;
-    leave(reads).await;
+/// A queue's task. The queue can be replaced only after this returns.
+async fn run_queue(reader: Arc<BatchReader>, mut reads: mpsc::Receiver<QueuedRead>) {
+    send_batches(reader, &mut reads).await;
+    close_and_drain(reads).await;
     tracing::debug!("the node does not know calls of many reads; each is a call");
-    sleep(UNKNOWN_PAUSE).await;
+    sleep(UNSUPPORTED_BACKOFF).await;
 }
 
-/// Asks for what waits, call after call, until the node turns out not to know such calls.
-async fn ask(calls: Arc<Calls>, reads: &mut mpsc::Receiver<Waiting>) {
+/// Sends queued reads in batches, until the node reports that it does not implement `GetMany`.
+async fn send_batches(reader: Arc<BatchReader>, reads: &mut mpsc::Receiver<QueuedRead>) {
     let mut running = FuturesUnordered::new();
-    let mut slow: FuturesUnordered<Call> = FuturesUnordered::new();
-    let mut gathered = Vec::new();
+    let mut slow: FuturesUnordered<BatchCall> = FuturesUnordered::new();
+    let mut batch = Vec::new();
     loop {
-        if !gathered.is_empty() {
-            let call: Call = Arc::clone(&calls).answer(mem::take(&mut gathered)).boxed();
-            running.push(soon(call));
+        if !batch.is_empty() {
+            let call: BatchCall = Arc::clone(&reader).read_batch(mem::take(&mut batch)).boxed();
+            running.push(await_unless_slow(call));
         }
-        let is_known = tokio::select! {
-            taken = reads.recv_many(&mut gathered, GET_KEYS_MAX), if running.len() < CALLS_MAX => taken > 0,
-            Some(ended) = running.next() => match ended {
-                Ok(is_known) => is_known,
+        let is_supported = tokio::select! {
+            count = reads.recv_many(&mut batch, GET_KEYS_MAX), if running.len() < CALLS_MAX => count > 0,
+            Some(result) = running.next() => match result {
+                Ok(is_supported) => is_supported,
                 Err(call) => {
                     slow.push(call);
                     true
                 }
             },
-            Some(is_known) = slow.next() => is_known,
+            Some(is_supported) = slow.next() => is_supported,
         };
-        if !is_known {
+        if !is_supported {
             return;
         }
     }
 }
 
-/// Leaves what waits to its callers, also what is being sent at this moment: a queue that is only dropped can miss that, and
-/// it would lie there, and its caller wait, until the queue is gone.
-async fn leave(mut reads: mpsc::Receiver<Waiting>) {
+/// Closes the queue and drops its reads, so their callers fall back to a plain `Get`. Just dropping the
+/// receiver can miss a read that is being enqueued, whose caller would then hang until the queue is removed.
+async fn close_and_drain(mut reads: mpsc::Receiver<QueuedRead>) {
     reads.close();
     while reads.recv().await.is_some() {}
 }
 
-/// Waits for a call, and gives it back if it takes long.
-async fn soon(mut call: Call) -> Result<bool, Call> {
-    let ended = timeout(TIMEOUT, &mut call).await;
-    ended.map_err(|_elapsed| call)
+/// Awaits `call`, or returns it unfinished if it is slow.
+async fn await_unless_slow(mut call: BatchCall) -> Result<bool, BatchCall> {
+    let result = timeout(SLOW_CALL_THRESHOLD, &mut call).await;
+    result.map_err(|_elapsed| call)
 }
 
-impl Calls {
-    /// Answers these reads, or leaves them to their callers; false: the node does not know calls of many.
-    async fn answer(self: Arc<Self>, mut reads: Vec<Waiting>) -> bool {
-        // Who has given up is not asked for.
-        reads.retain(|read| !read.answer.is_closed());
+impl BatchReader {
+    /// Replies to `reads`, or drops them so that their callers fall back to a plain `Get`. Returns false if
+    /// the node does not implement `GetMany`.
+    async fn read_batch(self: Arc<Self>, mut reads: Vec<QueuedRead>) -> bool {
+        // Skip reads whose caller has cancelled.
+        reads.retain(|read| !read.reply_tx.is_closed());
         if reads.len() < 2 {
-            if let Some(Waiting { key, told, answer }) = reads.pop() {
+            if let Some(QueuedRead { key, rpc_timeout, reply_tx }) = reads.pop() {
                 let request = GetRequest { key, namespace: self.namespace.clone() };
-                drop(answer.send(strong(self.channel.clone()).get(self.request(request, told)).await));
+                let result = cas_client(self.channel.clone()).get(self.request(request, rpc_timeout)).await;
+                drop(reply_tx.send(result));
             }
             return true;
         }
-        let mut left = reads.into_iter();
-        while !left.as_slice().is_empty() {
-            match self.get_many(left.as_slice()).await {
-                // Against the protocol, and nothing to go on with.
-                Ok(found) if found.is_empty() => return true,
-                Ok(found) => {
-                    for (found, read) in found.into_iter().zip(left.by_ref()) {
-                        drop(read.answer.send(Ok(Response::new(found))));
+        let mut remaining = reads.into_iter();
+        while !remaining.as_slice().is_empty() {
+            match self.get_many(remaining.as_slice()).await {
+                // An empty response violates the protocol, and this loop would make no progress.
+                Ok(responses) if responses.is_empty() => return true,
+                Ok(responses) => {
+                    for (response, read) in responses.into_iter().zip(remaining.by_ref()) {
+                        drop(read.reply_tx.send(Ok(Response::new(response))));
                     }
                 }
                 Err(status) if status.code() == Code::Unimplemented => return false,
-                Err(status) if is_of_all(&status) => {
-                    for read in left {
-                        drop(read.answer.send(Err(status.clone())));
+                Err(status) if affects_all_reads(&status) => {
+                    for read in remaining {
+                        drop(read.reply_tx.send(Err(status.clone())));
                     }
                     return true;
                 }
-                Err(_of_one) => return true,
+                Err(_key_error) => return true,
             }
         }
         true
     }
 
-    /// What the node has found for the first of these reads.
-    async fn get_many(&self, reads: &[Waiting]) -> Result<Vec<GetResponse>, Status> {
+    /// Calls `GetMany`. The responses may cover only a prefix of `reads`.
+    async fn get_many(&self, reads: &[QueuedRead]) -> Result<Vec<GetResponse>, Status> {
         let keys = reads.iter().map(|read| read.key.clone()).collect();
-        let told = reads.iter().filter_map(|read| read.told).max();
+        let rpc_timeout = reads.iter().filter_map(|read| read.rpc_timeout).max();
         let request = GetManyRequest { namespace: self.namespace.clone(), keys };
-        Ok(strong(self.channel.clone()).get_many(self.request(request, told)).await?.into_inner().reads)
+        let response = cas_client(self.channel.clone()).get_many(self.request(request, rpc_timeout)).await?;
+        Ok(response.into_inner().reads)
     }
 
-    fn request<T>(&self, message: T, told: Option<Duration>) -> Request<T> {
+    fn request<T>(&self, message: T, rpc_timeout: Option<Duration>) -> Request<T> {
         let mut request = Request::new(message);
         *request.metadata_mut() = self.metadata.clone();
-        if let Some(told) = told {
-            request.set_timeout(told);
+        if let Some(rpc_timeout) = rpc_timeout {
+            request.set_timeout(rpc_timeout);
         }
         request
     }
 }
 
-/// Whether a failure is the node's or the connection's, so that each read would have met it. Any other may be for the sake of
-/// one of them.
-fn is_of_all(status: &Status) -> bool {
+/// Whether the node or the connection failed, so that every read would fail the same way. Other errors may be
+/// caused by a single key.
+fn affects_all_reads(status: &Status) -> bool {
     is_local(status) || matches!(status.code(), Code::Unavailable | Code::ResourceExhausted)
 }
 
@@ -254,14 +268,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn read_that_is_sent_while_its_queue_closes_is_left_to_its_caller() {
-        let (waiting, reads) = mpsc::channel(1);
-        let sending = waiting.reserve().await.unwrap();
-        let mut closing = pin!(leave(reads));
-        assert!(closing.as_mut().now_or_never().is_none(), "it does not wait for what is being sent");
-        let (answer, answered) = oneshot::channel();
-        sending.send(Waiting { key: Bytes::new(), told: None, answer });
+    async fn read_enqueued_during_close_is_released() {
+        let (sender, reads) = mpsc::channel(1);
+        let permit = sender.reserve().await.unwrap();
+        let mut closing = pin!(close_and_drain(reads));
+        assert!(closing.as_mut().now_or_never().is_none(), "closing must wait for the reserved send");
+        let (reply_tx, reply_rx) = oneshot::channel();
+        permit.send(QueuedRead { key: Bytes::new(), rpc_timeout: None, reply_tx });
         closing.await;
-        assert!(answered.await.is_err());
+        assert!(reply_rx.await.is_err());
     }
 }

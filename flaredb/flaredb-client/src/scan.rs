@@ -1,6 +1,6 @@
-//! All records under a prefix, as a stream that asks for a page when the one before it is used up.
+//! Prefix scans, as streams that fetch the next page when the current one is exhausted.
 //!
-//! All pages of a Strong scan are of one revision, that of the first page. No more than one page is held.
+//! A Strong scan reads all pages at the first page's revision. At most one page is held in memory.
 
 use std::{
     pin::Pin,
@@ -17,39 +17,39 @@ use futures::{Stream, stream};
 
 use crate::{Error, IntoBytes, RdbClient};
 
-type Boxed<R> = Pin<Box<dyn Stream<Item = Result<R, Error>> + Send>>;
+type RecordStream<R> = Pin<Box<dyn Stream<Item = Result<R, Error>> + Send>>;
 
-/// The records of a Strong namespace under a prefix, in the order of their keys, all of one revision. An error is the
-/// last item.
-pub struct Scan(Boxed<Record>);
+/// The records under a prefix in a Strong namespace, in key order and at a single revision. The stream ends
+/// after an error.
+pub struct Scan(RecordStream<Record>);
 
-/// The records of an Eventual namespace under a prefix, in the order of their keys. An error is the last item.
-pub struct RawScan(Boxed<RawRecord>);
+/// The records under a prefix in an Eventual namespace, in key order. The stream ends after an error.
+pub struct RawScan(RecordStream<RawRecord>);
 
-/// A page: its records, and what follows it.
+/// A page's records and the request for the next page.
 type Page<R, Q> = (Vec<R>, Option<Q>);
 
-/// Where a scan is.
+/// The position of a scan.
 struct Pages<R, Q> {
     records: vec::IntoIter<R>,
-    /// The request of the next page; `None`: there is none.
+    /// The request for the next page, or `None` after the last page.
     next: Option<Q>,
 }
 
 impl RdbClient {
     /// Reads all records under a prefix, page by page as the stream is polled.
     pub fn scan_prefix(&self, namespace: &str, prefix: impl IntoBytes) -> Scan {
-        let (start_key, end_key) = range(prefix.into_bytes());
+        let (start_key, end_key) = prefix_range(prefix.into_bytes());
         let first =
             ScanRequest { namespace: namespace.to_owned(), start_key, end_key, ..ScanRequest::default() };
         let client = self.clone();
-        Scan(stream_of(first, move |request| next_page(client.clone(), request)))
+        Scan(paginate(first, move |request| next_page(client.clone(), request)))
     }
 
-    /// Like [`RdbClient::scan_prefix`], of an Eventual namespace at whatever this client's replica holds, and no less
-    /// than this client has seen.
+    /// Like [`RdbClient::scan_prefix`], for an Eventual namespace. Reads from a replica that has caught up
+    /// with this client's session.
     pub fn raw_scan_prefix(&self, namespace: &str, prefix: impl IntoBytes) -> RawScan {
-        let (start_key, end_key) = range(prefix.into_bytes());
+        let (start_key, end_key) = prefix_range(prefix.into_bytes());
         let first = RawScanRequest {
             namespace: namespace.to_owned(),
             start_key,
@@ -57,12 +57,12 @@ impl RdbClient {
             ..RawScanRequest::default()
         };
         let client = self.clone();
-        RawScan(stream_of(first, move |request| next_raw_page(client.clone(), request)))
+        RawScan(paginate(first, move |request| next_raw_page(client.clone(), request)))
     }
 }
 
-/// The keys that start with a prefix; an empty end is the end of the namespace.
-fn range(prefix: Bytes) -> (Bytes, Bytes) {
+/// Returns the key range of a prefix. An empty end key means the end of the namespace.
+fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
     let end = prefix_end(&prefix).map(Bytes::from).unwrap_or_default();
     (prefix, end)
 }
@@ -86,7 +86,7 @@ async fn next_raw_page(
     Ok((page.records, next))
 }
 
-fn stream_of<R, Q, F>(first: Q, fetch: impl Fn(Q) -> F + Send + 'static) -> Boxed<R>
+fn paginate<R, Q, F>(first: Q, fetch: impl Fn(Q) -> F + Send + 'static) -> RecordStream<R>
 where
     R: Send + 'static,
     Q: Send + 'static,
@@ -100,7 +100,7 @@ where
             }
             match fetch(pages.next.take()?).await {
                 Ok((records, next)) => pages = Pages { records: records.into_iter(), next },
-                // Without a next page, the stream is at its end.
+                // `pages.next` is now `None`, so the stream ends after this error.
                 Err(error) => return Some((Err(error), (pages, fetch))),
             }
         }
@@ -133,8 +133,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefix_without_a_successor_is_scanned_to_the_end_of_the_namespace() {
-        let range = |prefix: &'static [u8]| range(Bytes::from_static(prefix));
+    fn prefix_without_successor_has_unbounded_end() {
+        let range = |prefix: &'static [u8]| prefix_range(Bytes::from_static(prefix));
         assert_eq!(range(b"/a"), (Bytes::from_static(b"/a"), Bytes::from_static(b"/b")));
         assert_eq!(range(b"a\xff"), (Bytes::from_static(b"a\xff"), Bytes::from_static(b"b")));
         assert_eq!(range(b"\xff\xff"), (Bytes::from_static(b"\xff\xff"), Bytes::new()));

@@ -1,8 +1,8 @@
 //! Session state for monotonic reads of Eventual namespaces.
 //!
-//! A token is the server's: "everything up to this place of the log". All that is known of it here is that tokens of
-//! one log are equally long and order as bytes, which keeps an answer that was overtaken on its way from taking a
-//! session back.
+//! A token is issued by the server and represents a log position. The client relies only on tokens of one log
+//! having equal length and sorting bytewise. That prevents a delayed response from moving a session
+//! backwards.
 
 use std::{
     collections::HashMap,
@@ -12,49 +12,49 @@ use std::{
 use bytes::Bytes;
 use flaredb_proto::resolve_namespace;
 
-/// The newest token of each namespace. It holds no more entries than there were namespaces spoken to.
+/// The newest token of each namespace that the client has accessed.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions(Mutex<HashMap<String, Bytes>>);
 
 impl Sessions {
-    /// The token to read with; empty when nothing was seen yet.
-    pub(crate) fn of(&self, namespace: &str) -> Bytes {
+    /// Returns the token to send with a read, or an empty one if there is no session yet.
+    pub(crate) fn token(&self, namespace: &str) -> Bytes {
         let namespace = resolve_namespace(namespace);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(namespace).cloned().unwrap_or_default()
     }
 
-    /// Takes the token of an answer to a read that was asked for with `sent`. A server answers such a read with all that
-    /// `sent` stands for. So if it says less, the log that `sent` is from is no more, because the cluster was restored.
-    pub(crate) fn note_answer(&self, namespace: &str, sent: &Bytes, token: &Bytes) {
+    /// Records the token of a read response. The server always responds at or after `sent_token`. An older
+    /// token therefore means that the cluster was restored with a new log, and it replaces `sent_token`.
+    pub(crate) fn observe_read(&self, namespace: &str, sent_token: &Bytes, token: &Bytes) {
         let namespace = resolve_namespace(namespace);
-        if !token.is_empty() && token.len() == sent.len() && token < sent {
+        if !token.is_empty() && token.len() == sent_token.len() && token < sent_token {
             let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(known) = sessions.get_mut(namespace).filter(|known| **known == *sent) {
-                *known = token.clone();
+            if let Some(current) = sessions.get_mut(namespace).filter(|current| **current == *sent_token) {
+                *current = token.clone();
                 return;
             }
         }
-        self.note(namespace, token);
+        self.advance(namespace, token);
     }
 
-    /// Takes a token that an answer carried.
-    pub(crate) fn note(&self, namespace: &str, token: &Bytes) {
+    /// Advances the session to `token` if that is newer.
+    pub(crate) fn advance(&self, namespace: &str, token: &Bytes) {
         let namespace = resolve_namespace(namespace);
         if token.is_empty() {
             return;
         }
         let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match sessions.get_mut(namespace) {
-            Some(known) if is_newer(token, known) => *known = token.clone(),
+            Some(current) if is_newer(token, current) => *current = token.clone(),
             Some(_) => {}
             None => drop(sessions.insert(namespace.to_owned(), token.clone())),
         }
     }
 }
 
-/// Tokens of different lengths are of different formats; then the one that came last counts.
-fn is_newer(token: &Bytes, known: &Bytes) -> bool {
-    token.len() != known.len() || token > known
+/// Tokens of different lengths have different formats. In that case the most recently received one wins.
+fn is_newer(token: &Bytes, current: &Bytes) -> bool {
+    token.len() != current.len() || token > current
 }
 
 #[cfg(test)]
@@ -62,32 +62,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_overtaken_answer_does_not_take_a_session_back() {
+    fn delayed_response_does_not_rewind_session() {
         let sessions = Sessions::default();
         for token in [b"1005", b"1009", b"1007"] {
-            sessions.note("n", &Bytes::from_static(token));
+            sessions.advance("n", &Bytes::from_static(token));
         }
-        sessions.note("n", &Bytes::new());
-        assert_eq!(sessions.of("n"), "1009");
-        assert_eq!(sessions.of("other"), "");
+        sessions.advance("n", &Bytes::new());
+        assert_eq!(sessions.token("n"), "1009");
+        assert_eq!(sessions.token("other"), "");
     }
 
     #[test]
     fn empty_name_shares_the_default_session() {
         let sessions = Sessions::default();
-        sessions.note("", &Bytes::from_static(b"1005"));
-        assert_eq!(sessions.of("default"), "1005");
-        assert_eq!(sessions.of(""), "1005");
+        sessions.advance("", &Bytes::from_static(b"1005"));
+        assert_eq!(sessions.token("default"), "1005");
+        assert_eq!(sessions.token(""), "1005");
     }
 
     #[test]
-    fn session_of_a_log_that_is_no_more_is_given_up() {
+    fn session_resets_after_restore() {
         let sessions = Sessions::default();
         let token = Bytes::from_static;
-        sessions.note("n", &token(b"1005"));
-        sessions.note_answer("n", &token(b"1005"), &token(b"0007"));
-        assert_eq!(sessions.of("n"), "0007");
-        sessions.note_answer("n", &token(b"1005"), &token(b"0006"));
-        assert_eq!(sessions.of("n"), "0007", "an answer that was overtaken");
+        sessions.advance("n", &token(b"1005"));
+        sessions.observe_read("n", &token(b"1005"), &token(b"0007"));
+        assert_eq!(sessions.token("n"), "0007");
+        sessions.observe_read("n", &token(b"1005"), &token(b"0006"));
+        assert_eq!(sessions.token("n"), "0007", "a delayed response must be ignored");
     }
 }

@@ -1,4 +1,4 @@
-//! Records of Strong namespaces: linearizable, versioned, written under a compare.
+//! Operations on Strong namespaces: linearizable reads and compare-and-swap writes of versioned records.
 
 use std::sync::Arc;
 
@@ -15,63 +15,64 @@ use tonic::transport::Channel;
 use crate::{
     Error, IntoBytes, RdbClient, check,
     client::Node,
-    client::{ANSWER_BYTES_MAX, Plan},
+    client::{CallPolicy, RESPONSE_BYTES_MAX},
 };
 
-/// What a linearizable read found.
+/// The result of a linearizable read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Read {
-    /// The record; `None`: there is none.
+    /// The record, or `None` if it does not exist.
     pub record: Option<Record>,
     /// The revision of the namespace that was read.
     pub revision: u64,
 }
 
-/// What a compared write came to.
+/// The result of a compare-and-swap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Swap {
-    /// It took effect, at this revision, which a put gives to the record as its version.
+    /// The write was applied at this revision. For a put, it is also the record's new version.
     Done(u64),
     /// The record was at another version; nothing was changed.
     Conflict {
-        /// The version found; 0: there is no record.
+        /// The current version, or 0 if the record does not exist.
         version: u64,
-        /// The value found; empty when there is no record.
+        /// The current value, or empty if the record does not exist.
         value: Bytes,
     },
 }
 
-pub(crate) fn strong(channel: Channel) -> KvCasClient<Channel> {
-    KvCasClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+pub(crate) fn cas_client(channel: Channel) -> KvCasClient<Channel> {
+    KvCasClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// An id for [`CommitRequest::idempotency_id`] that nobody else makes.
+/// Generates a random, unique id for [`CommitRequest::idempotency_id`].
 pub fn idempotency_id() -> Bytes {
     Bytes::copy_from_slice(&rand::random::<[u8; 16]>())
 }
 
 impl RdbClient {
-    /// Reads one record, linearizably.
+    /// Reads one record linearizably.
     ///
-    /// Reads of the same client (or its clones) that are under way together share calls.
+    /// Concurrent reads from this client and its clones are batched into shared RPCs.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome.
+    /// Never a conflict or an unknown outcome.
     pub async fn get(&self, namespace: &str, key: impl IntoBytes) -> Result<Read, Error> {
         let key = key.into_bytes();
         let request = GetRequest { key: key.clone(), namespace: namespace.to_owned() };
         check::sizes(&key, b"")?;
-        check::accept(validate::get(&request))?;
+        check::from_validation(validate::get(&request))?;
         let request = &request;
-        let attempt = |node: Arc<Node>, told| async move { self.get_at(&node, request, told).await };
-        Ok(read(key, self.until_answered(Plan::READ, attempt).await?.1))
+        let attempt = |node: Arc<Node>, timeout| async move { self.get_at(&node, request, timeout).await };
+        let (_node, response) = self.call_with_retries(CallPolicy::READ, attempt).await?;
+        Ok(to_read(key, response))
     }
 
-    /// Like [`RdbClient::get`], for callers that have seen a revision and must not read behind it. A linearizable read
-    /// never is behind an acknowledged one, so this refuses a revision of elsewhere.
+    /// Like [`RdbClient::get`], but requires the namespace to have reached `revision`. A linearizable read
+    /// includes every acknowledged revision, so this fails only for a revision from another history.
     ///
     /// # Errors
-    /// As [`RdbClient::get`]; [`Error::Invalid`] when the namespace has not got to that revision.
+    /// [`Error::Invalid`] if the namespace has not reached `revision`. Otherwise as [`RdbClient::get`].
     pub async fn get_at_least(
         &self,
         namespace: &str,
@@ -89,12 +90,11 @@ impl RdbClient {
         Ok(read)
     }
 
-    /// Writes a record if it is at version `expected`; 0: if there is none.
+    /// Writes a record if it is at version `expected`, where 0 means absent. A mismatch returns
+    /// [`Swap::Conflict`], not an error.
     ///
-    /// It carries no idempotency id: an unknown outcome is told and not resolved. [`RdbClient::commit`] resolves it.
-    ///
-    /// # Errors
-    /// Any [`Error`] but a conflict, which is an answer here.
+    /// The request has no idempotency id, so an unknown outcome is returned to the caller.
+    /// [`RdbClient::commit`] can resolve it by retrying.
     pub async fn cas_put(
         &self,
         namespace: &str,
@@ -110,16 +110,16 @@ impl RdbClient {
             idempotency_id: Bytes::new(),
         };
         check::sizes(&request.key, &request.value)?;
-        check::accept(validate::cas(&request))?;
-        let send = |channel, request| async move { strong(channel).compare_and_swap(request).await };
-        let answer = self.call(Plan::ONCE, request, send).await?;
-        Ok(swap(answer.success, answer.new_version, answer.current_version, answer.current_value))
+        check::from_validation(validate::cas(&request))?;
+        let send = |channel, request| async move { cas_client(channel).compare_and_swap(request).await };
+        let response = self.call(CallPolicy::ONCE, request, send).await?;
+        Ok(to_swap(response.success, response.new_version, response.current_version, response.current_value))
     }
 
-    /// Writes a record that must not be there yet, and returns its version.
+    /// Creates a record and returns its version.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::Conflict`] when there is a record.
+    /// [`Error::Conflict`] if the record exists.
     pub async fn create(
         &self,
         namespace: &str,
@@ -135,10 +135,8 @@ impl RdbClient {
         }
     }
 
-    /// Deletes a record if it is at version `expected`, which is not 0: what is absent cannot be deleted.
-    ///
-    /// # Errors
-    /// Any [`Error`] but a conflict, which is an answer here.
+    /// Deletes a record if it is at version `expected`, which must not be 0 (absent). A mismatch returns
+    /// [`Swap::Conflict`], not an error.
     pub async fn cas_delete(
         &self,
         namespace: &str,
@@ -152,52 +150,58 @@ impl RdbClient {
             idempotency_id: Bytes::new(),
         };
         check::sizes(&request.key, b"")?;
-        check::accept(validate::cas_delete(&request))?;
-        let send = |channel, request| async move { strong(channel).compare_and_delete(request).await };
-        let answer = self.call(Plan::ONCE, request, send).await?;
-        Ok(swap(answer.success, answer.revision, answer.current_version, answer.current_value))
+        check::from_validation(validate::cas_delete(&request))?;
+        let send = |channel, request| async move { cas_client(channel).compare_and_delete(request).await };
+        let response = self.call(CallPolicy::ONCE, request, send).await?;
+        Ok(to_swap(response.success, response.revision, response.current_version, response.current_value))
     }
 
-    /// Applies a batch of writes, all of one revision, if every compare holds; returns the revision.
+    /// Applies a batch of writes atomically if all compares succeed, and returns its revision.
     ///
-    /// Batches of the same client (or its clones) that are under way together share a stream to the leader.
+    /// Concurrent batches from this client and its clones share a stream to the leader.
     ///
-    /// With an idempotency id ([`idempotency_id`] makes one), an unknown outcome is resolved by asking again until the
-    /// deadline. Without one it is told.
+    /// With an [`idempotency_id`], an unknown outcome is resolved by retrying until the deadline. Without
+    /// one, it is returned to the caller.
     ///
     /// # Errors
-    /// Any [`Error`]; [`Error::Conflict`] names every compare that did not hold.
+    /// [`Error::Conflict`] lists every failed compare.
     pub async fn commit(&self, request: CommitRequest) -> Result<u64, Error> {
         check::batch(&request)?;
-        let plan = if request.idempotency_id.is_empty() { Plan::ONCE } else { Plan::IDEMPOTENT };
-        let attempt = |node: Arc<Node>, told| {
+        let policy =
+            if request.idempotency_id.is_empty() { CallPolicy::ONCE } else { CallPolicy::IDEMPOTENT };
+        let attempt = |node: Arc<Node>, timeout| {
             let batch = request.clone();
-            async move { self.commit_at(&node, batch, told).await }
+            async move { self.commit_at(&node, batch, timeout).await }
         };
-        committed(self.until_answered(plan, attempt).await?.1)
+        let (_node, response) = self.call_with_retries(policy, attempt).await?;
+        committed_revision(response)
     }
 
-    /// Reads one page of a key range. The next page starts at `next_key` and asks for the same revision.
+    /// Reads one page of a key range. For the next page, start at `next_key` and request the same revision.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome; [`Error::TooOld`] when the revision is forgotten.
+    /// [`Error::TooOld`] if the revision is no longer retained. Never a conflict or an unknown outcome.
     pub async fn scan_page(&self, request: ScanRequest) -> Result<ScanResponse, Error> {
-        check::accept(validate::scan(&request))?;
-        let send = |channel, request| async move { strong(channel).scan(request).await };
-        self.call(Plan::READ, request, send).await
+        check::from_validation(validate::scan(&request))?;
+        let send = |channel, request| async move { cas_client(channel).scan(request).await };
+        self.call(CallPolicy::READ, request, send).await
     }
 }
 
-fn read(key: Bytes, answer: GetResponse) -> Read {
-    let GetResponse { found, value, version, revision } = answer;
+fn to_read(key: Bytes, response: GetResponse) -> Read {
+    let GetResponse { found, value, version, revision } = response;
     Read { record: found.then_some(Record { key, value, version }), revision }
 }
 
-/// The revision of a batch that was answered.
-pub(crate) fn committed(answer: CommitResponse) -> Result<u64, Error> {
-    if answer.success { Ok(answer.revision) } else { Err(Error::Conflict { conflicts: answer.conflicts }) }
+/// Returns the batch's revision, or its conflicts as an error.
+pub(crate) fn committed_revision(response: CommitResponse) -> Result<u64, Error> {
+    if response.success {
+        Ok(response.revision)
+    } else {
+        Err(Error::Conflict { conflicts: response.conflicts })
+    }
 }
 
-fn swap(success: bool, done: u64, version: u64, value: Bytes) -> Swap {
-    if success { Swap::Done(done) } else { Swap::Conflict { version, value } }
+fn to_swap(success: bool, revision: u64, version: u64, value: Bytes) -> Swap {
+    if success { Swap::Done(revision) } else { Swap::Conflict { version, value } }
 }

@@ -1,11 +1,12 @@
-//! A watch: every revision under a prefix, whole, once, in order, over lost connections and new leaders.
+//! Watches, which deliver each revision under a prefix complete, exactly once and in order, across reconnects
+//! and leader changes.
 //!
-//! The stream remembers the first revision that it has not delivered and asks for it wherever it connects next.
-//! Between connections it waits with bounded, jittered pauses, for as long as it is polled: how fresh the delivery is
-//! can be told from the progress that servers send. It ends only with an error that another connection does not cure.
+//! The stream tracks the first undelivered revision and resumes there on each new connection. It reconnects
+//! with bounded, jittered backoff for as long as it is polled. Callers can judge freshness from the server's
+//! progress notifications. The stream ends only on an error that reconnecting cannot fix.
 //!
-//! A cluster that was restored from a backup may be behind what was delivered. Servers refuse to go on there, and where one
-//! does not, its progress tells.
+//! A cluster restored from a backup may be behind the delivered revisions. Servers then reject the
+//! resumption. If a server accepts it, the client detects the rollback from its progress notifications.
 
 use std::{
     pin::Pin,
@@ -19,25 +20,28 @@ use flaredb_proto::{
     validate,
 };
 use futures::{Stream, stream};
-use photon_dial::{Route, pause, words};
+use photon_dial::{Route, describe_status, pause};
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
 use crate::{
     Error, IntoBytes, RdbClient, check,
-    client::{Node, Plan},
+    client::{CallPolicy, Node},
     outcome::{self, Outcome},
-    strong::strong,
+    strong::cas_client,
 };
 
 /// Watches go to any replica, so that they are spread over the cluster.
-const PLAN: Plan = Plan { stream: true, ..Plan::REPLICA };
+const WATCH_POLICY: CallPolicy = CallPolicy { stream: true, ..CallPolicy::REPLICA };
 
-/// Servers send progress every half second; a connection that is silent for this long has a dead end.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// Servers send progress every half second, so a connection that is idle for this long is considered dead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Revisions as they happen. A revision without events is progress: everything up to it has been delivered. An error
-/// is the last item; [`Error::TooOld`]: history was forgotten meanwhile, read anew.
+/// A stream of revisions. A response without events is a progress notification: everything up to its revision
+/// has been delivered.
+///
+/// The stream ends after an error. After [`Error::TooOld`] the history is no longer retained, and the caller
+/// must read the current state again.
 pub struct Watch(Pin<Box<dyn Stream<Item = Result<WatchResponse, Error>> + Send>>);
 
 impl Stream for Watch {
@@ -55,12 +59,11 @@ impl std::fmt::Debug for Watch {
 }
 
 impl RdbClient {
-    /// Watches a prefix of a Strong namespace from revision `from` on; 0: everything that is written after this
-    /// returns.
+    /// Watches a prefix in a Strong namespace, starting at revision `from`. With 0, delivers all writes made
+    /// after this call returns.
     ///
     /// # Errors
-    /// Any [`Error`] but a conflict or an unknown outcome; [`Error::TooOld`] when history does not reach back to
-    /// `from`.
+    /// [`Error::TooOld`] if `from` is no longer retained. Never a conflict or an unknown outcome.
     pub async fn watch(&self, namespace: &str, prefix: impl IntoBytes, from: u64) -> Result<Watch, Error> {
         let mut request = WatchRequest {
             namespace: namespace.to_owned(),
@@ -68,19 +71,19 @@ impl RdbClient {
             from_revision: from,
             fragment: false,
         };
-        check::accept(validate::watch(&request))?;
+        check::from_validation(validate::watch(&request))?;
         if from == 0 {
-            // "Now" must be one moment, also when the first connection is lost before it has said which.
-            request.from_revision = self.revision(namespace).await?.saturating_add(1);
+            // Resolve "now" up front, because the first connection may fail before it reports a revision.
+            request.from_revision = self.current_revision(namespace).await?.saturating_add(1);
         }
-        let position = Position::at(request.from_revision);
-        let mut watching = Watching { client: self.clone(), position, request, open: None, losses: 0 };
-        watching.open = Some(watching.connect().await?);
-        Ok(Watch(Box::pin(stream::unfold(Some(watching), step))))
+        let position = Position::new(request.from_revision);
+        let mut state = WatchState { client: self.clone(), position, request, connection: None, failures: 0 };
+        state.connection = Some(state.connect().await?);
+        let responses = stream::unfold(Some(state), next_item);
+        Ok(Watch(Box::pin(responses)))
     }
 
-    /// The newest revision of a namespace.
-    async fn revision(&self, namespace: &str) -> Result<u64, Error> {
+    async fn current_revision(&self, namespace: &str) -> Result<u64, Error> {
         let request = ScanRequest {
             namespace: namespace.to_owned(),
             limit: 1,
@@ -91,67 +94,65 @@ impl RdbClient {
     }
 }
 
-/// How far a watch has delivered. Pure.
+/// Tracks which revisions a watch has delivered.
 #[derive(Debug)]
 struct Position {
     /// The first revision that was not delivered.
     next: u64,
-    /// What it was when the connection was made. Whoever let it in there had everything before it.
+    /// The value of `next` when the connection was opened. A server that accepted the watch must have all
+    /// earlier revisions.
     connected_at: u64,
 }
 
 impl Position {
-    fn at(next: u64) -> Self {
+    fn new(next: u64) -> Self {
         Self { next, connected_at: next }
     }
 
-    /// Whether a response is to be delivered, which is then noted.
-    ///
-    /// # Errors
-    /// [`Error::TooOld`] when the history that it is from has not got as far as what was delivered before.
-    fn takes(&mut self, response: &WatchResponse) -> Result<bool, Error> {
-        let after = response.revision.saturating_add(1);
-        if response.events.is_empty() && after < self.connected_at {
-            return Err(Error::TooOld { requested: self.next, oldest: after });
+    /// Advances past `response` and returns whether to deliver it. Fails with [`Error::TooOld`] if the
+    /// server's history ends before revisions that were already delivered.
+    fn advance(&mut self, response: &WatchResponse) -> Result<bool, Error> {
+        let next_revision = response.revision.saturating_add(1);
+        if response.events.is_empty() && next_revision < self.connected_at {
+            return Err(Error::TooOld { requested: self.next, oldest: next_revision });
         }
-        let repeated = response.revision < self.next && !response.events.is_empty();
-        if !repeated {
-            self.next = self.next.max(after);
+        let is_duplicate = response.revision < self.next && !response.events.is_empty();
+        if !is_duplicate {
+            self.next = self.next.max(next_revision);
         }
-        Ok(!repeated)
+        Ok(!is_duplicate)
     }
 }
 
-/// A watch that is polled.
-struct Watching {
+struct WatchState {
     client: RdbClient,
     request: WatchRequest,
     position: Position,
-    open: Option<(Arc<Node>, Streaming<WatchResponse>)>,
+    connection: Option<(Arc<Node>, Streaming<WatchResponse>)>,
     /// Connections lost since the last response.
-    losses: u32,
+    failures: u32,
 }
 
-/// An error is the stream's last item.
-async fn step(watching: Option<Watching>) -> Option<(Result<WatchResponse, Error>, Option<Watching>)> {
-    let mut watching = watching?;
-    match watching.next().await {
-        Ok(response) => Some((Ok(response), Some(watching))),
+/// Yields the next item, and ends the stream after an error.
+async fn next_item(state: Option<WatchState>) -> Option<(Result<WatchResponse, Error>, Option<WatchState>)> {
+    let mut state = state?;
+    match state.next().await {
+        Ok(response) => Some((Ok(response), Some(state))),
         Err(error) => Some((Err(error), None)),
     }
 }
 
-impl Watching {
+impl WatchState {
     async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
-            let Some((node, stream)) = &mut self.open else {
+            let Some((node, stream)) = &mut self.connection else {
                 self.reconnect().await?;
                 continue;
             };
-            let ended = match timeout(SILENCE_MAX, stream.message()).await {
+            let status = match timeout(IDLE_TIMEOUT, stream.message()).await {
                 Ok(Ok(Some(response))) => {
-                    self.losses = 0;
-                    if self.position.takes(&response)? {
+                    self.failures = 0;
+                    if self.position.advance(&response)? {
                         return Ok(response);
                     }
                     continue;
@@ -161,45 +162,50 @@ impl Watching {
                 Err(_elapsed) => Status::unavailable("the stream timed out"),
             };
             let node = Arc::clone(node);
-            self.lost(&node, &ended)?;
+            self.handle_disconnect(&node, &status)?;
         }
     }
 
     /// Connects at the first revision that was not delivered.
     async fn connect(&self) -> Result<(Arc<Node>, Streaming<WatchResponse>), Error> {
         let request = WatchRequest { from_revision: self.position.next, ..self.request.clone() };
-        let send = |channel, request| async move { strong(channel).watch(request).await };
-        self.client.call_node(PLAN, request, send).await
+        let send = |channel, request| async move { cas_client(channel).watch(request).await };
+        self.client.call_node(WATCH_POLICY, request, send).await
     }
 
     async fn reconnect(&mut self) -> Result<(), Error> {
-        if let Some(round) = self.losses.checked_sub(2) {
-            // The first reconnection is at once: most often another node is there.
+        if let Some(round) = self.failures.checked_sub(2) {
+            // The first reconnect is immediate, because another node is usually available.
             sleep(pause(round, rand::random())).await;
         }
         match self.connect().await {
-            Ok(open) => {
+            Ok(connection) => {
                 self.position.connected_at = self.position.next;
-                self.open = Some(open);
+                self.connection = Some(connection);
             }
             Err(error) if error.is_definite() => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, namespace = self.request.namespace, "a watch cannot reconnect yet");
-                self.losses = self.losses.saturating_add(1);
+                self.failures = self.failures.saturating_add(1);
             }
         }
         Ok(())
     }
 
-    fn lost(&mut self, node: &Node, status: &Status) -> Result<(), Error> {
-        if let Outcome::Refused(error) = outcome::of(status, &node.address) {
+    fn handle_disconnect(&mut self, node: &Node, status: &Status) -> Result<(), Error> {
+        if let Outcome::Refused(error) = outcome::from_status(status, &node.address) {
             return Err(error);
         }
-        let words = words(status);
-        tracing::debug!(node = node.address, words, next = self.position.next, "a watch lost its connection");
+        let reason = describe_status(status);
+        tracing::debug!(
+            node = node.address,
+            words = reason,
+            next = self.position.next,
+            "a watch lost its connection"
+        );
         self.client.shared.pool.leave(Route::Replica, node);
-        self.open = None;
-        self.losses = self.losses.saturating_add(1);
+        self.connection = None;
+        self.failures = self.failures.saturating_add(1);
         Ok(())
     }
 }
@@ -217,32 +223,32 @@ mod tests {
     }
 
     #[test]
-    fn progress_moves_the_position_forward_and_never_back() {
-        let mut position = Position::at(5);
-        assert!(position.takes(&response(9, true)).unwrap());
-        assert!(position.takes(&response(4, true)).unwrap());
+    fn progress_never_moves_position_back() {
+        let mut position = Position::new(5);
+        assert!(position.advance(&response(9, true)).unwrap());
+        assert!(position.advance(&response(4, true)).unwrap());
         assert_eq!(position.next, 10);
     }
 
     #[test]
-    fn history_that_ends_before_what_was_delivered_is_another_one() {
-        let mut position = Position::at(1_501);
-        let restored = position.takes(&response(1_000, true));
-        assert!(matches!(restored, Err(Error::TooOld { requested: 1_501, oldest: 1_001 })), "{restored:?}");
-        assert!(position.takes(&response(1_500, true)).unwrap());
+    fn progress_behind_delivered_revision_is_too_old() {
+        let mut position = Position::new(1_501);
+        let result = position.advance(&response(1_000, true));
+        assert!(matches!(result, Err(Error::TooOld { requested: 1_501, oldest: 1_001 })), "{result:?}");
+        assert!(position.advance(&response(1_500, true)).unwrap());
     }
 
     proptest! {
         #[test]
-        fn whatever_is_sent_again_is_delivered_once_and_in_order(
+        fn resent_revisions_are_delivered_once_in_order(
             from in 1..20_u64,
             starts in prop::collection::vec(1..20_u64, 1..6),
         ) {
-            let mut position = Position::at(from);
+            let mut position = Position::new(from);
             let mut delivered = Vec::new();
             for start in starts {
                 for revision in start.min(position.next)..20 {
-                    if position.takes(&response(revision, false)).unwrap() {
+                    if position.advance(&response(revision, false)).unwrap() {
                         delivered.push(revision);
                     }
                 }

@@ -1,7 +1,7 @@
-//! The client against nodes that play a script: what it sends, how often and where, and what it makes of the answers.
+//! Tests the client's requests, routing, retries and response handling against scripted mock nodes.
 //!
-//! Real servers are another crate's matter; here a node must be able to redirect, fall silent, cut a stream or lie,
-//! exactly when the test says so.
+//! Another crate tests it against real servers. Mocks let a test decide exactly when a node redirects, hangs,
+//! breaks a stream or returns a wrong response.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

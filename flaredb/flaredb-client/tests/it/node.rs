@@ -1,4 +1,4 @@
-//! A node that answers each call with the next step of its script and remembers what it was asked.
+//! A mock node that responds to each call with the next step of its script and records the requests.
 
 use std::{
     collections::VecDeque,
@@ -34,23 +34,23 @@ pub(crate) enum Step {
     GetMany(Result<GetManyResponse, Status>),
     Scan(ScanResponse),
     Commit(CommitResponse),
-    /// One answer for each batch, and then a status or, without one, the end.
+    /// One outcome per batch, then an error status, or a clean close if `None`.
     CommitEach(Vec<CommitOutcome>, Option<Status>),
     Put(RawPutResponse),
     RawGet(RawGetResponse),
     Status(StatusResponse),
     Restored(RestoreSnapshotResponse),
-    /// Revisions, and then a status or, without one, silence.
+    /// Revisions, then an error status. With `None` the stream stays open and idle.
     Watch(Vec<WatchResponse>, Option<Status>),
     Chunks(Vec<SnapshotChunk>),
-    /// No answer to the call.
-    Fails(Status),
-    Silence,
+    /// Fails the call with this status.
+    Fail(Status),
+    Hang,
 }
 
-/// What the node was asked.
+/// A request that the node received.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Asked {
+pub(crate) enum Rpc {
     Cas(CasRequest),
     CasDelete(CasDeleteRequest),
     Get(GetRequest),
@@ -69,56 +69,56 @@ pub(crate) enum Asked {
 #[derive(Debug, Default)]
 struct State {
     script: VecDeque<Step>,
-    /// Which node was asked, by its place beside the first one.
-    askers: Vec<usize>,
-    /// What is answered when the script is at its end.
-    forever: Option<Status>,
-    asked: Vec<Asked>,
+    /// The index of the node that received each request.
+    receivers: Vec<usize>,
+    /// The status to return once the script is exhausted.
+    fallback: Option<Status>,
+    requests: Vec<Rpc>,
     authorization: Option<String>,
-    timeouts: usize,
+    deadline_count: usize,
 }
 
 #[derive(Debug, Clone)]
 struct Script {
     state: Arc<Mutex<State>>,
-    place: usize,
+    node_index: usize,
 }
 
-/// A running node.
+/// A running mock node.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) address: String,
     script: Script,
-    _serving: JoinSet<()>,
+    _tasks: JoinSet<()>,
 }
 
 impl Node {
-    /// A node that plays these steps.
+    /// Starts a node with this script.
     pub(crate) async fn start(steps: impl IntoIterator<Item = Step>) -> Self {
         let node = Self::start_with(None).await;
-        node.plays(steps);
+        node.add_steps(steps);
         node
     }
 
-    /// A node that answers this to everything.
-    pub(crate) async fn always(status: Status) -> Self {
+    /// Starts a node that fails every unscripted call with `status`.
+    pub(crate) async fn start_failing(status: Status) -> Self {
         Self::start_with(Some(status)).await
     }
 
-    async fn start_with(forever: Option<Status>) -> Self {
-        let state = Arc::new(Mutex::new(State { forever, ..State::default() }));
-        Self::serve(Script { state, place: 0 }, None).await
+    async fn start_with(fallback: Option<Status>) -> Self {
+        let state = Arc::new(Mutex::new(State { fallback, ..State::default() }));
+        Self::serve(Script { state, node_index: 0 }, None).await
     }
 
-    /// A second node that plays the same script: each step goes to whichever is asked.
-    pub(crate) async fn beside(other: &Self) -> Self {
-        Self::serve(Script { place: other.script.place + 1, ..other.script.clone() }, None).await
+    /// Starts a node that shares `other`'s script. Each step is consumed by the node that receives the call.
+    pub(crate) async fn start_peer(other: &Self) -> Self {
+        Self::serve(Script { node_index: other.script.node_index + 1, ..other.script.clone() }, None).await
     }
 
-    /// A node that speaks TLS and plays these steps.
+    /// Starts a TLS node with this script.
     pub(crate) async fn start_tls(tls: ServerTlsConfig, steps: impl IntoIterator<Item = Step>) -> Self {
-        let node = Self::serve(Script { state: Arc::default(), place: 0 }, Some(tls)).await;
-        node.plays(steps);
+        let node = Self::serve(Script { state: Arc::default(), node_index: 0 }, Some(tls)).await;
+        node.add_steps(steps);
         node
     }
 
@@ -126,82 +126,83 @@ impl Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let scheme = if tls.is_some() { "https" } else { "http" };
         let address = format!("{scheme}://{}", listener.local_addr().unwrap());
-        let server = tls.into_iter().fold(Server::builder(), |server, tls| server.tls_config(tls).unwrap());
-        let server = { server }
+        let mut builder = Server::builder();
+        if let Some(tls) = tls {
+            builder = builder.tls_config(tls).unwrap();
+        }
+        let server = builder
             .add_service(KvCasServer::new(script.clone()))
             .add_service(KvRawServer::new(script.clone()))
             .add_service(ClusterServer::new(script.clone()))
             .add_service(MaintenanceServer::new(script.clone()))
             .serve_with_incoming(TcpListenerStream::new(listener));
-        let mut serving = JoinSet::new();
-        serving.spawn(async move { server.await.unwrap() });
-        Self { address, script, _serving: serving }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async move { server.await.unwrap() });
+        Self { address, script, _tasks: tasks }
     }
 
-    /// Adds steps.
-    pub(crate) fn plays(&self, steps: impl IntoIterator<Item = Step>) {
+    pub(crate) fn add_steps(&self, steps: impl IntoIterator<Item = Step>) {
         self.script.state().script.extend(steps);
     }
 
-    /// What it was asked so far.
-    pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.script.state().asked.clone()
+    /// The requests received so far.
+    pub(crate) fn requests(&self) -> Vec<Rpc> {
+        self.script.state().requests.clone()
     }
 
-    /// Which nodes were asked, by their places.
-    pub(crate) fn askers(&self) -> Vec<usize> {
-        self.script.state().askers.clone()
+    /// The index of the node that received each request.
+    pub(crate) fn receivers(&self) -> Vec<usize> {
+        self.script.state().receivers.clone()
     }
 
-    /// The last `authorization` that it was sent.
+    /// The `authorization` header of the last request.
     pub(crate) fn authorization(&self) -> Option<String> {
         self.script.state().authorization.clone()
     }
 
-    /// How many calls came with a deadline.
-    pub(crate) fn timeouts(&self) -> usize {
-        self.script.state().timeouts
+    /// The number of requests that carried a deadline.
+    pub(crate) fn deadline_count(&self) -> usize {
+        self.script.state().deadline_count
     }
 }
 
-/// A client of these nodes, with a deadline that a test can wait for.
+/// Creates a client of these nodes with a short request timeout.
 pub(crate) fn client(nodes: &[&Node]) -> RdbClient {
-    client_of(nodes.iter().map(|node| node.address.clone()).collect(), Duration::from_secs(2))
+    client_with_timeout(nodes.iter().map(|node| node.address.clone()).collect(), Duration::from_secs(2))
 }
 
-/// A client of these addresses.
-pub(crate) fn client_of(endpoints: Vec<String>, request_timeout: Duration) -> RdbClient {
+pub(crate) fn client_with_timeout(endpoints: Vec<String>, request_timeout: Duration) -> RdbClient {
     RdbClient::new(ClientConfig { endpoints, request_timeout, ..ClientConfig::default() }).unwrap()
 }
 
-/// An address where nobody listens.
-pub(crate) async fn nobody() -> String {
+/// Returns a local endpoint with no listener.
+pub(crate) async fn unused_endpoint() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
 
-fn told(code: Code, kind: Kind) -> Status {
+fn status_with_detail(code: Code, kind: Kind) -> Status {
     Status::with_details(code, "told", ErrorDetail { kind: Some(kind) }.encode_to_vec().into())
 }
 
 pub(crate) fn redirect(leader_endpoint: &str) -> Status {
-    told(
+    status_with_detail(
         Code::Unavailable,
         Kind::NotLeader(NotLeader { leader_id: 9, leader_endpoint: leader_endpoint.to_owned() }),
     )
 }
 
 pub(crate) fn indeterminate() -> Status {
-    told(Code::Unknown, Kind::Indeterminate(true))
+    status_with_detail(Code::Unknown, Kind::Indeterminate(true))
 }
 
 pub(crate) fn too_old(requested: u64, oldest: u64) -> Status {
-    told(Code::OutOfRange, Kind::TooOld(TooOld { requested, oldest }))
+    status_with_detail(Code::OutOfRange, Kind::TooOld(TooOld { requested, oldest }))
 }
 
 pub(crate) fn invalid(field: &str) -> Status {
     let field = InvalidField { field: field.to_owned(), ..InvalidField::default() };
-    told(Code::InvalidArgument, Kind::InvalidField(field))
+    status_with_detail(Code::InvalidArgument, Kind::InvalidField(field))
 }
 
 impl Script {
@@ -209,59 +210,59 @@ impl Script {
         self.state.lock().unwrap()
     }
 
-    async fn next<T>(&self, request: &Request<T>, asked: Asked) -> Result<Step, Status> {
-        let step = self.note(request, asked);
+    async fn next<T>(&self, request: &Request<T>, rpc: Rpc) -> Result<Step, Status> {
+        let step = self.record_and_take_step(request, rpc);
         match step? {
-            Step::Fails(status) => Err(status),
-            Step::Silence => std::future::pending().await,
+            Step::Fail(status) => Err(status),
+            Step::Hang => std::future::pending().await,
             step => Ok(step),
         }
     }
 
-    fn note<T>(&self, request: &Request<T>, asked: Asked) -> Result<Step, Status> {
+    fn record_and_take_step<T>(&self, request: &Request<T>, rpc: Rpc) -> Result<Step, Status> {
         let mut state = self.state();
-        state.asked.push(asked);
-        state.askers.push(self.place);
+        state.requests.push(rpc);
+        state.receivers.push(self.node_index);
         let header = |name| request.metadata().get(name).map(|value| value.to_str().unwrap().to_owned());
         state.authorization = header("authorization");
-        state.timeouts += usize::from(header("grpc-timeout").is_some());
-        let end = state.forever.clone();
-        // Beside calls, a client opens streams by itself, whenever it gets to it.
-        let streams = *state.asked.last().unwrap() == Asked::CommitEach;
-        // Nor is it the caller who decides which reads share a call.
-        let shares = matches!(state.asked.last(), Some(Asked::GetMany(_)));
-        let fits = |step: &Step| match step {
-            Step::CommitEach(..) => streams,
-            Step::GetMany(_) => shares,
-            Step::Fails(_) => true,
-            _ => !streams && !shares,
+        state.deadline_count += usize::from(header("grpc-timeout").is_some());
+        let fallback = state.fallback.clone();
+        // The client opens commit streams in the background, at unpredictable times.
+        let is_stream = *state.requests.last().unwrap() == Rpc::CommitEach;
+        // The client also decides which reads to batch, so these two RPCs match their steps out of order.
+        let is_get_many = matches!(state.requests.last(), Some(Rpc::GetMany(_)));
+        let matches_rpc = |step: &Step| match step {
+            Step::CommitEach(..) => is_stream,
+            Step::GetMany(_) => is_get_many,
+            Step::Fail(_) => true,
+            _ => !is_stream && !is_get_many,
         };
-        let next = state.script.iter().position(fits);
-        // The end of a script is a mistake of the test, which must not look like something to retry.
+        let next = state.script.iter().position(matches_rpc);
+        // An exhausted script is a bug in the test, so the default status must not be retryable.
         next.and_then(|next| state.script.remove(next))
-            .ok_or_else(|| end.unwrap_or_else(|| Status::failed_precondition("script is over")))
+            .ok_or_else(|| fallback.unwrap_or_else(|| Status::failed_precondition("script exhausted")))
     }
 }
 
-fn unfit<T>(step: Step) -> Result<T, Status> {
-    Err(Status::failed_precondition(format!("the script has {step:?} here")))
+fn unexpected_step<T>(step: Step) -> Result<T, Status> {
+    Err(Status::failed_precondition(format!("unexpected script step {step:?}")))
 }
 
 macro_rules! play {
-    ($script:ident, $request:ident: $asked:ident => $step:ident) => {
-        match $script.next(&$request, Asked::$asked($request.get_ref().clone())).await? {
+    ($script:ident, $request:ident: $rpc:ident => $step:ident) => {
+        match $script.next(&$request, Rpc::$rpc($request.get_ref().clone())).await? {
             Step::$step(response) => Ok(Response::new(response)),
-            step => unfit(step),
+            step => unexpected_step(step),
         }
     };
 }
 
-type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl KvCas for Script {
-    type CommitEachStream = Boxed<CommitOutcome>;
-    type WatchStream = Boxed<WatchResponse>;
+    type CommitEachStream = ResponseStream<CommitOutcome>;
+    type WatchStream = ResponseStream<WatchResponse>;
 
     async fn compare_and_swap(&self, request: Request<CasRequest>) -> Result<Response<CasResponse>, Status> {
         play!(self, request: Cas => Cas)
@@ -279,9 +280,9 @@ impl KvCas for Script {
     }
 
     async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
-        match self.next(&request, Asked::GetMany(request.get_ref().clone())).await? {
-            Step::GetMany(answer) => answer.map(Response::new),
-            step => unfit(step),
+        match self.next(&request, Rpc::GetMany(request.get_ref().clone())).await? {
+            Step::GetMany(result) => result.map(Response::new),
+            step => unexpected_step(step),
         }
     }
 
@@ -297,25 +298,27 @@ impl KvCas for Script {
         &self,
         request: Request<Streaming<CommitRequest>>,
     ) -> Result<Response<Self::CommitEachStream>, Status> {
-        let Step::CommitEach(outcomes, end) = self.next(&request, Asked::CommitEach).await? else {
-            return Err(Status::failed_precondition("the script has something else here"));
+        let Step::CommitEach(outcomes, end) = self.next(&request, Rpc::CommitEach).await? else {
+            return Err(Status::failed_precondition("unexpected script step"));
         };
-        // Each answer after its question, and the end, if it is a status, in place of an answer.
-        let answers = outcomes.into_iter().map(Ok).chain(end.map(Err));
-        let answers =
-            request.into_inner().scan(answers, |answers, _asked| std::future::ready(answers.next()));
-        Ok(Response::new(Box::pin(answers)))
+        // Emit one item per request. The final status, if any, takes the place of a response.
+        let responses = outcomes.into_iter().map(Ok).chain(end.map(Err));
+        let responses =
+            request.into_inner().scan(responses, |responses, _request| std::future::ready(responses.next()));
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        match self.next(&request, Asked::Watch(request.get_ref().clone())).await? {
+        match self.next(&request, Rpc::Watch(request.get_ref().clone())).await? {
             Step::Watch(revisions, None) => {
-                Ok(Response::new(Box::pin(stream::iter(revisions).map(Ok).chain(stream::pending()))))
+                let responses = stream::iter(revisions).map(Ok).chain(stream::pending());
+                Ok(Response::new(Box::pin(responses)))
             }
             Step::Watch(revisions, Some(end)) => {
-                Ok(Response::new(Box::pin(stream::iter(revisions).map(Ok).chain(stream::iter([Err(end)])))))
+                let responses = stream::iter(revisions).map(Ok).chain(stream::iter([Err(end)]));
+                Ok(Response::new(Box::pin(responses)))
             }
-            step => unfit(step),
+            step => unexpected_step(step),
         }
     }
 }
@@ -331,67 +334,67 @@ impl KvRaw for Script {
     }
 
     async fn raw_scan(&self, _: Request<RawScanRequest>) -> Result<Response<RawScanResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn raw_delete(&self, _: Request<RawDeleteRequest>) -> Result<Response<RawDeleteResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 }
 
 #[tonic::async_trait]
 impl Cluster for Script {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        match self.next(&request, Asked::Status).await? {
+        match self.next(&request, Rpc::Status).await? {
             Step::Status(status) => Ok(Response::new(status)),
-            step => unfit(step),
+            step => unexpected_step(step),
         }
     }
 
     async fn add_member(&self, _: Request<AddMemberRequest>) -> Result<Response<MembersResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn promote_member(
         &self,
         _: Request<PromoteMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn remove_member(
         &self,
         _: Request<RemoveMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn list_members(
         &self,
         _: Request<ListMembersRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn transfer_leader(
         &self,
         _: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 }
 
 #[tonic::async_trait]
 impl Maintenance for Script {
-    type SaveSnapshotStream = Boxed<SnapshotChunk>;
+    type SaveSnapshotStream = ResponseStream<SnapshotChunk>;
 
     async fn save_snapshot(
         &self,
         request: Request<SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        match self.next(&request, Asked::Save).await? {
+        match self.next(&request, Rpc::Save).await? {
             Step::Chunks(chunks) => Ok(Response::new(Box::pin(stream::iter(chunks).map(Ok)))),
-            step => unfit(step),
+            step => unexpected_step(step),
         }
     }
 
@@ -402,17 +405,17 @@ impl Maintenance for Script {
         let (metadata, extensions, chunks) = request.into_parts();
         let chunks = chunks.count().await;
         let request = Request::from_parts(metadata, extensions, ());
-        match self.next(&request, Asked::Restore(chunks)).await? {
+        match self.next(&request, Rpc::Restore(chunks)).await? {
             Step::Restored(response) => Ok(Response::new(response)),
-            step => unfit(step),
+            step => unexpected_step(step),
         }
     }
 
     async fn state_hash(&self, _: Request<StateHashRequest>) -> Result<Response<StateHashResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 
     async fn examine(&self, _: Request<ExamineRequest>) -> Result<Response<ExamineResponse>, Status> {
-        Err(Status::unimplemented("no test asks"))
+        Err(Status::unimplemented("not mocked"))
     }
 }

@@ -1,4 +1,4 @@
-//! Writes whose outcome is not known: who may be sent again, and what the caller is told.
+//! Tests of writes with an unknown outcome: which are retried, and which error the caller gets.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use tokio::{io::AsyncReadExt as _, net::TcpListener, task::JoinSet};
 use tonic::Status;
 
-use crate::node::{Asked, Node, Step, client, client_of, indeterminate, invalid, redirect};
+use crate::node::{Node, Rpc, Step, client, client_with_timeout, indeterminate, invalid, redirect};
 
 fn batch(idempotency_id: bytes::Bytes) -> CommitRequest {
     let write = Write { key: "k".into(), op: Some(Op::Put("v".into())) };
@@ -23,21 +23,21 @@ fn batch(idempotency_id: bytes::Bytes) -> CommitRequest {
     }
 }
 
-fn committed(revision: u64) -> Step {
+fn commit_success(revision: u64) -> Step {
     Step::Commit(CommitResponse { success: true, revision, ..CommitResponse::default() })
 }
 
-fn patient(node: &Node) -> RdbClient {
-    client_of(vec![node.address.clone()], Duration::from_millis(300))
+fn short_timeout_client(node: &Node) -> RdbClient {
+    client_with_timeout(vec![node.address.clone()], Duration::from_millis(300))
 }
 
 fn outcome(revision: u64) -> CommitOutcome {
-    let answer = CommitResponse { success: true, revision, ..CommitResponse::default() };
-    CommitOutcome { outcome: Some(Outcome::Answer(answer)) }
+    let response = CommitResponse { success: true, revision, ..CommitResponse::default() };
+    CommitOutcome { outcome: Some(Outcome::Answer(response)) }
 }
 
 #[tokio::test]
-async fn stream_that_breaks_leaves_the_batches_without_an_answer_in_doubt() {
+async fn broken_stream_makes_pending_batches_indeterminate() {
     let node = Node::start([Step::CommitEach(vec![outcome(4)], Some(Status::unavailable("cut")))]).await;
     let (sender, mut commits) = client(&[&node]).commit_each().await.unwrap();
     sender.send(batch(bytes::Bytes::new())).await.unwrap();
@@ -48,9 +48,9 @@ async fn stream_that_breaks_leaves_the_batches_without_an_answer_in_doubt() {
 }
 
 #[tokio::test]
-async fn stream_is_opened_at_the_leader_and_a_batch_that_failed_does_not_end_it() {
-    let leader = Node::start([Step::CommitEach(vec![failed(), outcome(9)], None)]).await;
-    let follower = Node::start([Step::Fails(redirect(&leader.address))]).await;
+async fn stream_opens_at_leader_and_survives_failed_batch() {
+    let leader = Node::start([Step::CommitEach(vec![indeterminate_outcome(), outcome(9)], None)]).await;
+    let follower = Node::start([Step::Fail(redirect(&leader.address))]).await;
     let (sender, mut commits) = client(&[&follower]).commit_each().await.unwrap();
     for _ in 0..2 {
         sender.send(batch(bytes::Bytes::new())).await.unwrap();
@@ -61,165 +61,173 @@ async fn stream_is_opened_at_the_leader_and_a_batch_that_failed_does_not_end_it(
     assert!(commits.next().await.is_none());
 }
 
-/// A client with a batch under way that gets no answer, for as long as its task is kept.
-async fn beside_a_silent_one(node: &Node) -> (RdbClient, JoinSet<Result<u64, Error>>) {
+/// Returns a client with one batch that stays in flight until the returned task is dropped.
+async fn client_with_hung_commit(node: &Node) -> (RdbClient, JoinSet<Result<u64, Error>>) {
     let client = client(&[node]);
-    node.plays([Step::Silence]);
-    let (silent, mut tasks) = (client.clone(), JoinSet::new());
-    tasks.spawn(async move { silent.commit(batch(bytes::Bytes::new())).await });
-    while node.asked().is_empty() {
+    node.add_steps([Step::Hang]);
+    let hung_client = client.clone();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move { hung_client.commit(batch(bytes::Bytes::new())).await });
+    while node.requests().is_empty() {
         tokio::task::yield_now().await;
     }
     (client, tasks)
 }
 
-/// A client whose batches go through a stream, after the first answer, which is revision 5.
-async fn in_a_stream(
+/// Returns a client whose commit stream is open. The first of `outcomes` must be revision 5, and is consumed
+/// here.
+async fn client_with_open_stream(
     node: &Node,
-    answers: Vec<CommitOutcome>,
+    outcomes: Vec<CommitOutcome>,
     end: Option<Status>,
 ) -> (RdbClient, JoinSet<Result<u64, Error>>) {
-    let (client, silent) = beside_a_silent_one(node).await;
-    node.plays([Step::CommitEach(answers, end)]);
-    // Until the stream is open, each of them is a call.
+    let (client, hung_commit) = client_with_hung_commit(node).await;
+    node.add_steps([Step::CommitEach(outcomes, end)]);
+    // Until the stream is open, each batch is a unary call.
     loop {
-        node.plays([committed(3)]);
+        node.add_steps([commit_success(3)]);
         if client.commit(batch(bytes::Bytes::new())).await.unwrap() == 5 {
-            return (client, silent);
+            return (client, hung_commit);
         }
     }
 }
 
-fn commits(node: &Node) -> usize {
-    node.asked().into_iter().filter(|asked| matches!(asked, Asked::Commit(_))).count()
+fn unary_commit_count(node: &Node) -> usize {
+    node.requests().into_iter().filter(|rpc| matches!(rpc, Rpc::Commit(_))).count()
 }
 
 #[tokio::test]
-async fn batches_beside_each_other_share_a_stream_and_are_in_doubt_when_it_breaks() {
+async fn pipelined_batch_is_indeterminate_when_stream_breaks() {
     let node = Node::start([]).await;
-    let cut = Some(Status::unavailable("cut"));
-    let (client, _silent) = in_a_stream(&node, vec![outcome(5), outcome(6), failed()], cut).await;
-    let calls = commits(&node);
+    let stream_error = Some(Status::unavailable("cut"));
+    let (client, _hung_commit) =
+        client_with_open_stream(&node, vec![outcome(5), outcome(6), indeterminate_outcome()], stream_error)
+            .await;
+    let calls = unary_commit_count(&node);
     assert_eq!(client.commit(batch(bytes::Bytes::new())).await.unwrap(), 6);
-    for _failed_then_cut in 0..2 {
-        let in_doubt = client.commit(batch(bytes::Bytes::new())).await;
-        assert!(matches!(in_doubt, Err(Error::Indeterminate { .. })), "{in_doubt:?}");
+    // The first batch gets the failed outcome, and the second one the stream error.
+    for _attempt in 0..2 {
+        let result = client.commit(batch(bytes::Bytes::new())).await;
+        assert!(matches!(result, Err(Error::Indeterminate { .. })), "{result:?}");
     }
-    assert_eq!(commits(&node), calls);
+    assert_eq!(unary_commit_count(&node), calls);
     assert_eq!(client.commit(batch(bytes::Bytes::new())).await.unwrap(), 3);
 }
 
 #[tokio::test]
-async fn batch_that_a_stream_ended_without_taking_is_sent_again_even_without_an_id() {
+async fn batch_without_id_is_retried_after_clean_stream_close() {
     let node = Node::start([]).await;
-    let (client, _silent) = in_a_stream(&node, vec![outcome(5)], None).await;
-    let calls = commits(&node);
+    let (client, _hung_commit) = client_with_open_stream(&node, vec![outcome(5)], None).await;
+    let calls = unary_commit_count(&node);
     assert_eq!(client.commit(batch(bytes::Bytes::new())).await.unwrap(), 3);
-    assert_eq!(commits(&node), calls + 1);
+    assert_eq!(unary_commit_count(&node), calls + 1);
 }
 
 #[tokio::test]
-async fn node_that_opens_no_stream_gets_calls() {
+async fn commits_fall_back_to_unary_without_stream() {
     let node = Node::start([]).await;
-    let (client, _silent) = beside_a_silent_one(&node).await;
+    let (client, _hung_commit) = client_with_hung_commit(&node).await;
     for revision in 1..20 {
-        node.plays([committed(revision)]);
+        node.add_steps([commit_success(revision)]);
         assert_eq!(client.commit(batch(bytes::Bytes::new())).await.unwrap(), revision);
     }
 }
 
-fn failed() -> CommitOutcome {
+fn indeterminate_outcome() -> CommitOutcome {
     let detail = Some(ErrorDetail { kind: Some(Kind::Indeterminate(true)) });
-    let failure = CommitFailure { code: 2, message: "nobody knows".to_owned(), detail };
+    let failure = CommitFailure { code: 2, message: "outcome unknown".to_owned(), detail };
     CommitOutcome { outcome: Some(Outcome::Failure(failure)) }
 }
 
 #[tokio::test]
-async fn swap_without_an_answer_is_indeterminate_and_sent_once() {
-    let node = Node::start([Step::Silence]).await;
-    let outcome = patient(&node).cas_put("n", "k", "v", 3).await;
+async fn cas_timeout_is_indeterminate_and_not_retried() {
+    let node = Node::start([Step::Hang]).await;
+    let outcome = short_timeout_client(&node).cas_put("n", "k", "v", 3).await;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
-    assert_eq!(node.asked().len(), 1);
+    assert_eq!(node.requests().len(), 1);
 }
 
 #[tokio::test]
-async fn swap_that_a_server_does_not_know_about_is_indeterminate_and_sent_once() {
+async fn cas_with_ambiguous_status_is_indeterminate_and_not_retried() {
     for status in [indeterminate(), Status::internal("disk"), Status::cancelled("Timeout expired")] {
-        let node = Node::start([Step::Fails(status)]).await;
+        let node = Node::start([Step::Fail(status)]).await;
         let outcome = client(&[&node]).cas_delete("n", "k", 3).await;
         assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
-        assert_eq!(node.asked().len(), 1);
+        assert_eq!(node.requests().len(), 1);
     }
 }
 
 #[tokio::test]
-async fn swap_on_a_connection_that_breaks_is_indeterminate() {
+async fn cas_on_broken_connection_is_indeterminate() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
-    let mut breaking = JoinSet::new();
-    breaking.spawn(async move {
+    let mut server = JoinSet::new();
+    server.spawn(async move {
         let (mut connection, _) = listener.accept().await.unwrap();
-        // Settings first, or the client would wait for them.
+        // Send an HTTP/2 SETTINGS frame first, because the client waits for it.
         tokio::io::AsyncWriteExt::write_all(&mut connection, &[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
-        let mut heard = Vec::new();
-        while !heard.windows(3).any(|bytes| bytes == b"key") {
-            assert_ne!(connection.read_buf(&mut heard).await.unwrap(), 0);
+        let mut received = Vec::new();
+        while !received.windows(3).any(|bytes| bytes == b"key") {
+            assert_ne!(connection.read_buf(&mut received).await.unwrap(), 0);
         }
     });
-    let outcome = client_of(vec![address], Duration::from_secs(5)).cas_put("n", "key", "v", 3).await;
+    let outcome =
+        client_with_timeout(vec![address], Duration::from_secs(5)).cas_put("n", "key", "v", 3).await;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn batch_with_an_id_is_sent_again_until_it_is_answered() {
+async fn batch_with_id_is_retried_until_success() {
     let node =
-        Node::start([Step::Fails(indeterminate()), Step::Fails(Status::unavailable("")), committed(7)]).await;
+        Node::start([Step::Fail(indeterminate()), Step::Fail(Status::unavailable("")), commit_success(7)])
+            .await;
     let request = batch(idempotency_id());
     assert_eq!(client(&[&node]).commit(request.clone()).await.unwrap(), 7);
     assert_eq!(
-        node.asked(),
-        [Asked::Commit(request.clone()), Asked::Commit(request.clone()), Asked::Commit(request)]
+        node.requests(),
+        [Rpc::Commit(request.clone()), Rpc::Commit(request.clone()), Rpc::Commit(request)]
     );
 }
 
 #[tokio::test]
-async fn batch_with_an_id_moves_on_from_a_silent_node() {
-    let silent = Node::start([Step::Silence]).await;
-    let other = Node::start([committed(7)]).await;
-    assert_eq!(client(&[&silent, &other]).commit(batch(idempotency_id())).await.unwrap(), 7);
+async fn batch_with_id_fails_over_from_hung_node() {
+    let hung_node = Node::start([Step::Hang]).await;
+    let other = Node::start([commit_success(7)]).await;
+    assert_eq!(client(&[&hung_node, &other]).commit(batch(idempotency_id())).await.unwrap(), 7);
 }
 
 #[tokio::test]
-async fn batch_without_an_id_is_not_sent_again() {
-    let node = Node::start([Step::Fails(indeterminate()), committed(7)]).await;
+async fn batch_without_id_is_not_retried() {
+    let node = Node::start([Step::Fail(indeterminate()), commit_success(7)]).await;
     let outcome = client(&[&node]).commit(batch(bytes::Bytes::new())).await;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
-    assert_eq!(node.asked().len(), 1);
+    assert_eq!(node.requests().len(), 1);
 }
 
 #[tokio::test]
-async fn doubt_outlives_a_later_unavailability_and_a_later_refusal() {
-    let away = Node::always(Status::unavailable("no leader")).await;
-    away.plays([Step::Fails(indeterminate())]);
-    let outcome = patient(&away).commit(batch(idempotency_id())).await;
+async fn indeterminate_takes_precedence_over_later_errors() {
+    let unavailable_node = Node::start_failing(Status::unavailable("no leader")).await;
+    unavailable_node.add_steps([Step::Fail(indeterminate())]);
+    let outcome = short_timeout_client(&unavailable_node).commit(batch(idempotency_id())).await;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
-    let refusing =
-        Node::start([Step::Fails(indeterminate()), Step::Fails(Status::permission_denied(""))]).await;
-    let outcome = client(&[&refusing]).commit(batch(idempotency_id())).await;
+    let denying_node =
+        Node::start([Step::Fail(indeterminate()), Step::Fail(Status::permission_denied(""))]).await;
+    let outcome = client(&[&denying_node]).commit(batch(idempotency_id())).await;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn conflict_says_what_was_found() {
-    let found = CasResponse { current_version: 5, current_value: "x".into(), ..CasResponse::default() };
+async fn conflict_reports_current_version_and_value() {
+    let cas_conflict =
+        CasResponse { current_version: 5, current_value: "x".into(), ..CasResponse::default() };
     let conflict = Conflict { key: "k".into(), expected: 0, actual: 5, actual_value: "x".into() };
-    let refused = CommitResponse { conflicts: vec![conflict.clone()], ..CommitResponse::default() };
-    let gone = CasDeleteResponse::default();
+    let commit_conflict = CommitResponse { conflicts: vec![conflict.clone()], ..CommitResponse::default() };
+    let delete_conflict = CasDeleteResponse::default();
     let node = Node::start([
-        Step::Cas(found.clone()),
-        Step::Cas(found),
-        Step::Commit(refused),
-        Step::CasDelete(gone),
+        Step::Cas(cas_conflict.clone()),
+        Step::Cas(cas_conflict),
+        Step::Commit(commit_conflict),
+        Step::CasDelete(delete_conflict),
     ])
     .await;
     let client = client(&[&node]);
@@ -233,16 +241,16 @@ async fn conflict_says_what_was_found() {
 }
 
 #[tokio::test]
-async fn eventual_write_is_sent_again_with_its_first_timestamp_and_then_read_back() {
-    let written = |ts| Step::Put(RawPutResponse { success: true, ts, session_token: "token".into() });
+async fn raw_put_retry_keeps_timestamp_and_read_uses_session() {
+    let put_step = |ts| Step::Put(RawPutResponse { success: true, ts, session_token: "token".into() });
     let staleness = Some(Staleness::default());
     let read = Step::RawGet(RawGetResponse { found: true, value: "v".into(), ts: 1, staleness });
-    let node = Node::start([Step::Fails(indeterminate()), written(1), read]).await;
+    let node = Node::start([Step::Fail(indeterminate()), put_step(1), read]).await;
     let client = client(&[&node]);
     assert_eq!(client.raw_put("n", "k", "v").await.unwrap().session_token, "token");
     assert_eq!(client.raw_get("n", "k").await.unwrap().record.unwrap().value, "v");
-    match &node.asked()[..] {
-        [Asked::Put(first), Asked::Put(second), Asked::RawGet(read)] => {
+    match &node.requests()[..] {
+        [Rpc::Put(first), Rpc::Put(second), Rpc::RawGet(read)] => {
             assert_eq!(first, second);
             assert!(first.ts > 0);
             assert_eq!(read.session_token, "token");
@@ -252,30 +260,30 @@ async fn eventual_write_is_sent_again_with_its_first_timestamp_and_then_read_bac
 }
 
 #[tokio::test]
-async fn write_after_a_read_is_stamped_above_what_was_read() {
-    let ahead = u64::MAX >> 1;
-    let read = RawGetResponse { found: true, value: "v".into(), ts: ahead, ..RawGetResponse::default() };
+async fn write_timestamp_exceeds_previously_read_timestamp() {
+    let future_ts = u64::MAX >> 1;
+    let read = RawGetResponse { found: true, value: "v".into(), ts: future_ts, ..RawGetResponse::default() };
     let node = Node::start([Step::RawGet(read), Step::Put(RawPutResponse::default())]).await;
     let client = client(&[&node]);
     client.raw_get("n", "k").await.unwrap();
     client.raw_put("n", "k", "w").await.unwrap();
-    assert!(matches!(&node.asked()[1], Asked::Put(put) if put.ts == ahead + 1));
+    assert!(matches!(&node.requests()[1], Rpc::Put(put) if put.ts == future_ts + 1));
 }
 
 #[tokio::test]
-async fn write_whose_timestamp_is_refused_is_stamped_by_the_server() {
-    let ahead = u64::MAX >> 1;
-    let read = RawGetResponse { found: true, value: "v".into(), ts: ahead, ..RawGetResponse::default() };
-    let written = || Step::Put(RawPutResponse { success: true, ts: 7, ..RawPutResponse::default() });
-    let node = Node::start([Step::RawGet(read), Step::Fails(invalid("ts")), written(), written()]).await;
+async fn rejected_timestamp_falls_back_to_server_timestamp() {
+    let future_ts = u64::MAX >> 1;
+    let read = RawGetResponse { found: true, value: "v".into(), ts: future_ts, ..RawGetResponse::default() };
+    let put_step = || Step::Put(RawPutResponse { success: true, ts: 7, ..RawPutResponse::default() });
+    let node = Node::start([Step::RawGet(read), Step::Fail(invalid("ts")), put_step(), put_step()]).await;
     let client = client(&[&node]);
     client.raw_get("n", "k").await.unwrap();
     assert_eq!(client.raw_put("n", "k", "w").await.unwrap().ts, 7);
     client.raw_put("n", "k", "x").await.unwrap();
     let stamps: Vec<u64> = node
-        .asked()
+        .requests()
         .iter()
-        .filter_map(|asked| if let Asked::Put(put) = asked { Some(put.ts) } else { None })
+        .filter_map(|rpc| if let Rpc::Put(put) = rpc { Some(put.ts) } else { None })
         .collect();
-    assert!(matches!(stamps[..], [first, 0, later] if first > ahead && later < ahead), "{stamps:?}");
+    assert!(matches!(stamps[..], [first, 0, later] if first > future_ts && later < future_ts), "{stamps:?}");
 }
