@@ -1,7 +1,6 @@
 //! Applies commands to the state machine.
 //!
-//! A command that cannot take effect changes nothing and says why; that is an answer like any other, the same on
-//! every replica.
+//! A rejected command changes nothing. The rejection is a normal response, and is identical on every replica.
 
 mod admin;
 mod eventual;
@@ -25,36 +24,34 @@ use crate::{
     transaction::Transaction,
 };
 
-/// The message of the refusal of a write whose idempotency id belongs to a different write.
+/// The error message for a write that reuses the idempotency id of a different write.
 pub const REUSED_IDEMPOTENCY_ID: &str = "an idempotency id that a different request has used";
 
-/// What came of a command: an outcome, or a refusal that changed nothing.
-pub(crate) type Effect = Result<Outcome, Stop>;
+pub(crate) type CommandResult = Result<Outcome, CommandError>;
 
 /// Why a command had no effect.
 #[derive(Debug)]
-pub(crate) enum Stop {
-    /// The command does not fit the state.
+pub(crate) enum CommandError {
+    /// The command is not valid in the current state.
     Refused(Refused),
-    /// Compares did not hold.
+    /// One or more compares failed.
     Conflicts(Vec<Conflict>),
     /// The state cannot be read; the replica stops.
-    Broken(EngineError),
+    Fatal(EngineError),
 }
 
-impl From<EngineError> for Stop {
+impl From<EngineError> for CommandError {
     fn from(error: EngineError) -> Self {
-        Self::Broken(error)
+        Self::Fatal(error)
     }
 }
 
-/// A refusal.
-pub(crate) fn refused(reason: Reason, message: impl Into<String>) -> Stop {
-    Stop::Refused(Refused { reason: reason.into(), message: message.into() })
+pub(crate) fn rejection(reason: Reason, message: impl Into<String>) -> CommandError {
+    CommandError::Refused(Refused { reason: reason.into(), message: message.into() })
 }
 
-/// Applies the command of one entry. Keys and values are parts of the entry, not copies.
-pub(crate) fn command(
+/// Applies one entry's command. Keys and values reference the entry's buffer without copying.
+pub(crate) fn apply_command(
     transaction: &mut Transaction<'_>,
     index: u64,
     command: &Bytes,
@@ -64,14 +61,14 @@ pub(crate) fn command(
     let command = request.command.ok_or(EngineError::UnknownCommand { index })?;
     let outcome = match dispatch(transaction, command) {
         Ok(outcome) => outcome,
-        Err(Stop::Refused(refused)) => Outcome::Refused(refused),
-        Err(Stop::Conflicts(conflicts)) => Outcome::Conflicts(Conflicts { conflicts }),
-        Err(Stop::Broken(error)) => return Err(error),
+        Err(CommandError::Refused(details)) => Outcome::Refused(details),
+        Err(CommandError::Conflicts(conflicts)) => Outcome::Conflicts(Conflicts { conflicts }),
+        Err(CommandError::Fatal(error)) => return Err(error),
     };
     Ok(FlareResponse { outcome: Some(outcome) })
 }
 
-fn dispatch(transaction: &mut Transaction<'_>, command: Command) -> Effect {
+fn dispatch(transaction: &mut Transaction<'_>, command: Command) -> CommandResult {
     let region = transaction.region;
     match command {
         Command::CasPut(put) => strong::put(transaction, put),
@@ -82,45 +79,49 @@ fn dispatch(transaction: &mut Transaction<'_>, command: Command) -> Effect {
         Command::CreateNamespace(create) => admin::create(transaction, create),
         Command::DeleteNamespace(delete) => admin::delete(&mut transaction.batch, region, &delete.name),
         Command::CompactHistory(compact) => strong::compact(transaction, &compact),
-        Command::CollectTombstones(collect) => eventual::collect(transaction, &collect),
+        Command::CollectTombstones(collect) => eventual::collect_tombstones(transaction, &collect),
         Command::RestoreRecords(restore) => admin::restore(transaction, &restore),
         Command::BeginImport(begin) => moves::begin(transaction, begin),
         Command::Import(import) => moves::import(transaction, import),
         Command::EndImport(end) => moves::end(transaction, &end),
         Command::Leave(leave) => moves::leave(transaction, leave),
-        // The host takes these out of what it applies; they are about replicas, not about the state.
+        // Audits concern replicas, not the state, so the caller filters them out before `apply`.
         Command::AuditState(_) | Command::AuditVerdict(_) => {
-            Err(refused(Reason::Invalid, "an audit in the middle of a batch"))
+            Err(rejection(Reason::Invalid, "an audit in the middle of a batch"))
         }
     }
 }
 
-/// The namespace with this number, if it takes operations of this mode.
-fn namespace(batch: &Batch<'_>, id: u32, mode: NamespaceMode) -> Result<Arc<NamespaceInfo>, Stop> {
+/// Looks up a namespace by id and checks its mode.
+fn require_namespace(
+    batch: &Batch<'_>,
+    id: u32,
+    mode: NamespaceMode,
+) -> Result<Arc<NamespaceInfo>, CommandError> {
     let info = batch.table.get(NamespaceId(id)).cloned();
-    let info = info.ok_or_else(|| refused(Reason::NoSuchNamespace, format!("namespace {id}")))?;
+    let info = info.ok_or_else(|| rejection(Reason::NoSuchNamespace, format!("namespace {id}")))?;
     if info.mode != mode {
-        return Err(refused(Reason::WrongMode, info.name.clone()));
+        return Err(rejection(Reason::WrongMode, info.name.clone()));
     }
     Ok(info)
 }
 
-/// Refuses a key that does not start as every key of the namespace does.
-fn inside_prefix(info: &NamespaceInfo, key: &[u8]) -> Result<(), Stop> {
+/// Rejects a key that lacks the namespace's required prefix.
+fn check_key_prefix(info: &NamespaceInfo, key: &[u8]) -> Result<(), CommandError> {
     if key.starts_with(&info.key_prefix) {
         return Ok(());
     }
-    Err(refused(Reason::OutsideKeyPrefix, format!("{:?}", String::from_utf8_lossy(key))))
+    Err(rejection(Reason::OutsideKeyPrefix, format!("{:?}", String::from_utf8_lossy(key))))
 }
 
-/// The namespace's size after this growth; refused if that is over its quota and larger than before.
-fn within_quota(growth: Growth, info: &NamespaceInfo) -> Result<Size, Stop> {
-    let size = growth.of(info);
+/// Returns the namespace's size after `growth`. Rejects an increase that exceeds the quota.
+fn check_quota(growth: Growth, info: &NamespaceInfo) -> Result<Size, CommandError> {
+    let size = growth.resulting_size(info);
     if growth.keys > 0 && info.keys_max > 0 && size.keys > info.keys_max {
-        return Err(refused(Reason::QuotaExceeded, format!("keys: {} of {}", size.keys, info.keys_max)));
+        return Err(rejection(Reason::QuotaExceeded, format!("keys: {} of {}", size.keys, info.keys_max)));
     }
     if growth.bytes > 0 && info.bytes_max > 0 && size.bytes > info.bytes_max {
-        return Err(refused(Reason::QuotaExceeded, format!("bytes: {} of {}", size.bytes, info.bytes_max)));
+        return Err(rejection(Reason::QuotaExceeded, format!("bytes: {} of {}", size.bytes, info.bytes_max)));
     }
     Ok(size)
 }

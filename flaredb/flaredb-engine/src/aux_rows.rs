@@ -1,4 +1,4 @@
-//! Reading aux rows: the small rows without history that commands keep beside records
+//! Reads aux rows: small unversioned rows that commands store alongside records
 //! ([`Transaction::put_aux`](crate::Transaction::put_aux)).
 
 use bytes::Bytes;
@@ -7,21 +7,15 @@ use rocksdb::DBRawIterator;
 use crate::{Engine, EngineError, NamespaceId, ReadError, Region, engine::RAW, keys};
 
 impl Region {
-    /// An aux row.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads one aux row.
     pub fn aux(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let row = self.engine().db.get_cf(self.engine().family(RAW)?, keys::record(namespace, key))?;
             Ok(row.map(Bytes::from))
         })
     }
 
-    /// The aux rows from `start` to before `end`, in order, at most `limit` of them, at one moment.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads up to `limit` aux rows in `start..end`, in key order, from a consistent view.
     pub fn aux_rows(
         &self,
         namespace: NamespaceId,
@@ -29,26 +23,27 @@ impl Region {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.whole(|| {
-            let (engine, end) = (self.engine(), Engine::in_order_before(keys::record(namespace, end)));
-            let rows = engine.db.raw_iterator_cf_opt(engine.family(RAW)?, end);
+        self.guarded_read(|| {
+            let engine = self.engine();
+            let options = Engine::total_order_before(keys::record(namespace, end));
+            let rows = engine.db.raw_iterator_cf_opt(engine.family(RAW)?, options);
             Ok(read(rows, &keys::record(namespace, start), limit)?)
         })
     }
 }
 
-/// The aux rows from `start` to the end of the iterator, at most `limit` of them.
+/// Reads up to `limit` aux rows from `start` to the iterator's upper bound.
 pub(crate) fn read(
     mut rows: DBRawIterator<'_>,
     start: &[u8],
     limit: usize,
 ) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     rows.seek(start);
-    while let Some((key, row)) = rows.item().filter(|_| found.len() < limit) {
-        found.push((Bytes::copy_from_slice(keys::user_key(key)?), Bytes::copy_from_slice(row)));
+    while let Some((key, row)) = rows.item().filter(|_| entries.len() < limit) {
+        entries.push((Bytes::copy_from_slice(keys::user_key(key)?), Bytes::copy_from_slice(row)));
         rows.next();
     }
     rows.status()?;
-    Ok(found)
+    Ok(entries)
 }

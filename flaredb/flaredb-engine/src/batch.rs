@@ -1,8 +1,7 @@
-//! Collects the changes of a run of log entries into one atomic write.
+//! Collects the changes of consecutive log entries into one atomic write.
 //!
-//! Entries of one run must see each other's effects before they are written, so each change goes into an overlay that
-//! lookups ask first. RocksDB gets each row once, in the order of keys, so that rows which are neighbours in its memory
-//! are written one after the other.
+//! Later entries must see the unwritten changes of earlier ones, so changes go into an overlay that lookups
+//! check first. Each row is passed to RocksDB once, in key order, for locality in the memtable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,51 +14,50 @@ use crate::{
     keys,
     namespace::Table,
     planted,
-    recent::{Current, Recents},
-    versions::{self, Newest, OwnedVersion},
-    visit::{RecordView, WrittenRecords},
+    recent::{Current, RecentWrites},
+    versions::{self, OwnedVersion, VersionReader},
+    visit::{PendingWrites, RecordView},
 };
 
 type Overlay = BTreeMap<Vec<u8>, Option<Bytes>>;
 type NewRow = (Vec<u8>, Bytes);
 
-/// What RocksDB puts around a row in a batch of writes, at most.
+/// Upper bound on a `WriteBatch`'s overhead per row.
 const ROW_OVERHEAD_BYTES: usize = 16;
 
-/// The changes of a run of entries.
+/// The pending changes of consecutive log entries.
 pub(crate) struct Batch<'a> {
     engine: &'a Engine,
-    recents: &'a mut Recents,
-    /// Opened when something is looked for that is not among the recent ones.
-    newest: Option<Newest<'a>>,
-    /// Version and value of the Strong records that the run has written; `None`: deleted.
+    recents: &'a mut RecentWrites,
+    /// Opened on the first miss in the recent-writes cache.
+    version_reader: Option<VersionReader<'a>>,
+    /// The version and value of each Strong record written in this batch, or `None` if it was deleted.
     records: BTreeMap<Vec<u8>, Option<(u64, Bytes)>>,
-    /// The rows of those, under keys that were never used before.
+    /// The `cas` rows for `records`. Their keys are always new.
     versions: Vec<NewRow>,
-    /// Rows of history that the run has added, in order.
+    /// The `hist` rows added by this batch, in order.
     events: Vec<NewRow>,
-    /// For each family, what else the run made of its rows.
+    /// All other puts and deletes, by column family.
     overlays: BTreeMap<&'static str, Overlay>,
-    /// The namespaces as the run leaves them.
+    /// The namespace table, including this batch's changes.
     pub(crate) table: Table,
     changed: BTreeSet<NamespaceId>,
     removed: BTreeSet<NamespaceId>,
 }
 
-/// A run that has been written.
-pub(crate) struct Written {
-    /// The namespaces as they are now.
+pub(crate) struct CommittedBatch {
+    /// The updated namespace table.
     pub(crate) table: Table,
-    /// Those that changed or went.
+    /// The namespaces that were changed or removed.
     pub(crate) touched: Vec<NamespaceId>,
 }
 
 impl<'a> Batch<'a> {
-    pub(crate) fn new(engine: &'a Engine, recents: &'a mut Recents, table: Table) -> Self {
+    pub(crate) fn new(engine: &'a Engine, recents: &'a mut RecentWrites, table: Table) -> Self {
         Self {
             engine,
             recents,
-            newest: None,
+            version_reader: None,
             records: BTreeMap::new(),
             versions: Vec::new(),
             events: Vec::new(),
@@ -70,36 +68,39 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The row as the entries so far have left it.
+    /// Reads a row, including changes in the overlay.
     pub(crate) fn get(&self, family: &'static str, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         if let Some(row) = self.overlays.get(family).and_then(|overlay| overlay.get(key)) {
             return Ok(row.clone());
         }
-        if self.is_of_a_removed(family, key) {
+        if self.in_removed_namespace(family, key) {
             return Ok(None);
         }
-        if let (true, Some(row)) = (family == RAW, self.recents.raw(key)) {
+        if family == RAW
+            && let Some(row) = self.recents.raw(key)
+        {
             return Ok(Some(row.clone()));
         }
-        let found = self.engine.db.get_pinned_cf(self.engine.family(family)?, key)?;
-        Ok(found.map(|row| Bytes::copy_from_slice(&row)))
+        let stored = self.engine.db.get_pinned_cf(self.engine.family(family)?, key)?;
+        Ok(stored.map(|row| Bytes::copy_from_slice(&row)))
     }
 
-    /// Whether what RocksDB has there goes with its namespace when the batch is written.
-    pub(crate) fn is_of_a_removed(&self, family: &str, key: &[u8]) -> bool {
-        family != META && self.removed.iter().any(|gone| key.starts_with(&gone.0.to_be_bytes()))
+    /// Whether `key` belongs to a namespace that this batch removes.
+    pub(crate) fn in_removed_namespace(&self, family: &str, key: &[u8]) -> bool {
+        family != META && self.removed.iter().any(|id| key.starts_with(&id.0.to_be_bytes()))
     }
 
     pub(crate) fn put(&mut self, family: &'static str, key: Vec<u8>, row: impl Into<Bytes>) {
         self.overlays.entry(family).or_default().insert(key, Some(row.into()));
     }
 
-    /// Adds a row of history, under a key with a revision of this command.
+    /// Adds a history row. `key` must contain a revision created by the current command.
     pub(crate) fn add_event(&mut self, key: Vec<u8>, row: impl Into<Bytes>) {
         self.events.push((key, row.into()));
     }
 
-    /// Adds a version of a Strong record, under a revision of this command; `None` deletes the record.
+    /// Adds a version of a Strong record at a revision created by the current command. `None` deletes the
+    /// record.
     pub(crate) fn add_version(
         &mut self,
         namespace: NamespaceId,
@@ -112,11 +113,11 @@ impl<'a> Batch<'a> {
         self.records.insert(keys::record(namespace, key), value.map(|value| (version, value)));
     }
 
-    /// Lets lookups and deletions see the rows that the run has added.
-    pub(crate) fn settle(&mut self) {
-        for (family, rows) in
-            [(CAS, std::mem::take(&mut self.versions)), (HIST, std::mem::take(&mut self.events))]
-        {
+    /// Moves added versions and events into the overlays, so that lookups and deletes see them.
+    pub(crate) fn move_to_overlays(&mut self) {
+        let version_rows = std::mem::take(&mut self.versions);
+        let event_rows = std::mem::take(&mut self.events);
+        for (family, rows) in [(CAS, version_rows), (HIST, event_rows)] {
             for (key, row) in rows {
                 self.put(family, key, row);
             }
@@ -127,8 +128,8 @@ impl<'a> Batch<'a> {
         self.overlays.entry(family).or_default().insert(key, None);
     }
 
-    /// The rows of `family` from `start` to before `end` as the entries so far have left them, in order, at most
-    /// `limit` of them. The range lies within one namespace or within `meta`.
+    /// Returns up to `limit` rows in `start..end`, in key order, including changes in the overlay. The range
+    /// must lie within one namespace or within `meta`.
     pub(crate) fn rows(
         &self,
         family: &'static str,
@@ -140,12 +141,12 @@ impl<'a> Batch<'a> {
         let empty = Overlay::new();
         let overlay = self.overlays.get(family).unwrap_or(&empty);
         let mode = rocksdb::IteratorMode::From(start, rocksdb::Direction::Forward);
-        // Rows that the run deleted do not count, so look that many further.
-        let enough = limit.saturating_add(overlay.len());
-        let before_end = Engine::in_order_before(end.to_vec());
-        for item in self.engine.db.iterator_cf_opt(self.engine.family(family)?, before_end, mode) {
+        // Read extra rows, because the overlay may delete some.
+        let read_limit = limit.saturating_add(overlay.len());
+        let options = Engine::total_order_before(end.to_vec());
+        for item in self.engine.db.iterator_cf_opt(self.engine.family(family)?, options, mode) {
             let (key, row) = item?;
-            if merged.len() >= enough || self.is_of_a_removed(family, &key) {
+            if merged.len() >= read_limit || self.in_removed_namespace(family, &key) {
                 break;
             }
             merged.insert(key.into_vec(), Some(Bytes::from(row.into_vec())));
@@ -159,89 +160,87 @@ impl<'a> Batch<'a> {
         self.engine
     }
 
-    /// What the run has made of the records of a span, at the span's revision.
-    pub(crate) fn written(&self, namespace: NamespaceId, span: &Span) -> WrittenRecords {
+    /// Returns this batch's writes within `span`, as of the span's revision.
+    pub(crate) fn pending_writes(&self, namespace: NamespaceId, span: &Span) -> PendingWrites {
         let start = keys::record(namespace, &span.start);
         let end = match &span.end {
             Some(end) => keys::record(namespace, end),
             None => keys::namespace_end(namespace),
         };
         if start >= end {
-            return WrittenRecords::new();
+            return PendingWrites::new();
         }
         let key = |record: &[u8]| Bytes::copy_from_slice(record.get(4..).unwrap_or_default());
         match span.revision {
             None => self.records.range(start..end).map(|(record, row)| (key(record), row.clone())).collect(),
-            Some(revision) => self.written_until(revision, namespace, span),
+            Some(revision) => self.pending_writes_at(revision, namespace, span),
         }
     }
 
-    /// As [`Batch::written`], of the versions up to a revision that the run may have left behind.
-    fn written_until(&self, revision: u64, namespace: NamespaceId, span: &Span) -> WrittenRecords {
-        let settled = self.overlays.get(CAS).into_iter().flatten();
-        let settled = settled.filter_map(|(row, value)| Some((row, value.as_ref()?)));
-        let mut written: BTreeMap<Bytes, OwnedVersion> = BTreeMap::new();
-        for (row, value) in settled.chain(self.versions.iter().map(|(row, value)| (row, value))) {
-            let (Ok((version, put)), Ok(key)) = (keys::version_of(row), keys::record_key(row)) else {
-                continue;
-            };
-            let inside = span.start <= key && span.end.as_ref().is_none_or(|end| key[..] < end[..]);
-            if !row.starts_with(&namespace.0.to_be_bytes()) || version > revision || !inside {
+    /// Like [`Batch::pending_writes`], at a revision that this batch may already have advanced past.
+    fn pending_writes_at(&self, revision: u64, namespace: NamespaceId, span: &Span) -> PendingWrites {
+        let overlay_rows = self.overlays.get(CAS).into_iter().flatten();
+        let overlay_rows = overlay_rows.filter_map(|(row, value)| Some((row, value.as_ref()?)));
+        let mut latest: BTreeMap<Bytes, OwnedVersion> = BTreeMap::new();
+        for (row, value) in overlay_rows.chain(self.versions.iter().map(|(row, value)| (row, value))) {
+            let Ok((version, put)) = keys::version_of(row) else { continue };
+            let Ok(key) = keys::record_key(row) else { continue };
+            let in_span = span.start <= key && span.end.as_ref().is_none_or(|end| key[..] < end[..]);
+            if !row.starts_with(&namespace.0.to_be_bytes()) || version > revision || !in_span {
                 continue;
             }
-            let newest = written.entry(key.into()).or_insert((0, None));
+            let newest = latest.entry(key.into()).or_insert((0, None));
             if version > newest.0 {
                 *newest = (version, put.then(|| value.clone()));
             }
         }
-        written
-            .into_iter()
-            .map(|(key, (version, value))| (key, value.map(|value| (version, value))))
-            .collect()
+        latest.into_iter().map(|(key, (version, value))| (key, value.map(|value| (version, value)))).collect()
     }
 
-    /// Whether the run has compacted away what RocksDB has of a record. Where that was a deletion's doing, the deletion has gone as
-    /// well, and nothing else says that the record is no more.
-    pub(crate) fn has_forgotten(&self, namespace: NamespaceId, record: RecordView<'_>) -> bool {
+    /// Whether this batch has compacted this stored version of a record. If a delete superseded the version,
+    /// its tombstone is compacted too, so nothing else shows that the record is gone.
+    pub(crate) fn has_compacted(&self, namespace: NamespaceId, record: RecordView<'_>) -> bool {
         let Some(rows) = self.overlays.get(CAS) else { return false };
         rows.get(&keys::version(namespace, record.key, record.version, true)).is_some_and(Option::is_none)
     }
 
-    /// What a record of a Strong namespace is now; `None`: absent.
+    /// Returns the current state of a Strong record, or `None` if it is absent.
     pub(crate) fn current(
         &mut self,
         namespace: NamespaceId,
         key: &[u8],
     ) -> Result<Option<Current>, EngineError> {
         let record = keys::record(namespace, key);
-        if let Some(written) = self.records.get(&record) {
-            return Ok(written.as_ref().map(|(version, value)| Current::new(*version, value)));
+        if let Some(pending) = self.records.get(&record) {
+            return Ok(pending.as_ref().map(|(version, value)| Current::new(*version, value)));
         }
-        if !self.is_of_a_removed(CAS, &record)
+        if !self.in_removed_namespace(CAS, &record)
             && let Some(current) = self.recents.strong.get(&record)
         {
             return Ok(Some(current));
         }
-        self.look_up(namespace, key)
+        self.read_current(namespace, key)
     }
 
-    fn look_up(&mut self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Current>, EngineError> {
-        let versions = keys::versions(namespace, key);
-        let gone = self.is_of_a_removed(CAS, &versions);
-        let overlay = self.overlays.get(CAS).into_iter().flat_map(|rows| rows.range(versions.clone()..));
-        let mut own = overlay.take_while(|(row, _)| keys::record_part(row) == keys::record_part(&versions));
-        let own = own.find_map(|(row, value)| value.as_ref().map(|value| versions::read(row, value)));
-        let stored = match &mut self.newest {
-            _ if gone => None,
-            Some(newest) => newest.of(&versions)?,
-            none => none.insert(Newest::open(self.engine)?).of(&versions)?,
+    fn read_current(&mut self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Current>, EngineError> {
+        let start_key = keys::versions_start(namespace, key);
+        let is_removed = self.in_removed_namespace(CAS, &start_key);
+        let overlay = self.overlays.get(CAS).into_iter().flat_map(|rows| rows.range(start_key.clone()..));
+        let mut pending =
+            overlay.take_while(|(row, _)| keys::record_prefix(row) == keys::record_prefix(&start_key));
+        let pending =
+            pending.find_map(|(row, value)| value.as_ref().map(|value| versions::decode(row, value)));
+        let stored = match &mut self.version_reader {
+            _ if is_removed => None,
+            Some(reader) => reader.newest(&start_key)?,
+            slot => slot.insert(VersionReader::open(self.engine)?).newest(&start_key)?,
         };
-        // What the overlay has beside RocksDB is of a restore, which may have brought either of them first.
-        let found = own.transpose()?.into_iter().chain(stored).max_by_key(|version| version.number);
-        Ok(found.and_then(|found| Some(Current::new(found.number, found.value?))))
+        // Overlay rows here come from a restore, which may deliver versions in any order. Take the newest.
+        let latest = pending.transpose()?.into_iter().chain(stored).max_by_key(|version| version.number);
+        Ok(latest.and_then(|latest| Some(Current::new(latest.number, latest.value?))))
     }
 
-    /// The value that a record has now.
+    /// Returns a record's current value.
     pub(crate) fn value(
         &self,
         namespace: NamespaceId,
@@ -255,24 +254,23 @@ impl<'a> Batch<'a> {
         value.ok_or(EngineError::Corrupt { what: "record" })
     }
 
-    /// Says that a namespace has changed.
-    pub(crate) fn note_change(&mut self, id: NamespaceId) {
+    pub(crate) fn mark_changed(&mut self, id: NamespaceId) {
         self.changed.insert(id);
     }
 
-    /// Changes what is known about a namespace, except its name and number.
+    /// Modifies a namespace's metadata. The closure must not change its name or id.
     pub(crate) fn change(&mut self, id: NamespaceId, change: impl FnOnce(&mut NamespaceInfo)) {
-        self.note_change(id);
+        self.mark_changed(id);
         self.table.change(id, change);
     }
 
-    /// Replaces what is known about a namespace.
+    /// Inserts or replaces a namespace's metadata.
     pub(crate) fn update(&mut self, info: NamespaceInfo) {
         self.changed.insert(info.id);
         self.table.insert(info);
     }
 
-    /// Takes a namespace away with all of its rows.
+    /// Removes a namespace and all its rows.
     pub(crate) fn remove(&mut self, id: NamespaceId) {
         let start = id.0.to_be_bytes();
         self.versions.retain(|(key, _)| !key.starts_with(&start));
@@ -286,37 +284,39 @@ impl<'a> Batch<'a> {
         self.removed.insert(id);
     }
 
-    /// Writes everything at once, with the rows of the namespaces under `row_of` and the position in `applied`.
+    /// Writes the batch atomically. `namespace_key` gives the key of a namespace's metadata row, and
+    /// `applied` is the key and value of the applied-index row.
     pub(crate) fn commit(
         mut self,
-        row_of: impl Fn(NamespaceId) -> Vec<u8>,
+        namespace_key: impl Fn(NamespaceId) -> Vec<u8>,
         applied: (Vec<u8>, Vec<u8>),
-    ) -> Result<Written, EngineError> {
+    ) -> Result<CommittedBatch, EngineError> {
         for id in &self.removed {
-            self.overlays.entry(META).or_default().insert(row_of(*id), None);
+            self.overlays.entry(META).or_default().insert(namespace_key(*id), None);
         }
         for info in self.changed.iter().filter_map(|id| self.table.get(*id)) {
-            self.overlays.entry(META).or_default().insert(row_of(info.id), Some(info.encode().into()));
+            self.overlays.entry(META).or_default().insert(namespace_key(info.id), Some(info.encode().into()));
         }
         if let Some((key, row)) = planted::position(self.engine.db.path(), applied) {
             self.put(META, key, row);
         }
-        // A run's rows of one record are neighbours, and so are those of records with like keys.
-        self.versions.sort_unstable_by(|(one, _), (two, _)| one.cmp(two));
-        let written = self.engine.write(self.rows_to_write()?);
-        self.remember(written.is_ok());
-        written?;
+        // Sort for locality: versions of one record, and records with similar keys, become adjacent.
+        self.versions.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+        let result = self.engine.write(self.build_write_batch()?);
+        self.update_cache(result.is_ok());
+        result?;
         let touched = self.changed.union(&self.removed).copied().collect();
-        Ok(Written { table: self.table, touched })
+        Ok(CommittedBatch { table: self.table, touched })
     }
 
-    fn rows_to_write(&self) -> Result<WriteBatch, EngineError> {
-        // All of it at once: a buffer that doubles touches twice the memory.
+    fn build_write_batch(&self) -> Result<WriteBatch, EngineError> {
+        // Preallocate, because a buffer that grows by doubling touches twice as much memory.
         let mut write = WriteBatch::with_capacity_bytes(self.bytes_to_write());
-        // First: what was written to a namespace before it went is in no overlay any more, but a restore that begins
-        // anew brings rows of the same number.
+        // Range deletes go first. Earlier writes to a removed namespace were already dropped from the
+        // overlays, but a restarted restore writes new rows under the same id.
         for id in &self.removed {
-            let (start, end) = (id.0.to_be_bytes(), keys::namespace_end(*id));
+            let start = id.0.to_be_bytes();
+            let end = keys::namespace_end(*id);
             for family in FAMILIES.into_iter().filter(|family| *family != META) {
                 write.delete_range_cf(self.engine.family(family)?, &start[..], &end[..]);
             }
@@ -346,9 +346,9 @@ impl<'a> Batch<'a> {
         rows.chain(added).map(|bytes| bytes + ROW_OVERHEAD_BYTES).sum::<usize>() + ROW_OVERHEAD_BYTES
     }
 
-    /// Keeps the records for the runs to come.
-    fn remember(&mut self, written: bool) {
-        if !written || !self.removed.is_empty() {
+    /// Updates the recent-writes cache for later batches.
+    fn update_cache(&mut self, write_succeeded: bool) {
+        if !write_succeeded || !self.removed.is_empty() {
             self.recents.clear();
             return;
         }

@@ -1,4 +1,4 @@
-//! Big-endian fields at the front of rows, so that keys sort as numbers do.
+//! Decodes fields from the front of a row. Integers are big-endian, so keys sort numerically.
 
 use crate::EngineError;
 
@@ -20,11 +20,11 @@ pub(crate) fn take_u8<'a>(row: &'a [u8], what: &'static str) -> Result<(u8, &'a 
     Ok((field, rest))
 }
 
-/// Takes so many bytes off the front.
+/// Takes `len` bytes off the front.
 pub(crate) fn take<'a>(
     row: &'a [u8],
-    bytes: usize,
+    len: usize,
     what: &'static str,
 ) -> Result<(&'a [u8], &'a [u8]), EngineError> {
-    row.split_at_checked(bytes).ok_or(EngineError::Corrupt { what })
+    row.split_at_checked(len).ok_or(EngineError::Corrupt { what })
 }

@@ -1,4 +1,4 @@
-//! The one RocksDB of a node, shared by its regions.
+//! A node's RocksDB instance, shared by its regions.
 
 use std::{path::Path, sync::Arc};
 
@@ -22,43 +22,42 @@ pub(crate) const HIST: &str = "hist";
 pub(crate) const IDS: &str = "ids";
 pub(crate) const RAW: &str = "raw";
 
-/// Bits of a Bloom filter for each key: one lookup in a hundred reads a block in vain.
+/// Bloom filter bits per key, for a false positive rate of 1%.
 const BLOOM_BITS: f64 = 10.0;
 const BLOCK_BYTES: usize = 16 << 10;
 const MEMTABLE_BYTES: usize = 32 << 20;
-/// With less memory than this for writes that are not on disk yet, files would be small and merged all the time.
+/// Minimum total memtable budget. Less would produce small SST files and constant compaction.
 const MEMTABLES_BYTES_MIN: usize = 32 << 20;
-/// Where files are merged no further: RocksDB has seven levels.
+/// The bottommost of RocksDB's seven levels.
 const LAST_LEVEL: i32 = 6;
-/// Flushed files of a family that nothing has merged yet. RocksDB begins to merge them when there are 4, and from 20 on it slows
-/// writes down and lets flushes wait.
-const UNMERGED_MAX: usize = 8;
-/// Size of a file on a small disk; elsewhere it is 64 MiB. A step of merging rewrites about ten of them at once, and needs room
-/// for as long.
+/// The number of L0 files in a column family at which compaction is considered to be lagging. RocksDB starts
+/// compacting at 4. At 20 it throttles writes and stalls flushes.
+const L0_FILES_MAX: usize = 8;
+/// Target SST file size on a small disk, instead of 64 MiB. A compaction rewrites about ten files and
+/// temporarily needs that much free space.
 const SMALL_FILE_BYTES: u64 = 4 << 20;
 
-/// When a write is on disk.
+/// When a write becomes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// After [`Region::flush`]; until then the log that the entries came from must be kept.
+    /// After [`Region::flush`]. Until then, the caller must retain the log entries.
     Flushed,
-    /// When [`Region::apply`] returns: RocksDB's own log is synced each time.
+    /// When [`Region::apply`] returns. RocksDB's WAL is synced on every write.
     Synced,
 }
 
-/// How to open a database.
+/// Options for [`Engine::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
-    /// When a write is on disk.
+    /// When a write becomes durable.
     pub durability: Durability,
-    /// Memory for what is kept to be fast: a third for what each region remembers of its writes, the rest for blocks
-    /// of files with their indices and filters, and for writes that are not on disk yet, which may take a third of all
-    /// and at least 32 MiB.
+    /// The memory budget. One third is for each region's recent-writes cache. The rest is the block cache,
+    /// which includes indexes, filters and memtables. Memtables may use a third of the total, and at least 32
+    /// MiB.
     pub memory_bytes: u64,
-    /// Files that are kept open; others are opened when something is read from them.
+    /// Maximum number of open files. Other files are opened on demand.
     pub files_max: u32,
-    /// Whether the disk is small. Files are then merged in small steps, which need little free room, at the price of more files
-    /// and more work.
+    /// Use small compactions, which need little free disk space but produce more files and more work.
     pub small_disk: bool,
 }
 
@@ -68,7 +67,7 @@ impl Default for Options {
     }
 }
 
-/// A region's number.
+/// A region's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RegionId(pub u64);
 
@@ -88,35 +87,34 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Opens the database in `path`, which is made if it is not there.
+    /// Opens the database in `path`, creating it if it does not exist.
     ///
     /// # Errors
-    /// When another process has it open, or it cannot be read or written.
+    /// If another process has it open, or it cannot be read or written.
     pub fn open(path: &Path, options: Options) -> Result<Self, OpenError> {
         integrity::check_current(path)?;
-        let mut database = rocksdb::Options::default();
-        database.create_if_missing(true);
-        database.create_missing_column_families(true);
-        // Without a log of its own, only a flush of all families together keeps them in step.
-        database.set_atomic_flush(options.durability == Durability::Flushed);
-        database.set_keep_log_file_num(4);
-        database.set_max_background_jobs(2);
-        database.set_max_open_files(i32::try_from(options.files_max).unwrap_or(i32::MAX));
+        let mut db_options = rocksdb::Options::default();
+        db_options.create_if_missing(true);
+        db_options.create_missing_column_families(true);
+        // Without a WAL, only atomic flushes keep the column families consistent.
+        db_options.set_atomic_flush(options.durability == Durability::Flushed);
+        db_options.set_keep_log_file_num(4);
+        db_options.set_max_background_jobs(2);
+        db_options.set_max_open_files(i32::try_from(options.files_max).unwrap_or(i32::MAX));
         let memory_bytes = usize::try_from(options.memory_bytes).unwrap_or(usize::MAX);
         let recent_bytes_max = memory_bytes / 3;
         let cache = Cache::new_lru_cache(memory_bytes - recent_bytes_max);
-        // What writes take is charged to the cache, which makes room for it.
-        database.set_write_buffer_manager(&WriteBufferManager::new_write_buffer_manager_with_cache(
-            (memory_bytes / 3).max(MEMTABLES_BYTES_MIN),
-            false,
-            cache.clone(),
-        ));
-        // The family that nothing is in counts as well: after a full disk, RocksDB goes on only when there is room for
-        // the largest memtable of all, and the default is 64 MiB, as much as the server holds in reserve.
-        let all = FAMILIES.into_iter().chain([DEFAULT_COLUMN_FAMILY_NAME]);
-        let families =
-            all.map(|name| ColumnFamilyDescriptor::new(name, family(name, &cache, options.small_disk)));
-        let db = DB::open_cf_descriptors(&database, path, families)
+        // Charge memtables to the block cache, which evicts blocks to compensate.
+        let memtables_bytes = (memory_bytes / 3).max(MEMTABLES_BYTES_MIN);
+        let manager =
+            WriteBufferManager::new_write_buffer_manager_with_cache(memtables_bytes, false, cache.clone());
+        db_options.set_write_buffer_manager(&manager);
+        // Configure the unused default column family too. After a full disk, RocksDB resumes only once the
+        // largest memtable would fit, and the default of 64 MiB equals the server's whole reserve.
+        let names = FAMILIES.into_iter().chain([DEFAULT_COLUMN_FAMILY_NAME]);
+        let families = names
+            .map(|name| ColumnFamilyDescriptor::new(name, family_options(name, &cache, options.small_disk)));
+        let db = DB::open_cf_descriptors(&db_options, path, families)
             .map_err(|source| OpenError::new(path, source))?;
         Ok(Self {
             db: Arc::new(db),
@@ -126,19 +124,16 @@ impl Engine {
         })
     }
 
-    /// From now on no file of the folder is removed, so that it can be copied while it is in use: what the copied
-    /// manifest names is there.
-    ///
-    /// # Errors
-    /// When RocksDB refuses.
+    /// Disables file deletion, so that the directory can be copied while in use and the copy contains every
+    /// file that its manifest lists.
     pub fn keep_files(&self) -> Result<(), EngineError> {
         Ok(self.db.disable_file_deletions()?)
     }
 
-    /// The region with this number, empty if it is new.
+    /// Loads a region. A new region is empty.
     ///
     /// # Errors
-    /// When its rows are damaged.
+    /// If its rows are corrupt.
     pub fn region(&self, id: RegionId) -> Result<Region, EngineError> {
         Region::load(self.clone(), id).inspect_err(|error| self.report(error))
     }
@@ -147,17 +142,17 @@ impl Engine {
         self.db.cf_handle(name).ok_or(EngineError::Corrupt { what: "column families" })
     }
 
-    /// Rows of `cas` in the order of keys, across records.
-    pub(crate) fn in_order() -> ReadOptions {
+    /// Read options for iterating over `cas` across records, bypassing prefix seek.
+    pub(crate) fn total_order() -> ReadOptions {
         let mut options = ReadOptions::default();
         options.set_total_order_seek(true);
         options
     }
 
-    /// The same, up to a row that is not wanted any more. Whoever reads without such an end passes over all that was deleted
-    /// behind the last row that it wants.
-    pub(crate) fn in_order_before(end: Vec<u8>) -> ReadOptions {
-        let mut options = Self::in_order();
+    /// Total-order read options with an exclusive upper bound. Without a bound, an iterator scans all
+    /// tombstones after the last row of interest.
+    pub(crate) fn total_order_before(end: Vec<u8>) -> ReadOptions {
+        let mut options = Self::total_order();
         options.set_iterate_upper_bound(end);
         options
     }
@@ -171,17 +166,17 @@ impl Engine {
         self.db.write_opt(batch, &options).map_err(EngineError::from).inspect_err(|error| self.report(error))
     }
 
-    /// Everything written so far is on disk when this returns.
+    /// Flushes all column families and waits until the data is on disk.
     pub(crate) fn flush(&self) -> Result<(), EngineError> {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let families = FAMILIES.iter().map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
-        let flushed = self.db.flush_cfs_opt(&families, &options);
-        flushed.map_err(EngineError::from).inspect_err(|error| self.report(error))
+        let result = self.db.flush_cfs_opt(&families, &options);
+        result.map_err(EngineError::from).inspect_err(|error| self.report(error))
     }
 
-    /// Whether a deletion is not where files are merged no further, so that what it deletes may still be there.
-    pub(crate) fn has_to_merge(&self) -> Result<bool, EngineError> {
+    /// Whether any tombstone is above the bottommost level, so that deleted data may still occupy space.
+    pub(crate) fn needs_compaction(&self) -> Result<bool, EngineError> {
         let files = self.db.live_files()?;
         if files.iter().any(|file| file.num_deletions > 0 && file.level < LAST_LEVEL) {
             return Ok(true);
@@ -190,20 +185,20 @@ impl Engine {
         Ok(FAMILIES.into_iter().map(unflushed).sum::<Result<u64, _>>()? > 0)
     }
 
-    /// Whether flushes make files faster than they are merged.
-    pub(crate) fn is_behind(&self) -> Result<bool, EngineError> {
+    /// Whether flushes produce L0 files faster than they are compacted.
+    pub(crate) fn is_compaction_lagging(&self) -> Result<bool, EngineError> {
         let files = self.db.live_files()?;
-        let is_unmerged = |name: &str| {
+        let has_backlog = |name: &str| {
             files.iter().filter(|file| file.level == 0 && file.column_family_name == name).count()
-                >= UNMERGED_MAX
+                >= L0_FILES_MAX
         };
-        Ok(FAMILIES.into_iter().any(is_unmerged))
+        Ok(FAMILIES.into_iter().any(has_backlog))
     }
 
-    /// Merges all files with those that delete something of them.
-    pub(crate) fn merge(&self) -> Result<(), EngineError> {
+    /// Runs a full manual compaction of all column families.
+    pub(crate) fn compact_all(&self) -> Result<(), EngineError> {
         let mut options = CompactOptions::default();
-        // RocksDB's own merges go on beside it, or writes would have to wait.
+        // Let automatic compactions continue, or writes would stall.
         options.set_exclusive_manual_compaction(false);
         for name in FAMILIES {
             self.db.compact_range_cf_opt(self.family(name)?, None::<&[u8]>, None::<&[u8]>, &options);
@@ -212,22 +207,23 @@ impl Engine {
     }
 }
 
-fn family(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Options {
+fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
     blocks.set_bloom_filter(BLOOM_BITS, false);
-    // Beside the cache, they would grow with the data.
+    // Outside the cache, index and filter memory would grow with the data.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
-    // Every read looks into the youngest files.
+    // Every read checks the L0 files.
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = rocksdb::Options::default();
     if name == CAS {
-        // Who wants the newest version of a record knows no row of it, so the filters are of records, not of rows.
+        // A lookup of the newest version knows only the record's key prefix, so build the filters on
+        // prefixes.
         options.set_prefix_extractor(SliceTransform::create(
             "record",
-            keys::record_part,
+            keys::record_prefix,
             Some(keys::is_version),
         ));
         blocks.set_whole_key_filtering(false);
@@ -236,7 +232,7 @@ fn family(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(MEMTABLE_BYTES);
     if small_disk {
-        // After a step that found the disk full, RocksDB merges nothing until there is room for all that it wanted to merge.
+        // After a compaction fills the disk, RocksDB compacts nothing until the whole compaction fits.
         options.set_target_file_size_base(SMALL_FILE_BYTES);
         options.set_max_bytes_for_level_base(4 * SMALL_FILE_BYTES);
         options.set_max_compaction_bytes(8 * SMALL_FILE_BYTES);
@@ -254,28 +250,28 @@ mod tests {
     use crate::Applied;
 
     #[test]
-    fn files_that_nothing_merges_are_noticed_before_they_hold_up_flushes() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = Engine::open(folder.path(), Options::default()).unwrap();
+    fn l0_backlog_is_detected_before_write_stall() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), Options::default()).unwrap();
         let meta = engine.family(META).unwrap();
         engine.db.set_options_cf(meta, &[("disable_auto_compactions", "true")]).unwrap();
         let region = engine.region(RegionId(1)).unwrap();
         for index in 1..=8 {
-            assert!(!region.is_behind().unwrap(), "{index}");
+            assert!(!region.is_compaction_lagging().unwrap(), "{index}");
             region.apply(&[], Applied { index, host: Bytes::new() }).unwrap();
             region.flush().unwrap();
         }
-        assert!(region.is_behind().unwrap());
+        assert!(region.is_compaction_lagging().unwrap());
         region.merge().unwrap();
-        assert!(!region.is_behind().unwrap());
+        assert!(!region.is_compaction_lagging().unwrap());
     }
 
     #[test]
-    fn database_of_more_files_than_may_be_open_closes_some() {
-        let folder = tempfile::tempdir().unwrap();
-        // With a lower bound, RocksDB keeps as many all the same: one for each part of its cache.
+    fn open_files_stay_within_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        // A lower limit has no effect, because RocksDB keeps one file open per cache shard.
         let options = Options { files_max: 64, ..Options::default() };
-        let engine = Engine::open(folder.path(), options).unwrap();
+        let engine = Engine::open(dir.path(), options).unwrap();
         let families = FAMILIES.map(|name| engine.family(name).unwrap());
         for family in families {
             engine.db.set_options_cf(family, &[("disable_auto_compactions", "true")]).unwrap();
@@ -289,12 +285,13 @@ mod tests {
             engine.flush().unwrap();
         }
         assert_eq!(engine.db.live_files().unwrap().len(), 80);
-        let own = folder.path().canonicalize().unwrap();
-        let is_own =
-            |file: &PathBuf| file.starts_with(&own) && file.extension().is_some_and(|it| it == "sst");
-        let open = fs::read_dir("/proc/self/fd").unwrap();
-        let open = open.filter_map(|open| fs::read_link(open.ok()?.path()).ok());
-        let open = open.filter(is_own).count();
-        assert!((1..=64).contains(&open), "{open} of 80 files are open");
+        let db_dir = dir.path().canonicalize().unwrap();
+        let is_db_sst = |file: &PathBuf| {
+            file.starts_with(&db_dir) && file.extension().is_some_and(|extension| extension == "sst")
+        };
+        let fds = fs::read_dir("/proc/self/fd").unwrap();
+        let open_paths = fds.filter_map(|fd| fs::read_link(fd.ok()?.path()).ok());
+        let open_count = open_paths.filter(is_db_sst).count();
+        assert!((1..=64).contains(&open_count), "{open_count} of 80 files are open");
     }
 }

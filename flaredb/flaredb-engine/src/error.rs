@@ -2,30 +2,30 @@
 
 use std::path::{Path, PathBuf};
 
-/// Why a data folder could not be opened.
+/// An error from opening a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it open.
+    /// Another process has the database open.
     #[error("another process uses {}", path.display())]
     InUse {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
     },
-    /// RocksDB refused.
+    /// RocksDB failed to open the database.
     #[error("{} cannot be opened as a database", path.display())]
     Rocks {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// RocksDB's reason.
+        /// The RocksDB error.
         #[source]
         source: rocksdb::Error,
     },
-    /// What is in it is not what the engine wrote.
+    /// The database is corrupt.
     #[error("{} holds damaged data", path.display())]
     Damaged {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What is wrong.
+        /// The corruption that was detected.
         #[source]
         source: EngineError,
     },
@@ -34,42 +34,43 @@ pub enum OpenError {
 impl OpenError {
     pub(crate) fn new(path: &Path, source: rocksdb::Error) -> Self {
         let path = path.to_owned();
-        // RocksDB has no other sign of it; the second is for who opens it twice in one process.
-        let signs = ["While lock file", "lock hold by current process"];
-        match signs.iter().any(|sign| source.as_ref().contains(sign)) {
+        // RocksDB reports a lock conflict only in the message. The second pattern is for a conflict within
+        // one process.
+        let patterns = ["While lock file", "lock hold by current process"];
+        match patterns.iter().any(|pattern| source.as_ref().contains(pattern)) {
             true => Self::InUse { path },
             false => Self::Rocks { path, source },
         }
     }
 }
 
-/// Why the state could not be read or written; the replica can no longer be trusted.
+/// A failure to read or write the state. The replica can no longer be trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// RocksDB failed.
     #[error("RocksDB failed")]
     Rocks(#[from] rocksdb::Error),
-    /// A row or command is not what the engine wrote.
+    /// A row or command is corrupt.
     #[error("damaged {what}")]
     Corrupt {
-        /// Which kind of row.
+        /// The kind of row.
         what: &'static str,
     },
     /// A command in the log cannot be decoded.
     #[error("the command of entry {index} cannot be decoded")]
     Command {
-        /// Position of the entry.
+        /// The entry's log index.
         index: u64,
-        /// Why.
+        /// The decoding error.
         #[source]
         source: prost::DecodeError,
     },
-    /// A command in the log is of a newer version; passing over it would make this replica differ from the others.
+    /// The log has a command from a newer release. Skipping it would make this replica diverge.
     #[error(
         "this version does not know the command of entry {index}; start the version that the other nodes have"
     )]
     UnknownCommand {
-        /// Position of the entry.
+        /// The entry's log index.
         index: u64,
     },
     /// The state was written by a newer version.
@@ -79,52 +80,53 @@ pub enum EngineError {
     Format {
         /// The state's format.
         found: u32,
-        /// The newest one known here.
+        /// The newest format that this release supports.
         newest: u32,
     },
-    /// A snapshot was saved by a newer version than the cluster's oldest member has.
+    /// The snapshot was saved by a newer release than the cluster's oldest member runs.
     #[error(
         "the snapshot has format {saved}, and the cluster has format {own}: upgrade all of its nodes first"
     )]
     NewerSnapshot {
         /// The snapshot's format.
         saved: u32,
-        /// That of the state which is to take it.
+        /// The format of the target cluster.
         own: u32,
     },
 }
 
 impl EngineError {
-    /// Whether the disk was full. Nothing has changed then, and the same may be done again when there is room.
+    /// Whether the disk was full. If so, nothing was changed, and the operation can be retried once space is
+    /// free.
     pub fn is_full(&self) -> bool {
-        // The binding has no other way to tell.
+        // The `rocksdb` crate exposes this only in the message.
         matches!(self, Self::Rocks(error) if error.as_ref().contains("No space left on device"))
     }
 }
 
-/// Why a read brought nothing.
+/// An error from a read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The namespace is gone.
+    /// The namespace does not exist.
     #[error("namespace {0} does not exist")]
     NoNamespace(u32),
-    /// History does not reach back so far.
+    /// The revision is no longer retained.
     #[error("revision {requested} is older than the retained history, which starts at {oldest}")]
     TooOld {
-        /// The revision asked for.
+        /// The requested revision.
         requested: u64,
-        /// The oldest retained one.
+        /// The oldest retained revision.
         oldest: u64,
     },
-    /// The namespace has not got that far.
+    /// The namespace has not reached the revision yet.
     #[error("revision {requested} does not exist yet; the newest is {newest}")]
     FutureRevision {
-        /// The revision asked for.
+        /// The requested revision.
         requested: u64,
-        /// The newest one.
+        /// The newest revision.
         newest: u64,
     },
-    /// The replica is getting its whole state from a snapshot; nothing can be read until it has it.
+    /// The replica is installing a snapshot and cannot serve reads until it finishes.
     #[error("this replica is being replaced by a snapshot")]
     Installing,
     /// The state cannot be read.
@@ -143,10 +145,10 @@ mod tests {
     use crate::{Engine, Options};
 
     #[test]
-    fn folder_that_is_in_use_is_told_from_one_that_is_damaged() {
-        let folder = tempfile::tempdir().unwrap();
-        let _open = Engine::open(folder.path(), Options::default()).unwrap();
-        let refused = Engine::open(folder.path(), Options::default()).unwrap_err().to_string();
-        assert!(refused.starts_with("another process uses "), "{refused}");
+    fn locked_directory_is_reported_as_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let _engine = Engine::open(dir.path(), Options::default()).unwrap();
+        let message = Engine::open(dir.path(), Options::default()).unwrap_err().to_string();
+        assert!(message.starts_with("another process uses "), "{message}");
     }
 }

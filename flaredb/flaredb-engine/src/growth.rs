@@ -2,7 +2,7 @@
 
 use crate::NamespaceInfo;
 
-/// What a write adds to and takes from a namespace's size.
+/// The change in a namespace's size caused by writes.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Growth {
     pub(crate) keys: i64,
@@ -10,7 +10,8 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    /// From a record of `before` bytes (key and value) to one of `after`; `None`: no record.
+    /// Accounts for one record's size (key plus value) changing from `before` to `after`. `None` means
+    /// absent.
     pub(crate) fn add(&mut self, before: Option<usize>, after: Option<usize>) {
         let size = |bytes: Option<usize>| bytes.map_or(0, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         self.keys += i64::from(after.is_some()) - i64::from(before.is_some());
@@ -18,7 +19,7 @@ impl Growth {
     }
 
     /// The namespace's size after this growth.
-    pub(crate) fn of(self, info: &NamespaceInfo) -> Size {
+    pub(crate) fn resulting_size(self, info: &NamespaceInfo) -> Size {
         let keys = info.keys.saturating_add_signed(self.keys);
         let bytes = info.bytes.saturating_add_signed(self.bytes);
         Size { keys, bytes }
@@ -33,7 +34,7 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    pub(crate) fn set(self, info: &mut NamespaceInfo) {
+    pub(crate) fn store_in(self, info: &mut NamespaceInfo) {
         info.keys = self.keys;
         info.bytes = self.bytes;
     }

@@ -1,7 +1,7 @@
-//! Replacing a region's whole state by a snapshot's.
+//! Snapshot installation, which replaces a region's whole state.
 //!
-//! A durable mark stands while the rows are half there. Who opens the region and finds the mark empties it, so that
-//! the state is a whole one or none.
+//! A durable marker row exists during the installation. A region that is opened with the marker present is
+//! wiped, so its state is always either complete or empty.
 
 use rocksdb::WriteBatch;
 
@@ -10,14 +10,14 @@ use crate::{
     engine::{FAMILIES, META},
     format, keys,
     region::{
-        applied_key, applied_row, counters_key, format_key, installing_key, meta_of_snapshot, namespace_key,
+        applied_key, applied_row, counters_key, format_key, installing_key, namespace_key, remap_meta_key,
         staged_key,
     },
     snapshot::{self, Snapshot},
 };
 
-/// Receives the chunks of a snapshot, in order. What finds the disk full may be repeated; clones go on with the same
-/// installation.
+/// Receives the chunks of a snapshot, in order. A step that fails on a full disk can be retried. Clones
+/// continue the same installation.
 #[derive(Clone, Debug)]
 pub struct Install {
     region: Region,
@@ -27,9 +27,9 @@ impl Install {
     pub(crate) fn begin(region: Region) -> Result<Self, EngineError> {
         region.begin_install();
         let engine = region.engine();
-        let mut mark = WriteBatch::default();
-        mark.put_cf(engine.family(META)?, installing_key(region.id()), [1]);
-        engine.write(mark)?;
+        let mut marker = WriteBatch::default();
+        marker.put_cf(engine.family(META)?, installing_key(region.id()), [1]);
+        engine.write(marker)?;
         engine.flush()?;
         wipe(engine, region.id())?;
         Ok(Self { region })
@@ -45,7 +45,7 @@ impl Install {
         for row in snapshot::rows(chunk) {
             let row = row?;
             let key = if row.family == META {
-                meta_of_snapshot(self.region.id(), row.key)?
+                remap_meta_key(self.region.id(), row.key)?
             } else {
                 row.key.to_vec()
             };
@@ -54,10 +54,10 @@ impl Install {
         engine.write(batch)
     }
 
-    /// The [`mod@format`] of what was written so far.
+    /// Returns the [`mod@format`] of the rows written so far.
     ///
     /// # Errors
-    /// When it is not known here, or RocksDB fails.
+    /// If this release does not support the format, or RocksDB fails.
     pub fn format(&self) -> Result<u32, EngineError> {
         format::read(self.region.engine(), self.region.id())
     }
@@ -94,7 +94,8 @@ fn wipe(engine: &Engine, region: RegionId) -> Result<(), EngineError> {
     let meta = engine.family(META)?;
     let mut batch = WriteBatch::default();
     for info in Snapshot::take(engine, region)?.namespaces() {
-        let (start, end) = (info.id.0.to_be_bytes(), keys::namespace_end(info.id));
+        let start = info.id.0.to_be_bytes();
+        let end = keys::namespace_end(info.id);
         for family in FAMILIES.into_iter().filter(|family| *family != META) {
             batch.delete_range_cf(engine.family(family)?, &start[..], &end[..]);
         }

@@ -1,7 +1,7 @@
 //! Detects damaged database files.
 //!
-//! Only RocksDB's own checks count as damage. A row that cannot be decoded may be the same on every replica,
-//! and rebuilding them all would cure nothing.
+//! Only failures of RocksDB's own checks count as damage. An undecodable row may be identical on every
+//! replica, so rebuilding replicas would not fix it.
 
 use std::{fs, path::Path, sync::OnceLock};
 
@@ -29,7 +29,8 @@ fn damage(error: &rocksdb::Error) -> Option<&str> {
     (error.kind() == ErrorKind::Corruption || (is_read && is_lost)).then_some(message)
 }
 
-/// Refuses tables without a `CURRENT` file: RocksDB would create an empty database and delete them.
+/// Rejects SST files without a `CURRENT` file, because RocksDB would create an empty database and delete
+/// them.
 pub(crate) fn check_current(path: &Path) -> Result<(), OpenError> {
     let mut files = fs::read_dir(path).into_iter().flatten().flatten();
     let has_tables = files.any(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
@@ -62,7 +63,8 @@ impl OpenError {
 }
 
 impl Engine {
-    /// Calls `listener` before an operation that met a damaged file returns. Only the first listener is kept.
+    /// Registers `listener`, which is called before an operation that hit a damaged file returns. Only the
+    /// first listener is kept.
     pub fn on_damage(&self, listener: impl Fn(&str) + Send + Sync + 'static) {
         drop(self.damage_listener.set(Box::new(listener)));
     }
@@ -79,7 +81,8 @@ impl Engine {
         }
     }
 
-    /// Verifies the checksums of about `bytes_max` bytes of rows. Returns the next position, or `None` at the end.
+    /// Verifies the checksums of about `bytes_max` bytes of rows. Returns the next position, or `None` at the
+    /// end.
     ///
     /// Blocks that are in the cache are not read again.
     pub fn verify(
@@ -89,7 +92,7 @@ impl Engine {
     ) -> Result<Option<VerifyCursor>, EngineError> {
         let mut bytes = 0;
         for (family, name) in FAMILIES.into_iter().enumerate().skip(cursor.family) {
-            let mut options = Self::in_order();
+            let mut options = Self::total_order();
             options.fill_cache(false);
             let mut rows = self.db.raw_iterator_cf_opt(self.family(name)?, options);
             if family == cursor.family {

@@ -1,27 +1,28 @@
-//! FlareDB's state machine over RocksDB: what the records of a region are, and what each command does to them.
+//! FlareDB's state machine on RocksDB: the storage layout of a region, and the commands that modify it.
 //!
-//! Start at [`Engine::open`], take a [`Region`], and drive it with [`Region::apply`], or, with commands of your own,
-//! with [`Region::apply_with`]. Reads ([`Region::get`],
-//! [`Region::scan`], [`Region::events`], [`Region::raw_get`]) go straight to RocksDB beside it.
+//! Call [`Engine::open`], get a [`Region`], and apply log entries with [`Region::apply`], or custom commands
+//! with [`Region::apply_with`]. Reads ([`Region::get`], [`Region::scan`], [`Region::events`],
+//! [`Region::raw_get`]) access RocksDB directly and run concurrently with `apply`.
 //!
 //! # Invariants
-//! - `apply` is a function of the state and the entries: no clock, no randomness, no iteration in hash order. It makes
-//!   one atomic write that also holds how far it is, so a crash repeats entries whole or not at all.
-//! - A version is the namespace's revision, which only committed writes advance; it never repeats.
-//! - A reader sees a revision whole or not at all.
-//! - What a command does depends on the state's [`mod@format`] where two versions of the program differ.
+//! - `apply` is deterministic: it uses no clock, randomness or hash iteration order. It performs one atomic
+//!   write that includes the applied index, so a crash never leaves an entry partially applied.
+//! - A record's version is the namespace revision that wrote it. Only committed writes advance the revision,
+//!   and it never repeats.
+//! - Readers never see a partial revision.
+//! - Where releases differ in how they apply a command, the state's [`mod@format`] selects the behaviour.
 //!
-//! # What it refuses to do
-//! It knows no consensus, no network and no time, and it is the only crate that links RocksDB.
+//! # Scope
+//! This crate does not deal with consensus, networking or time. It is the only crate that links RocksDB.
 //!
-//! # How records are kept
+//! # Storage layout
 //! | column family | key | value |
 //! | --- | --- | --- |
-//! | `meta` | region, kind | how far `apply` is; the namespaces; the state's format |
-//! | `cas` | namespace, escaped key, version, put or delete | what that version of a Strong record put: the newest one, and those that reads at a retained revision need |
-//! | `hist` | namespace, revision, position | what each revision did, for watches |
-//! | `ids` | namespace, idempotency id | the revision that it made, and from format 3 on a digest of the request |
-//! | `raw` | namespace, key | the winning write of an Eventual namespace, also if it was a delete; in others, aux rows |
+//! | `meta` | region, kind | the applied index; the namespaces; the state's format |
+//! | `cas` | namespace, escaped key, version, put or delete | a Strong record's value, for its newest version and those visible at retained revisions |
+//! | `hist` | namespace, revision, position | the events of each revision, for watches |
+//! | `ids` | namespace, idempotency id | the revision that the request wrote, and from format 3 on a digest of the request |
+//! | `raw` | namespace, key | the winning value or tombstone in an Eventual namespace; aux rows in other namespaces |
 
 mod apply;
 mod aux_rows;

@@ -10,26 +10,23 @@ use crate::{
     engine::{FAMILIES, META},
 };
 
-/// Bytes of memory, by what they are for. What regions remember of their writes comes on top
-/// ([`crate::Region::remembered_bytes`]).
+/// RocksDB's memory usage. Excludes the regions' recent-writes caches
+/// ([`crate::Region::recent_cache_bytes`]).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// Cached blocks of files: rows, indices and filters.
+    /// The block cache: data, index and filter blocks.
     pub block_cache_bytes: u64,
-    /// Writes that are not on disk yet, and those that somebody still reads.
+    /// Memtables, including flushed ones that readers still pin.
     pub memtables_bytes: u64,
-    /// What open files take beside the cache.
+    /// Memory that open SST files use outside the block cache.
     pub table_readers_bytes: u64,
 }
 
 impl Engine {
-    /// Where memory is at the moment.
-    ///
-    /// # Errors
-    /// When RocksDB does not say.
+    /// Returns the current memory usage.
     pub fn memory(&self) -> Result<Memory, EngineError> {
         let mut memory = Memory {
-            // All families share it.
+            // All column families share one block cache.
             block_cache_bytes: self.property(META, properties::BLOCK_CACHE_USAGE)?,
             ..Memory::default()
         };
@@ -40,10 +37,7 @@ impl Engine {
         Ok(memory)
     }
 
-    /// Bytes of the database's files.
-    ///
-    /// # Errors
-    /// When RocksDB does not say.
+    /// Returns the total size of the SST files.
     pub fn files_bytes(&self) -> Result<u64, EngineError> {
         FAMILIES.into_iter().map(|name| self.property(name, properties::TOTAL_SST_FILES_SIZE)).sum()
     }

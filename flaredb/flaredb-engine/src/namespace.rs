@@ -1,4 +1,4 @@
-//! Namespaces: what is known about each, and the table of them that reads use.
+//! Namespace metadata and its in-memory table.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,41 +8,42 @@ use prost::Message as _;
 
 use crate::EngineError;
 
-/// A namespace's number; never given to another one, not even when this one is gone.
+/// A namespace's id. Ids are never reused, even after deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespaceId(pub u32);
 
-/// Everything that is kept about a namespace besides its records.
+/// A namespace's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamespaceInfo {
-    /// Its name.
+    /// The namespace's name.
     pub name: String,
-    /// Its number.
+    /// The namespace's id.
     pub id: NamespaceId,
-    /// Which operations it takes.
+    /// The consistency mode, which determines the supported operations.
     pub mode: NamespaceMode,
-    /// What every key starts with; empty: anything.
+    /// The prefix that every key must have. Empty allows any key.
     pub key_prefix: Bytes,
-    /// Live records.
+    /// The number of live records.
     pub keys: u64,
-    /// Bytes of their keys and values.
+    /// The total size of live keys and values.
     pub bytes: u64,
-    /// Most records; 0: no bound.
+    /// The record quota, or 0 for unlimited.
     pub keys_max: u64,
-    /// Most bytes; 0: no bound.
+    /// The byte quota, or 0 for unlimited.
     pub bytes_max: u64,
     /// The last revision.
     pub revision: u64,
     /// The oldest revision whose events are retained.
     pub oldest_revision: u64,
-    /// Eventual: writes with a lower timestamp are refused, because tombstones that old may be gone.
+    /// In an Eventual namespace, writes below this timestamp are rejected, because older tombstones may have
+    /// been collected.
     pub oldest_ts: u64,
-    /// That the records come from another store, or have gone there.
+    /// The state of a migration from or to another store.
     pub moving: Option<Arc<Move>>,
-    /// Bytes that history takes beside the live records, from format 2 on.
+    /// The size of the history, excluding live records. Tracked from format 2 on.
     pub history_bytes: u64,
-    /// What is left of history that is forgotten already.
-    pub(crate) forgetting: Forgetting,
+    /// Progress of deleting the rows of compacted revisions.
+    pub(crate) compaction_cursor: Forgetting,
 }
 
 impl From<NamespaceInfo> for v1::Namespace {
@@ -61,40 +62,46 @@ impl From<NamespaceInfo> for v1::Namespace {
             oldest_ts: info.oldest_ts,
             r#move: info.moving.map(Arc::unwrap_or_clone),
             history_bytes: info.history_bytes,
-            forgetting: (info.forgetting != Forgetting::default()).then_some(info.forgetting),
+            forgetting: (info.compaction_cursor != Forgetting::default()).then_some(info.compaction_cursor),
         }
     }
 }
 
 impl NamespaceInfo {
-    /// The move because of which the records are not here; `None`: they are.
-    pub fn away(&self) -> Option<&Move> {
+    /// Returns the migration if another store currently serves the records, or `None` if this one does.
+    pub fn blocking_move(&self) -> Option<&Move> {
         self.moving.as_deref().filter(|moving| moving.state() != State::Here)
     }
 
-    /// The oldest revision of which anything is left, also if it is forgotten already: rows go piece by piece.
-    pub fn oldest_left(&self) -> u64 {
-        if self.is_forgetting() { self.forgetting.revision } else { self.oldest_revision }
+    /// The oldest revision that still has rows. It may already be compacted, because rows are deleted
+    /// incrementally.
+    pub fn oldest_stored_revision(&self) -> u64 {
+        if self.is_compacting() { self.compaction_cursor.revision } else { self.oldest_revision }
     }
 
-    /// Whether rows are left of history that is forgotten already.
-    pub fn is_forgetting(&self) -> bool {
-        self.forgetting.revision > 0
+    /// Whether compacted revisions still have rows to delete.
+    pub fn is_compacting(&self) -> bool {
+        self.compaction_cursor.revision > 0
     }
 
-    /// Of how many revisions the idempotency ids can go, if those up to and including `revision` may.
+    /// The number of revisions, up to and including `revision`, whose idempotency ids are ready to be
+    /// deleted.
     pub fn ids_to_forget(&self, revision: u64) -> u64 {
-        revision.saturating_add(1).min(self.oldest_left()).saturating_sub(self.forgetting.ids_revision)
+        revision
+            .saturating_add(1)
+            .min(self.oldest_stored_revision())
+            .saturating_sub(self.compaction_cursor.ids_revision)
     }
 
-    /// The oldest revision of here, if this one lies between it and the last one of the store that the records come from.
-    /// Who knows such a revision has it from an earlier stay, and what happened since is not in this history.
-    pub(crate) fn passed_over(&self, revision: u64) -> Option<u64> {
+    /// Returns the revision at which the namespace opened here, if `revision` is in the gap between that and
+    /// the source store's last revision. Such a revision dates from an earlier period in this store, and the
+    /// changes since then are not in this history.
+    pub(crate) fn migration_gap_end(&self, revision: u64) -> Option<u64> {
         let moving = self.moving.as_deref()?;
         (moving.left_at < revision && revision < moving.opened_at).then_some(moving.opened_at)
     }
 
-    /// A Strong namespace without a number, in which nothing is and nothing is limited.
+    /// An empty Strong namespace with no id and no quotas.
     pub(crate) fn empty(name: String) -> Self {
         Self {
             name,
@@ -110,21 +117,19 @@ impl NamespaceInfo {
             oldest_ts: 0,
             moving: None,
             history_bytes: 0,
-            forgetting: Forgetting::default(),
+            compaction_cursor: Forgetting::default(),
         }
     }
 
-    /// As the row that is kept.
     pub(crate) fn encode(&self) -> Vec<u8> {
         v1::Namespace::from(self.clone()).encode_to_vec()
     }
 
-    /// Reads the row back.
     pub(crate) fn decode(row: &[u8]) -> Result<Self, EngineError> {
-        const WHAT: EngineError = EngineError::Corrupt { what: "namespace row" };
-        let row = v1::Namespace::decode(row).map_err(|_damaged| WHAT)?;
+        const CORRUPT: EngineError = EngineError::Corrupt { what: "namespace row" };
+        let row = v1::Namespace::decode(row).map_err(|_error| CORRUPT)?;
         if row.mode() == NamespaceMode::Unspecified {
-            return Err(WHAT);
+            return Err(CORRUPT);
         }
         Ok(Self {
             mode: row.mode(),
@@ -140,12 +145,12 @@ impl NamespaceInfo {
             oldest_ts: row.oldest_ts,
             moving: row.r#move.map(Arc::new),
             history_bytes: row.history_bytes,
-            forgetting: row.forgetting.unwrap_or_default(),
+            compaction_cursor: row.forgetting.unwrap_or_default(),
         })
     }
 }
 
-/// The namespaces of a region, by number and by name. Clones share what neither of them has changed since.
+/// A region's namespaces, indexed by id and by name. Clones are copy-on-write.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Table {
     by_id: Arc<BTreeMap<NamespaceId, Arc<NamespaceInfo>>>,
@@ -157,7 +162,7 @@ impl Table {
         self.by_id.get(&id)
     }
 
-    pub(crate) fn named(&self, name: &str) -> Option<&Arc<NamespaceInfo>> {
+    pub(crate) fn get_by_name(&self, name: &str) -> Option<&Arc<NamespaceInfo>> {
         self.get(*self.by_name.get(name)?)
     }
 
@@ -176,7 +181,7 @@ impl Table {
         Arc::make_mut(&mut self.by_id).insert(info.id, Arc::new(info));
     }
 
-    /// Changes what is known about a namespace, except its name and number.
+    /// Modifies a namespace's metadata. The closure must not change its name or id.
     pub(crate) fn change(&mut self, id: NamespaceId, change: impl FnOnce(&mut NamespaceInfo)) {
         if let Some(info) = Arc::make_mut(&mut self.by_id).get_mut(&id) {
             change(Arc::make_mut(info));

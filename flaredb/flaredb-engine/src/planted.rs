@@ -1,5 +1,5 @@
-//! Bugs that a simulation can switch on, and who starts a server by `PHOTON_PLANTED_BUG`, to prove that they would find
-//! them. Only with the feature `planted`.
+//! Deliberate bugs that verify that the tests would detect them. A simulation enables one in process, and a
+//! server reads it from `PHOTON_PLANTED_BUG`. Requires the `planted` feature.
 
 use std::{
     collections::BTreeMap,
@@ -7,21 +7,21 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// A mistake that a state machine could make.
+/// An injectable state machine bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A record that comes back counts its versions anew.
+    /// A deleted and recreated record restarts its version numbers.
     VersionReset,
-    /// A delete leaves nothing behind.
+    /// A delete leaves no tombstone.
     NoTombstone,
-    /// The position is written apart from the data that it stands for.
+    /// The applied index is not written atomically with its data.
     PositionOutsideBatch,
 }
 
 #[cfg(feature = "planted")]
 static PLANTED: std::sync::OnceLock<Option<Bug>> = std::sync::OnceLock::new();
 
-/// Switches a bug on, for the rest of the process; one at most.
+/// Enables a bug for the lifetime of the process. At most one bug can be enabled.
 #[cfg(feature = "planted")]
 pub fn plant(bug: Bug) {
     PLANTED.get_or_init(|| Some(bug));
@@ -29,19 +29,18 @@ pub fn plant(bug: Bug) {
 
 #[cfg(feature = "planted")]
 pub(crate) fn has(bug: Bug) -> bool {
-    *PLANTED.get_or_init(named) == Some(bug)
+    *PLANTED.get_or_init(from_env) == Some(bug)
 }
 
-/// The bug that a process of its own was started with.
 #[cfg(feature = "planted")]
-fn named() -> Option<Bug> {
+fn from_env() -> Option<Bug> {
     match std::env::var("PHOTON_PLANTED_BUG").ok()?.as_str() {
         "no-tombstone" => Some(Bug::NoTombstone),
         _ => None,
     }
 }
 
-/// Whether a bug is switched on.
+/// Whether a bug is enabled.
 #[cfg(not(feature = "planted"))]
 pub(crate) const fn has(_bug: Bug) -> bool {
     false
@@ -49,12 +48,15 @@ pub(crate) const fn has(_bug: Bug) -> bool {
 
 type Row = (Vec<u8>, Vec<u8>);
 
-static LATE: Mutex<BTreeMap<PathBuf, Row>> = Mutex::new(BTreeMap::new());
+static DELAYED_ROWS: Mutex<BTreeMap<PathBuf, Row>> = Mutex::new(BTreeMap::new());
 
-/// The position that is written with a batch: its own; with the bug, that of the batch before it.
+/// Returns the applied-index row to write with a batch. With [`Bug::PositionOutsideBatch`], it is the
+/// previous batch's row.
 pub(crate) fn position(database: &Path, applied: Row) -> Option<Row> {
     match has(Bug::PositionOutsideBatch) {
-        true => LATE.lock().unwrap_or_else(PoisonError::into_inner).insert(database.to_owned(), applied),
+        true => {
+            DELAYED_ROWS.lock().unwrap_or_else(PoisonError::into_inner).insert(database.to_owned(), applied)
+        }
         false => Some(applied),
     }
 }

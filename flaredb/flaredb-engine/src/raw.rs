@@ -1,4 +1,4 @@
-//! Records of Eventual namespaces: the winning write of each key, and reads of them.
+//! Row format and reads for Eventual namespaces, which store only the winning write of each key.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use flaredb_proto::limits::{SCAN_BYTES_MAX, SCAN_RECORDS_MAX};
@@ -11,14 +11,14 @@ use crate::{
     keys,
 };
 
-const WHAT: &str = "eventual record";
+const ROW_KIND: &str = "eventual record";
 
 /// A live record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawRecord {
-    /// Its key.
+    /// The record's key.
     pub key: Bytes,
-    /// Its value.
+    /// The record's value.
     pub value: Bytes,
     /// The timestamp of the write that won.
     pub ts: u64,
@@ -27,24 +27,24 @@ pub struct RawRecord {
 /// A page of a key range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawPage {
-    /// Its records, in the order of keys.
+    /// The records, in key order.
     pub records: Vec<RawRecord>,
-    /// Where the next page starts; `None`: this was the last.
+    /// The start key of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
 }
 
-/// Tombstones among a run of rows, and where to go on.
+/// A page of tombstones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TombstonePage {
-    /// Their keys.
+    /// The tombstones' keys.
     pub keys: Vec<Bytes>,
-    /// Where the next run starts; `None`: this was the last.
+    /// The start key of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
 }
 
-/// Rows that one read looks at, most of which may be tombstones that it does not bring.
-const LOOKED_AT_MAX: usize = 10_000;
-/// Tombstones that one read brings.
+/// Maximum rows scanned per page, including those that are skipped.
+const SCANNED_ROWS_MAX: usize = 10_000;
+/// Maximum tombstones returned per page.
 const TOMBSTONES_MAX: usize = 1_000;
 
 /// A row of `raw`.
@@ -52,13 +52,13 @@ const TOMBSTONES_MAX: usize = 1_000;
 pub(crate) struct Row {
     pub(crate) ts: u64,
     pub(crate) origin: u64,
-    /// `None`: a tombstone, kept so that an older write that arrives later stays dead.
+    /// `None` is a tombstone, which stops a delayed older write from resurrecting the record.
     pub(crate) value: Option<Bytes>,
 }
 
 impl Row {
-    /// Whether this one stays when `other` arrives. Of two writes with one timestamp and origin, which only a
-    /// misused origin can make, the larger content wins, so that the order of arrival still decides nothing.
+    /// Whether this write takes precedence over `other`. Timestamp and origin tie only if an origin is
+    /// misused. The greater value then wins, so the result is still independent of arrival order.
     pub(crate) fn wins_over(&self, other: &Self) -> bool {
         (self.ts, self.origin, &self.value) >= (other.ts, other.origin, &other.value)
     }
@@ -76,51 +76,44 @@ impl Row {
         row.freeze()
     }
 
-    /// The value in an encoded row; `None`: a tombstone.
+    /// Returns the value of an encoded row, or `None` for a tombstone.
     fn decode_live(row: &[u8]) -> Result<Option<&[u8]>, EngineError> {
-        let (live, value) = take_u8(row.get(16..).unwrap_or_default(), WHAT)?;
+        let (live, value) = take_u8(row.get(16..).unwrap_or_default(), ROW_KIND)?;
         Ok((live == 1).then_some(value))
     }
 
     pub(crate) fn decode(row: Bytes) -> Result<Self, EngineError> {
-        let (ts, rest) = take_u64(&row, WHAT)?;
-        let (origin, rest) = take_u64(rest, WHAT)?;
-        let (live, _) = take_u8(rest, WHAT)?;
+        let (ts, rest) = take_u64(&row, ROW_KIND)?;
+        let (origin, rest) = take_u64(rest, ROW_KIND)?;
+        let (live, _) = take_u8(rest, ROW_KIND)?;
         Ok(Self { ts, origin, value: (live == 1).then(|| row.slice(17..)) })
     }
 }
 
 impl Region {
-    /// The record under `key`, as far as this replica has applied.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads a record from this replica's applied state.
     pub fn raw_get(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<RawRecord>, ReadError> {
         let engine = self.engine();
-        let found =
-            self.whole(|| Ok(engine.db.get_cf(engine.family(RAW)?, keys::record(namespace, key))?))?;
-        let Some(row) = found.map(|row| Row::decode(row.into())).transpose()? else { return Ok(None) };
+        let encoded =
+            self.guarded_read(|| Ok(engine.db.get_cf(engine.family(RAW)?, keys::record(namespace, key))?))?;
+        let Some(row) = encoded.map(|row| Row::decode(row.into())).transpose()? else { return Ok(None) };
         let key = Bytes::copy_from_slice(key);
         Ok(row.value.map(|value| RawRecord { key, value, ts: row.ts }))
     }
 
-    /// The timestamp of the write that won under `key`, also if it was a delete; 0: none is known.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns the timestamp of the winning put or delete of `key`, or 0 if no row is stored.
     pub fn raw_ts(&self, namespace: NamespaceId, key: &[u8]) -> Result<u64, ReadError> {
         let engine = self.engine();
-        self.whole(|| {
+        self.guarded_read(|| {
             let row = engine.db.get_pinned_cf(engine.family(RAW)?, keys::record(namespace, key))?;
-            Ok(row.map_or(Ok(0), |row| take_u64(&row, WHAT).map(|(ts, _)| ts))?)
+            let Some(row) = row else { return Ok(0) };
+            let (ts, _) = take_u64(&row, ROW_KIND)?;
+            Ok(ts)
         })
     }
 
-    /// One page of the records from `start` to before `end` (`None`: the end of the namespace), at most `limit`. A
-    /// page may be empty and not the last: among many deleted records.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads a page of up to `limit` records in `start..end`. An `end` of `None` means the end of the
+    /// namespace. In a range with many tombstones, a page can be empty without being the last.
     pub fn raw_scan(
         &self,
         namespace: NamespaceId,
@@ -128,44 +121,43 @@ impl Region {
         end: Option<&[u8]>,
         limit: usize,
     ) -> Result<RawPage, ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let limit = if limit == 0 { SCAN_RECORDS_MAX } else { limit.min(SCAN_RECORDS_MAX) };
             let mut page = RawPage { records: Vec::new(), next: None };
             let mut bytes = 0;
             let end = end.map_or_else(|| keys::namespace_end(namespace), |end| keys::record(namespace, end));
-            page.next = self.raw_rows(namespace, start, Engine::in_order_before(end), |key, row| {
-                let Some(value) = Row::decode_live(row)? else { return Ok(Step::Next) };
-                bytes += key.len() + value.len();
-                if !page.records.is_empty() && (page.records.len() >= limit || bytes > SCAN_BYTES_MAX) {
-                    return Ok(Step::Full);
-                }
-                let (ts, _) = take_u64(row, WHAT)?;
-                let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-                page.records.push(RawRecord { key, value, ts });
-                Ok(Step::Next)
-            })?;
+            page.next =
+                self.visit_raw_rows(namespace, start, Engine::total_order_before(end), |key, row| {
+                    let Some(value) = Row::decode_live(row)? else { return Ok(Step::Next) };
+                    bytes += key.len() + value.len();
+                    if !page.records.is_empty() && (page.records.len() >= limit || bytes > SCAN_BYTES_MAX) {
+                        return Ok(Step::Full);
+                    }
+                    let (ts, _) = take_u64(row, ROW_KIND)?;
+                    let key = Bytes::copy_from_slice(key);
+                    let value = Bytes::copy_from_slice(value);
+                    page.records.push(RawRecord { key, value, ts });
+                    Ok(Step::Next)
+                })?;
             Ok(page)
         })
     }
 
-    /// Tombstones with a timestamp below `before_ts`, from `start` on, for
+    /// Lists tombstones older than `before_ts`, starting at key `start`, for
     /// [`CollectTombstones`](flaredb_proto::v1::CollectTombstones).
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn old_tombstones(
         &self,
         namespace: NamespaceId,
         before_ts: u64,
         start: &[u8],
     ) -> Result<TombstonePage, ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let mut keys = Vec::new();
-            // It goes over everything there is, again and again, and would drive out what is read often.
-            let mut options = Engine::in_order_before(keys::namespace_end(namespace));
+            // This scan covers all data repeatedly and would evict hot blocks.
+            let mut options = Engine::total_order_before(keys::namespace_end(namespace));
             options.fill_cache(false);
-            let next = self.raw_rows(namespace, start, options, |key, row| {
-                let (ts, _) = take_u64(row, WHAT)?;
+            let next = self.visit_raw_rows(namespace, start, options, |key, row| {
+                let (ts, _) = take_u64(row, ROW_KIND)?;
                 if ts < before_ts && Row::decode_live(row)?.is_none() {
                     keys.push(Bytes::copy_from_slice(key));
                 }
@@ -176,26 +168,27 @@ impl Region {
         })
     }
 
-    /// Shows the rows of a namespace to `take`, which gets the user's key; returns where it has not been.
-    fn raw_rows(
+    /// Calls `visit` with the user key and content of each row. Returns the key to resume from, or `None` at
+    /// the end.
+    fn visit_raw_rows(
         &self,
         namespace: NamespaceId,
         start: &[u8],
         options: ReadOptions,
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<Step, EngineError>,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<Step, EngineError>,
     ) -> Result<Option<Bytes>, EngineError> {
         let view = self.engine().db.snapshot();
         let mut rows = view.raw_iterator_cf_opt(self.engine().family(RAW)?, options);
         rows.seek(keys::record(namespace, start));
-        let mut looked_at = 0;
+        let mut rows_scanned = 0;
         while let Some((key, row)) = rows.item() {
             let key = keys::user_key(key)?;
-            let step = if looked_at >= LOOKED_AT_MAX { Step::Full } else { take(key, row)? };
+            let step = if rows_scanned >= SCANNED_ROWS_MAX { Step::Full } else { visit(key, row)? };
             match step {
                 Step::Next => {}
                 Step::Full => return Ok(Some(Bytes::copy_from_slice(key))),
             }
-            looked_at += 1;
+            rows_scanned += 1;
             rows.next();
         }
         rows.status()?;
@@ -203,10 +196,10 @@ impl Region {
     }
 }
 
-/// What to do after a row.
+/// A row visitor's decision.
 enum Step {
-    /// Go on.
+    /// Continue with the next row.
     Next,
-    /// There was no room for it.
+    /// The page is full. The next page starts with this row.
     Full,
 }

@@ -8,7 +8,7 @@ use crate::{
     keys,
     recent::Current,
     region,
-    versions::{Newest, OwnedVersion},
+    versions::{OwnedVersion, VersionReader},
 };
 
 /// A value and the revision that wrote it.
@@ -21,68 +21,67 @@ pub struct Versioned {
 }
 
 impl Region {
-    /// The record under `key`, and a revision of the namespace that the answer reflects.
+    /// Returns the record at `key`, and a namespace revision at which that result was current.
     ///
     /// # Errors
-    /// When the namespace is gone or the state cannot be read.
+    /// If the namespace does not exist or the state cannot be read.
     pub fn get(&self, namespace: NamespaceId, key: &[u8]) -> Result<(Option<Versioned>, u64), ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let revision = self.with_namespace(namespace, |info| info.revision);
             let revision = revision.ok_or(ReadError::NoNamespace(namespace.0))?;
-            let found = match self.recent(namespace, key)? {
-                None => Newest::open(self.engine())?.owned(namespace, key)?,
-                found => found,
+            let latest = match self.get_cached(namespace, key)? {
+                None => VersionReader::open(self.engine())?.newest_owned(namespace, key)?,
+                latest => latest,
             };
-            // Where nothing is left, not even of a delete, it may be of one after the revision was read.
-            let Some((version, value)) = found else { return self.get_at_one_moment(namespace, key) };
+            // There is not even a tombstone. The record may have been deleted and compacted after `revision`
+            // was read.
+            let Some((version, value)) = latest else { return self.get_consistent(namespace, key) };
             // The version may be newer than the revision that was read before it.
             Ok((value.map(|value| Versioned { value, version }), revision.max(version)))
         })
     }
 
-    /// The value that a record had from this version on; `None`: no such version put one, or it is forgotten.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns the value written at `version`, or `None` if that version is not a put of `key` or was
+    /// compacted.
     pub fn version(
         &self,
         namespace: NamespaceId,
         key: &[u8],
         version: u64,
     ) -> Result<Option<Bytes>, ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let row = keys::version(namespace, key, version, true);
             Ok(self.engine().db.get_cf(self.engine().family(CAS)?, row)?.map(Bytes::from))
         })
     }
 
-    /// The record, if `apply` remembers which version is the newest.
-    fn recent(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<OwnedVersion>, EngineError> {
-        let Some(Current { version, .. }) = self.known().get(&keys::record(namespace, key)) else {
+    /// Reads the record if its newest version is in the recent-writes cache.
+    fn get_cached(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<OwnedVersion>, EngineError> {
+        let Some(Current { version, .. }) = self.version_cache().get(&keys::record(namespace, key)) else {
             return Ok(None);
         };
         let engine = self.engine();
         let row = keys::version(namespace, key, version, true);
-        // It is gone if in the meantime it was superseded and forgotten.
+        // The row is missing if it has since been superseded and compacted.
         let value = engine.db.get_pinned_cf(engine.family(CAS)?, row)?;
         Ok(value.map(|value| (version, Some(Bytes::copy_from_slice(&value)))))
     }
 
-    /// A record and the revision from one view of the database.
-    fn get_at_one_moment(
+    /// Reads the record and the revision from one RocksDB snapshot.
+    fn get_consistent(
         &self,
         namespace: NamespaceId,
         key: &[u8],
     ) -> Result<(Option<Versioned>, u64), ReadError> {
         let view = self.engine().db.snapshot();
         let revision = namespace_in(&view, self, namespace)?.revision;
-        let found = Newest::in_view(self.engine(), &view)?.owned(namespace, key)?;
-        let record = found.and_then(|(version, value)| Some(Versioned { value: value?, version }));
+        let latest = VersionReader::in_view(self.engine(), &view)?.newest_owned(namespace, key)?;
+        let record = latest.and_then(|(version, value)| Some(Versioned { value: value?, version }));
         Ok((record, revision))
     }
 }
 
-/// The namespace as a view of the database shows it, so that revision and records are of one moment.
+/// Reads namespace metadata from a RocksDB snapshot, so that its revision is consistent with the records.
 pub(crate) fn namespace_in(
     view: &rocksdb::Snapshot<'_>,
     region: &Region,

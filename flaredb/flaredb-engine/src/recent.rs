@@ -1,8 +1,8 @@
 //! A cache of recently written records.
 //!
-//! A write must know what it supersedes, and what is written is mostly what was written before. RocksDB would look for
-//! it in every memtable and table file; here it is one look-up. Only `apply` changes it, after RocksDB has what it says
-//! and before anybody is told, so it never shows less than what a reader may ask for.
+//! A write needs the version it supersedes, and most writes update previously written keys. The cache
+//! replaces a search of every memtable and SST file with one lookup. Only `apply` updates it, after the
+//! RocksDB write and before acknowledging, so it is never older than an acknowledged write.
 
 use std::{
     collections::HashMap,
@@ -13,95 +13,95 @@ use std::{
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 
-/// Larger rows are not kept: one of them would drive out thousands.
+/// Larger rows are not cached, because one would evict thousands of others.
 const ROW_BYTES_MAX: usize = 64 << 10;
-/// What a row costs beside its bytes: entries of the table, the allocator's rounding.
+/// Per-row overhead of hash table entries and allocator rounding.
 const ROW_OVERHEAD_BYTES: usize = 112;
 
-/// What bytes of their own cost beside themselves.
+/// The overhead of a value's heap allocation.
 const ALLOCATION_BYTES: usize = 32;
 
-/// What is kept of a value at most, from its beginning.
+/// The length of the cached value prefix.
 const HEAD_BYTES: usize = 24;
 
-/// What a write must know of a Strong record that it supersedes.
+/// A summary of a Strong record's current version, as needed by the write that supersedes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Current {
-    /// The revision that wrote it.
+    /// The revision that wrote the record.
     pub version: u64,
-    /// The length of its value.
+    /// The length of the value.
     pub value_bytes: usize,
     head: [u8; HEAD_BYTES],
 }
 
 impl Current {
-    /// What a revision has written.
+    /// Summarizes `value`, written at `version`.
     pub fn new(version: u64, value: &[u8]) -> Self {
-        let (mut head, kept) = ([0; HEAD_BYTES], value.len().min(HEAD_BYTES));
-        head[..kept].copy_from_slice(&value[..kept]);
+        let mut head = [0; HEAD_BYTES];
+        let head_len = value.len().min(HEAD_BYTES);
+        head[..head_len].copy_from_slice(&value[..head_len]);
         Self { version, value_bytes: value.len(), head }
     }
 
-    /// The first 24 bytes of the value, or all if it is shorter: who puts a small header before what it keeps need not
-    /// read the record for it.
+    /// Up to the first 24 bytes of the value. Callers that prefix values with a small header can get it
+    /// without reading the record.
     pub fn head(&self) -> &[u8] {
         &self.head[..self.value_bytes.min(HEAD_BYTES)]
     }
 }
 
-/// What is kept of a record.
-pub(crate) trait Kept {
-    /// Bytes that it holds elsewhere.
-    fn bytes(&self) -> usize;
+pub(crate) trait HeapSize {
+    /// The heap memory that the value owns.
+    fn heap_bytes(&self) -> usize;
 }
 
-impl Kept for Current {
-    fn bytes(&self) -> usize {
+impl HeapSize for Current {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }
 
-impl Kept for Bytes {
-    fn bytes(&self) -> usize {
+impl HeapSize for Bytes {
+    fn heap_bytes(&self) -> usize {
         self.len() + ALLOCATION_BYTES
     }
 }
 
-/// Readers of different records seldom wait for each other or for the writer.
+/// Sharding reduces lock contention among readers and the writer.
 const SHARDS: usize = 16;
 
-/// Strong records that were written lately, for the writer and for readers: who knows the version of a record need not
-/// look for the newest one in every file that holds any.
+/// The current versions of recently written Strong records, shared by the writer and readers. A hit avoids
+/// searching every SST file that contains the record.
 #[derive(Debug)]
-pub(crate) struct Known {
-    shards: [RwLock<Recent<Current>>; SHARDS],
+pub(crate) struct VersionCache {
+    shards: [RwLock<GenerationalCache<Current>>; SHARDS],
     hasher: RandomState,
 }
 
-impl Known {
+impl VersionCache {
     fn new(bytes_max: usize) -> Self {
-        let shard = |_| RwLock::new(Recent::new(bytes_max / SHARDS));
+        let shard = |_| RwLock::new(GenerationalCache::new(bytes_max / SHARDS));
         Self { shards: std::array::from_fn(shard), hasher: RandomState::default() }
     }
 
-    fn shard(&self, key: &[u8]) -> &RwLock<Recent<Current>> {
+    fn shard(&self, key: &[u8]) -> &RwLock<GenerationalCache<Current>> {
         let shards = u64::try_from(SHARDS).unwrap_or(1);
-        let number = usize::try_from(self.hasher.hash_one(key) % shards).unwrap_or_default();
-        &self.shards[number]
+        let index = usize::try_from(self.hasher.hash_one(key) % shards).unwrap_or_default();
+        &self.shards[index]
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Current> {
         self.shard(key).read().unwrap_or_else(PoisonError::into_inner).get(key).copied()
     }
 
-    /// From now on it holds at most about so many bytes.
-    fn limit(&self, bytes_max: usize) {
+    /// Sets the approximate capacity.
+    fn set_capacity(&self, bytes_max: usize) {
         for shard in &self.shards {
-            shard.write().unwrap_or_else(PoisonError::into_inner).limit(bytes_max / SHARDS);
+            shard.write().unwrap_or_else(PoisonError::into_inner).set_capacity(bytes_max / SHARDS);
         }
     }
 
-    /// The record is now this one; `None`: it is gone.
+    /// Updates an entry. `None` removes it.
     pub(crate) fn set(&self, key: Vec<u8>, current: Option<Current>) {
         self.shard(&key).write().unwrap_or_else(PoisonError::into_inner).set(key, current);
     }
@@ -118,50 +118,53 @@ impl Known {
     }
 }
 
-/// What a region has written lately.
+/// A region's caches of recent writes.
 #[derive(Debug)]
-pub(crate) struct Recents {
-    pub(crate) strong: Arc<Known>,
+pub(crate) struct RecentWrites {
+    pub(crate) strong: Arc<VersionCache>,
     /// Rows of Eventual records.
-    raw: Recent<Bytes>,
+    raw: GenerationalCache<Bytes>,
     bytes_max: usize,
 }
 
-impl Recents {
-    /// Both together hold at most about `bytes_max` bytes: the rows up to half of them, and the Strong records what is
-    /// left.
+impl RecentWrites {
+    /// The caches share about `bytes_max` bytes. Eventual rows may use up to half, and Strong records use the
+    /// rest.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { strong: Arc::new(Known::new(bytes_max)), raw: Recent::new(bytes_max / 2), bytes_max }
+        Self {
+            strong: Arc::new(VersionCache::new(bytes_max)),
+            raw: GenerationalCache::new(bytes_max / 2),
+            bytes_max,
+        }
     }
 
     pub(crate) fn raw(&self, key: &[u8]) -> Option<&Bytes> {
         self.raw.get(key)
     }
 
-    /// Rows of Eventual records are now these; `None`: they are gone.
+    /// Updates Eventual rows. `None` removes a row.
     pub(crate) fn set_raw(&mut self, rows: impl IntoIterator<Item = (Vec<u8>, Option<Bytes>)>) {
         rows.into_iter().for_each(|(key, row)| self.raw.set(key, row));
-        self.strong.limit(self.bytes_max - self.raw.bytes().min(self.bytes_max / 2));
+        self.strong.set_capacity(self.bytes_max - self.raw.bytes().min(self.bytes_max / 2));
     }
 
-    /// Bytes that it holds.
     pub(crate) fn bytes(&self) -> usize {
         self.strong.bytes() + self.raw.bytes()
     }
 
     pub(crate) fn clear(&mut self) {
         self.strong.clear();
-        self.strong.limit(self.bytes_max);
+        self.strong.set_capacity(self.bytes_max);
         self.raw.clear();
     }
 }
 
-/// Records by key, as RocksDB holds them.
+/// A two-generation cache, indexed by encoded record key.
 #[derive(Debug)]
-pub(crate) struct Recent<T> {
+pub(crate) struct GenerationalCache<T> {
     generation_bytes_max: usize,
     young: Generation<T>,
-    /// Goes as a whole when the young one is full and takes its place.
+    /// Replaced by `young` when that is full.
     old: Generation<T>,
 }
 
@@ -177,16 +180,16 @@ impl<T> Default for Generation<T> {
     }
 }
 
-fn size(key: &[u8], row: &impl Kept) -> usize {
-    key.len() + row.bytes() + ROW_OVERHEAD_BYTES
+fn size(key: &[u8], row: &impl HeapSize) -> usize {
+    key.len() + row.heap_bytes() + ROW_OVERHEAD_BYTES
 }
 
-impl<T: Kept> Generation<T> {
+impl<T: HeapSize> Generation<T> {
     fn put(&mut self, key: Vec<u8>, row: T) {
         self.bytes += size(&key, &row);
         let key_bytes = key.len();
-        if let Some(before) = self.rows.insert(key, row) {
-            self.bytes -= key_bytes + before.bytes() + ROW_OVERHEAD_BYTES;
+        if let Some(previous) = self.rows.insert(key, row) {
+            self.bytes -= key_bytes + previous.heap_bytes() + ROW_OVERHEAD_BYTES;
         }
     }
 
@@ -197,13 +200,13 @@ impl<T: Kept> Generation<T> {
     }
 }
 
-impl<T: Kept> Recent<T> {
+impl<T: HeapSize> GenerationalCache<T> {
     /// Holds at most about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self { generation_bytes_max: bytes_max / 2, young: Generation::default(), old: Generation::default() }
     }
 
-    fn limit(&mut self, bytes_max: usize) {
+    fn set_capacity(&mut self, bytes_max: usize) {
         self.generation_bytes_max = bytes_max / 2;
     }
 
@@ -211,10 +214,10 @@ impl<T: Kept> Recent<T> {
         self.young.rows.get(key).or_else(|| self.old.rows.get(key))
     }
 
-    /// The row is now this one; `None`: it is gone.
+    /// Updates an entry. `None` removes it.
     pub(crate) fn set(&mut self, key: Vec<u8>, row: Option<T>) {
         match row {
-            Some(row) if row.bytes() <= ROW_BYTES_MAX => self.put(key, row),
+            Some(row) if row.heap_bytes() <= ROW_BYTES_MAX => self.put(key, row),
             _ => {
                 self.young.remove(&key);
                 self.old.remove(&key);
@@ -249,33 +252,33 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_row_is_the_last_one_set_or_forgotten(
+        fn cache_never_returns_stale_rows(
             steps in proptest::collection::vec((0_u8..20, proptest::option::of(0_usize..300)), 0..200),
         ) {
-            let mut recent = Recent::new(4_000);
+            let mut cache = GenerationalCache::new(4_000);
             let mut model = BTreeMap::new();
             for (key, length) in steps {
                 let row = length.map(|length| Bytes::from(vec![key; length]));
-                recent.set(vec![key], row.clone());
+                cache.set(vec![key], row.clone());
                 model.insert(vec![key], row);
                 for (key, row) in &model {
-                    let found = recent.get(key);
+                    let found = cache.get(key);
                     prop_assert!(found.is_none() || found == row.as_ref());
                 }
-                prop_assert!(recent.young.bytes + recent.old.bytes <= 4_000 + 2 * (300 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
+                prop_assert!(cache.young.bytes + cache.old.bytes <= 4_000 + 2 * (300 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
             }
         }
     }
 
     #[test]
-    fn bytes_are_counted_back_to_nothing() {
-        let mut recent = Recent::<Bytes>::new(1 << 20);
+    fn size_returns_to_zero_after_removals() {
+        let mut cache = GenerationalCache::<Bytes>::new(1 << 20);
         for round in 1_u8..4 {
-            (0..100_u8).for_each(|key| recent.set(vec![key], Some(vec![round; 50].into())));
+            (0..100_u8).for_each(|key| cache.set(vec![key], Some(vec![round; 50].into())));
         }
-        assert_eq!(recent.young.bytes, 100 * (1 + 50 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
-        (0..100_u8).for_each(|key| recent.set(vec![key], None));
-        assert_eq!((recent.young.bytes, recent.get(&[7])), (0, None));
+        assert_eq!(cache.young.bytes, 100 * (1 + 50 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
+        (0..100_u8).for_each(|key| cache.set(vec![key], None));
+        assert_eq!((cache.young.bytes, cache.get(&[7])), (0, None));
     }
 
     #[test]
@@ -285,17 +288,21 @@ mod tests {
     }
 
     #[test]
-    fn strong_records_take_the_room_that_rows_leave() {
-        let (mut recents, strong) = (Recents::new(1 << 20), Current::new(1, b"v"));
-        let fill = |recents: &Recents| {
+    fn strong_cache_uses_capacity_left_by_raw_cache() {
+        let mut recents = RecentWrites::new(1 << 20);
+        let strong = Current::new(1, b"v");
+        let fill = |recents: &RecentWrites| {
             (0..20_000_u32).for_each(|key| recents.strong.set(key.to_be_bytes().into(), Some(strong)));
             recents.strong.bytes()
         };
-        let alone = fill(&recents);
+        let bytes_without_raw = fill(&recents);
         recents.set_raw((0..2_000_u32).map(|key| (key.to_be_bytes().into(), Some(vec![1; 300].into()))));
-        let beside = fill(&recents);
-        assert!(beside < alone && recents.bytes() <= (1 << 20) + (1 << 16), "{beside} of {alone}");
+        let bytes_with_raw = fill(&recents);
+        assert!(
+            bytes_with_raw < bytes_without_raw && recents.bytes() <= (1 << 20) + (1 << 16),
+            "{bytes_with_raw} of {bytes_without_raw}"
+        );
         recents.clear();
-        assert_eq!(fill(&recents), alone);
+        assert_eq!(fill(&recents), bytes_without_raw);
     }
 }

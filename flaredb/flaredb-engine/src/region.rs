@@ -19,7 +19,7 @@ use crate::{
     engine::META,
     format, install,
     namespace::Table,
-    recent::{Known, Recents},
+    recent::{RecentWrites, VersionCache},
     revision_skip,
     transaction::Transaction,
 };
@@ -31,21 +31,22 @@ const COUNTERS: u8 = b'c';
 const STAGED: u8 = b's';
 const FORMAT: u8 = b'v';
 
-/// How far a region has applied its log.
+/// A region's applied log position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// Index of the last applied entry; 0: none.
+    /// The index of the last applied entry, or 0 if there is no such entry.
     pub index: u64,
-    /// The host's own part, opaque here.
+    /// Opaque data that the caller stores with the index.
     pub host: Bytes,
 }
 
 /// One entry to apply.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
-    /// Position of the entry, rising by one.
+    /// The entry's log index. Indexes are consecutive.
     pub index: u64,
-    /// Its encoded command, for [`Region::apply`] a `FlareRequest`; `None` for entries that only move the position.
+    /// The encoded command, which for [`Region::apply`] is a `FlareRequest`. `None` only advances the applied
+    /// index.
     pub command: Option<&'a Bytes>,
 }
 
@@ -54,17 +55,18 @@ type Listener = Box<dyn Fn(&[NamespaceId]) + Send + Sync>;
 struct Inner {
     engine: Engine,
     id: RegionId,
-    /// What reads see; replaced entry by entry after each write.
+    /// The namespace table that reads use. Replaced after each write.
     table: RwLock<Table>,
     applied: RwLock<Applied>,
     format: AtomicU32,
     flushed: AtomicU64,
-    /// Odd while the state is being replaced. What is read before and after a change of it is no state at all.
+    /// A seqlock counter that is odd during a snapshot installation. A read that overlaps a change of it is
+    /// invalid.
     installs: AtomicU64,
-    /// The part of what was written lately that readers use as well.
-    known: Arc<Known>,
-    /// Held while the state changes; there is one writer at a time, and what it has written lately.
-    writer: Mutex<Recents>,
+    /// The part of the recent-writes cache that is shared with readers.
+    version_cache: Arc<VersionCache>,
+    /// Serializes writers and holds the recent-writes cache.
+    writer: Mutex<RecentWrites>,
     listener: RwLock<Option<Listener>>,
 }
 
@@ -78,7 +80,7 @@ impl std::fmt::Debug for Region {
     }
 }
 
-/// A row of `meta` that belongs to a region.
+/// Encodes a region's key in `meta`.
 pub(crate) fn meta_key(region: RegionId, kind: u8, rest: &[u8]) -> Vec<u8> {
     let mut key = region.0.to_be_bytes().to_vec();
     key.push(kind);
@@ -86,50 +88,48 @@ pub(crate) fn meta_key(region: RegionId, kind: u8, rest: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The row of a namespace.
+/// The key of a namespace's metadata.
 pub(crate) fn namespace_key(region: RegionId, id: NamespaceId) -> Vec<u8> {
     meta_key(region, NAMESPACE, &id.0.to_be_bytes())
 }
 
-/// The row of a namespace whose restore has not finished.
+/// The key of a namespace whose restore has not finished.
 pub(crate) fn staged_key(region: RegionId, id: NamespaceId) -> Vec<u8> {
     meta_key(region, STAGED, &id.0.to_be_bytes())
 }
 
-/// Where the rows of staged namespaces are.
+/// The key range of staged namespaces.
 pub(crate) fn staged_range(region: RegionId) -> (Vec<u8>, Vec<u8>) {
     (meta_key(region, STAGED, &[]), meta_key(region, STAGED + 1, &[]))
 }
 
-/// Whether a row of `meta` is part of the region's state, which its position is not: that is where the state is, not
-/// what.
+/// Whether a `meta` key is part of the region's replicated state. The applied index is not.
 pub(crate) fn is_state(region: RegionId, key: &[u8]) -> bool {
     let kind = key.strip_prefix(&region.0.to_be_bytes()).and_then(<[u8]>::first);
     matches!(kind, Some(&(NAMESPACE | COUNTERS | STAGED | FORMAT)))
 }
 
-/// Whether a row of `meta` is of a namespace, perhaps of one whose restore has not finished.
+/// Whether a `meta` key belongs to a namespace, live or staged.
 pub(crate) fn is_namespace(region: RegionId, key: &[u8]) -> bool {
     let kind = key.strip_prefix(&region.0.to_be_bytes()).and_then(<[u8]>::first);
     matches!(kind, Some(&(NAMESPACE | STAGED)))
 }
 
-/// The row of the counters that outlive every namespace.
+/// The key of the region-wide counters.
 pub(crate) fn counters_key(region: RegionId) -> Vec<u8> {
     meta_key(region, COUNTERS, &[])
 }
 
-/// The row of the state's format.
 pub(crate) fn format_key(region: RegionId) -> Vec<u8> {
     meta_key(region, FORMAT, &[])
 }
 
-/// The mark of an installation that has not finished.
+/// The key that marks an unfinished snapshot installation.
 pub(crate) fn installing_key(region: RegionId) -> Vec<u8> {
     meta_key(region, INSTALLING, &[])
 }
 
-/// The row that says how far the region is.
+/// Encodes the key and value of the applied-index row.
 pub(crate) fn applied_row(region: RegionId, applied: &Applied) -> (Vec<u8>, Vec<u8>) {
     let mut row = applied.index.to_be_bytes().to_vec();
     row.extend_from_slice(&applied.host);
@@ -139,15 +139,16 @@ pub(crate) fn applied_row(region: RegionId, applied: &Applied) -> (Vec<u8>, Vec<
 impl Region {
     pub(crate) fn load(engine: Engine, id: RegionId) -> Result<Self, EngineError> {
         install::wipe_unfinished(&engine, id)?;
-        let (table, applied) = (read_table(&engine, id)?, read_applied(&engine, id)?);
-        let recents = Recents::new(engine.recent_bytes_max);
+        let table = read_table(&engine, id)?;
+        let applied = read_applied(&engine, id)?;
+        let recents = RecentWrites::new(engine.recent_bytes_max);
         Ok(Self(Arc::new(Inner {
             flushed: AtomicU64::new(applied.index),
             table: RwLock::new(table),
             applied: RwLock::new(applied),
             format: AtomicU32::new(format::read(&engine, id)?),
             installs: AtomicU64::new(0),
-            known: Arc::clone(&recents.strong),
+            version_cache: Arc::clone(&recents.strong),
             writer: Mutex::new(recents),
             listener: RwLock::new(None),
             engine,
@@ -155,29 +156,30 @@ impl Region {
         })))
     }
 
-    /// Applies entries that hold FlareDB's commands and moves the position to `applied`, in one atomic write; one
-    /// answer for each entry.
+    /// Applies entries that hold FlareDB commands and advances to `applied`, in one atomic write. Returns one
+    /// response per entry.
     ///
-    /// Entries at or below the present position are passed over, so entries may be given again after a restart.
+    /// Entries at or below the applied index are skipped, so they can be replayed after a restart.
     ///
     /// # Errors
-    /// When RocksDB fails or a command cannot be decoded: the replica can no longer be trusted.
+    /// If RocksDB fails or a command cannot be decoded. The replica can then no longer be trusted.
     pub fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<FlareResponse>, EngineError> {
-        let answers = self.apply_with(entries, applied, |transaction, index, command| {
+        let responses = self.apply_with(entries, applied, |transaction, index, command| {
             match revision_skip::gap(command) {
                 Some(gap) => revision_skip::apply(transaction, gap).map(|()| FlareResponse::default()),
-                None => apply::command(transaction, index, command),
+                None => apply::apply_command(transaction, index, command),
             }
         })?;
-        Ok(answers.into_iter().map(Option::unwrap_or_default).collect())
+        Ok(responses.into_iter().map(Option::unwrap_or_default).collect())
     }
 
-    /// As [`Region::apply`], but what a command is and does, and what its answer is, is `apply`'s to say. It gets the
-    /// position of the entry and its command; there is no answer for entries without one, and for those passed over.
+    /// Like [`Region::apply`], for a custom command set. `apply` is called with each entry's index and
+    /// command.
     ///
-    /// Commands that raise the state's [`mod@format`] are the engine's own and have no answer.
+    /// The response is `None` for empty entries, for entries that were already applied, and for commands that
+    /// raise the [`mod@format`], which the engine handles itself.
     ///
-    /// `apply` must depend on nothing but what it gets. After an error of it, nothing is written.
+    /// `apply` must be deterministic. If it fails, nothing is written.
     ///
     /// # Errors
     /// When RocksDB or `apply` fails: the replica can no longer be trusted.
@@ -188,44 +190,44 @@ impl Region {
         mut apply: impl FnMut(&mut Transaction<'_>, u64, &Bytes) -> Result<T, EngineError>,
     ) -> Result<Vec<Option<T>>, EngineError> {
         let mut recents = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let position = self.applied().index;
-        if applied.index < position {
+        let applied_index = self.applied().index;
+        if applied.index < applied_index {
             return Ok(entries.iter().map(|_| None).collect());
         }
         let batch = Batch::new(&self.0.engine, &mut recents, self.table());
         let mut transaction = Transaction { batch, region: self.0.id, format: self.format() };
-        let mut answers = Vec::with_capacity(entries.len());
+        let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
-            let command = entry.command.filter(|_| entry.index > position);
+            let command = entry.command.filter(|_| entry.index > applied_index);
             if let Some(format) = command.and_then(|command| format::raised_by(command)) {
                 transaction.raise_format(format)?;
-                answers.push(None);
+                responses.push(None);
                 continue;
             }
-            let answer = command.map(|command| apply(&mut transaction, entry.index, command));
-            answers.push(answer.transpose().inspect_err(|error| self.0.engine.report(error))?);
+            let response = command.map(|command| apply(&mut transaction, entry.index, command));
+            responses.push(response.transpose().inspect_err(|error| self.0.engine.report(error))?);
         }
         let format = transaction.format;
-        let row_of = |id| namespace_key(self.0.id, id);
-        let written = transaction.batch.commit(row_of, applied_row(self.0.id, &applied))?;
-        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = written.table;
+        let key_for = |id| namespace_key(self.0.id, id);
+        let committed = transaction.batch.commit(key_for, applied_row(self.0.id, &applied))?;
+        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = committed.table;
         self.0.format.store(format, Ordering::Release);
         if self.0.engine.durability == Durability::Synced {
             self.0.flushed.store(applied.index, Ordering::Release);
         }
         *self.0.applied.write().unwrap_or_else(PoisonError::into_inner) = applied;
-        self.tell(&written.touched);
-        Ok(answers)
+        self.notify_listener(&committed.touched);
+        Ok(responses)
     }
 
-    fn tell(&self, touched: &[NamespaceId]) {
+    fn notify_listener(&self, touched: &[NamespaceId]) {
         let listener = self.0.listener.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(listener) = listener.as_ref().filter(|_| !touched.is_empty()) {
             listener(touched);
         }
     }
 
-    /// How far the region is.
+    /// Returns the applied log position.
     pub fn applied(&self) -> Applied {
         self.0.applied.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -235,28 +237,23 @@ impl Region {
         self.0.format.load(Ordering::Acquire)
     }
 
-    /// Gives the newest format to a state that has no other replica.
-    ///
-    /// # Errors
-    /// When RocksDB fails.
+    /// Upgrades the state to the newest format. Use it only if there are no other replicas.
     pub fn take_newest_format(&self) -> Result<(), EngineError> {
         if self.format() == format::NEWEST {
             return Ok(());
         }
         let command = format::raise(format::NEWEST);
         let Applied { index, host } = self.applied();
-        let (entry, applied) =
-            (Entry { index: index + 1, command: Some(&command) }, Applied { index: index + 1, host });
+        let entry = Entry { index: index + 1, command: Some(&command) };
+        let applied = Applied { index: index + 1, host };
         self.apply_with(&[entry], applied, |_, _, _| Ok(())).map(drop)
     }
 
-    /// Makes everything applied so far durable; returns the index up to which it is.
-    ///
-    /// # Errors
-    /// When RocksDB fails.
+    /// Makes all applied entries durable, and returns the durable index.
     pub fn flush(&self) -> Result<u64, EngineError> {
-        // Read first: what is applied while the flush runs may or may not be in it. But whatever a snapshot can show by
-        // now is: the writer has written it before it says how far it is, and lets go of its lock afterwards.
+        // Read the index first, because entries applied during the flush may not be included. The writer lock
+        // ensures that the index covers everything a snapshot can already see: the writer writes to RocksDB,
+        // updates the index, and only then unlocks.
         let writer = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let index = self.applied().index;
         drop(writer);
@@ -265,38 +262,30 @@ impl Region {
         Ok(self.flushed_index())
     }
 
-    /// Bytes of memory of what no [flush](Region::flush) has written yet, which one needs on the disk at most.
-    ///
-    /// # Errors
-    /// When RocksDB does not say.
+    /// Returns the size of the memtables, an upper bound on the disk space that a [flush](Region::flush)
+    /// needs.
     pub fn unflushed_bytes(&self) -> Result<u64, EngineError> {
         Ok(self.0.engine.memory()?.memtables_bytes)
     }
 
-    /// Whether something was deleted that the files of the database still hold.
-    ///
-    /// # Errors
-    /// When RocksDB does not say.
+    /// Whether deleted data may still occupy disk space that [`Region::merge`] would reclaim.
     pub fn has_to_merge(&self) -> Result<bool, EngineError> {
-        self.0.engine.has_to_merge()
+        self.0.engine.needs_compaction()
     }
 
-    /// Whether [flushes](Region::flush) make files faster than they are merged, as on a disk that has no room for merging. Where
-    /// there are too many, RocksDB takes no more writes.
-    ///
-    /// # Errors
-    /// When RocksDB does not say.
-    pub fn is_behind(&self) -> Result<bool, EngineError> {
-        self.0.engine.is_behind()
+    /// Whether [flushes](Region::flush) produce L0 files faster than they are compacted, for example on a
+    /// nearly full disk. With too many L0 files, RocksDB stops accepting writes.
+    pub fn is_compaction_lagging(&self) -> Result<bool, EngineError> {
+        self.0.engine.is_compaction_lagging()
     }
 
-    /// Merges the files of the database, so that what was deleted and [flushed](Region::flush) takes no room any more. RocksDB
-    /// does so by itself when very much was deleted, or when more is written; on a full disk nothing is. Blocks.
+    /// Runs a blocking RocksDB compaction to reclaim the space of [flushed](Region::flush) deletes. RocksDB
+    /// compacts automatically only after many deletes or further writes, and a full disk allows no writes.
     ///
     /// # Errors
-    /// When the database is damaged. A merge that finds the disk full ends and changes nothing.
+    /// If the database is damaged. A compaction that runs out of space stops and changes nothing.
     pub fn merge(&self) -> Result<(), EngineError> {
-        self.0.engine.merge()
+        self.0.engine.compact_all()
     }
 
     /// The index up to which entries survive a power cut.
@@ -304,17 +293,13 @@ impl Region {
         self.0.flushed.load(Ordering::Acquire)
     }
 
-    /// The namespace of that name.
+    /// Looks up a namespace by name.
     pub fn namespace(&self, name: &str) -> Option<NamespaceInfo> {
-        self.0
-            .table
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .named(name)
-            .map(|info| NamespaceInfo::clone(info))
+        let table = self.0.table.read().unwrap_or_else(PoisonError::into_inner);
+        table.get_by_name(name).map(|info| NamespaceInfo::clone(info))
     }
 
-    /// All namespaces, by number.
+    /// Returns all namespaces, ordered by id.
     pub fn namespaces(&self) -> Vec<NamespaceInfo> {
         self.0.table.read().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
@@ -324,52 +309,53 @@ impl Region {
         *self.0.listener.write().unwrap_or_else(PoisonError::into_inner) = Some(listener);
     }
 
-    /// A consistent view of everything, to be read while later entries are applied.
+    /// Takes a point-in-time view of the region, which stays readable while later entries are applied.
     ///
     /// # Errors
-    /// When its position cannot be read, or the state is just being replaced.
+    /// If the applied index cannot be read, or a snapshot is being installed.
     pub fn snapshot(&self) -> Result<Snapshot, ReadError> {
-        self.whole(|| Ok(Snapshot::take(&self.0.engine, self.0.id)?))
+        self.guarded_read(|| Ok(Snapshot::take(&self.0.engine, self.0.id)?))
     }
 
-    /// Begins to replace the whole state by a snapshot's.
-    ///
-    /// # Errors
-    /// When RocksDB fails.
+    /// Starts installing a snapshot, which replaces the whole state.
     pub fn install(&self) -> Result<Install, EngineError> {
         Install::begin(self.clone())
     }
 
-    /// Bytes of memory for what was written lately.
-    pub fn remembered_bytes(&self) -> u64 {
+    /// Returns the memory used by the recent-writes cache.
+    pub fn recent_cache_bytes(&self) -> u64 {
         let recents = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
         u64::try_from(recents.bytes()).unwrap_or(u64::MAX)
     }
 
-    /// Another number after each replacement of the whole state: what was known of it before is worth nothing.
+    /// A counter that changes with each snapshot installation. Callers must then discard anything cached from
+    /// the state.
     pub fn installs(&self) -> u64 {
         self.0.installs.load(Ordering::Acquire)
     }
 
-    /// SHA-256 over every row: replicas at the same position have the same one.
+    /// Returns the SHA-256 of all rows. Replicas at the same applied index have the same hash.
     ///
     /// # Errors
-    /// When RocksDB fails, or the state is just being replaced.
+    /// If RocksDB fails, or a snapshot is being installed.
     pub fn state_hash(&self) -> Result<[u8; 32], ReadError> {
         Ok(self.snapshot()?.hash()?)
     }
 
-    /// Reads something, unless what it brings may be of a state that is half replaced.
-    pub(crate) fn whole<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
-        let before = self.installs();
-        if before % 2 == 1 {
+    /// Runs `read`, and fails with [`ReadError::Installing`] if it overlaps a snapshot installation.
+    pub(crate) fn guarded_read<T>(
+        &self,
+        read: impl FnOnce() -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        let generation = self.installs();
+        if generation % 2 == 1 {
             return Err(ReadError::Installing);
         }
-        let found = read().inspect_err(|error| self.0.engine.report_read(error));
-        if self.installs() == before { found } else { Err(ReadError::Installing) }
+        let result = read().inspect_err(|error| self.0.engine.report_read(error));
+        if self.installs() == generation { result } else { Err(ReadError::Installing) }
     }
 
-    /// Says that reads are no good from now on.
+    /// Makes reads fail until the installation finishes.
     pub(crate) fn begin_install(&self) {
         self.0.installs.fetch_or(1, Ordering::AcqRel);
     }
@@ -378,15 +364,15 @@ impl Region {
         &self.0.engine
     }
 
-    pub(crate) fn known(&self) -> &Known {
-        &self.0.known
+    pub(crate) fn version_cache(&self) -> &VersionCache {
+        &self.0.version_cache
     }
 
     pub(crate) fn id(&self) -> RegionId {
         self.0.id
     }
 
-    /// What is known about one namespace, without copying all of them.
+    /// Calls `read` with one namespace's metadata, without cloning the table.
     pub(crate) fn with_namespace<T>(
         &self,
         id: NamespaceId,
@@ -399,19 +385,21 @@ impl Region {
         self.0.table.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Reads everything anew after an installation, and tells the listener that all may have changed.
+    /// Reloads the in-memory state after an installation, and reports all namespaces to the listener as
+    /// changed.
     pub(crate) fn reload(&self) -> Result<(), EngineError> {
-        let (table, applied) =
-            (read_table(&self.0.engine, self.0.id)?, read_applied(&self.0.engine, self.0.id)?);
+        let table = read_table(&self.0.engine, self.0.id)?;
+        let applied = read_applied(&self.0.engine, self.0.id)?;
         self.0.format.store(format::read(&self.0.engine, self.0.id)?, Ordering::Release);
         self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        let before = self.table();
-        let touched: BTreeMap<_, _> = before.iter().chain(table.iter()).map(|info| (info.id, ())).collect();
+        let old_table = self.table();
+        let touched: BTreeMap<_, _> =
+            old_table.iter().chain(table.iter()).map(|info| (info.id, ())).collect();
         *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = table;
         self.0.flushed.store(applied.index, Ordering::Release);
         *self.0.applied.write().unwrap_or_else(PoisonError::into_inner) = applied;
         self.0.installs.fetch_add(1, Ordering::AcqRel);
-        self.tell(&touched.into_keys().collect::<Vec<_>>());
+        self.notify_listener(&touched.into_keys().collect::<Vec<_>>());
         Ok(())
     }
 }
@@ -423,13 +411,11 @@ fn read_applied(engine: &Engine, id: RegionId) -> Result<Applied, EngineError> {
     parse_applied(&row)
 }
 
-/// Reads the position's row back.
 pub(crate) fn parse_applied(row: &[u8]) -> Result<Applied, EngineError> {
     let (index, host) = take_u64(row, "position")?;
     Ok(Applied { index, host: Bytes::copy_from_slice(host) })
 }
 
-/// The key of the position's row.
 pub(crate) fn applied_key(region: RegionId) -> Vec<u8> {
     meta_key(region, APPLIED, &[])
 }
@@ -448,8 +434,8 @@ fn read_table(engine: &Engine, id: RegionId) -> Result<Table, EngineError> {
     Ok(table)
 }
 
-/// The key that a row of `meta` in a snapshot, perhaps of another region, has in this one.
-pub(crate) fn meta_of_snapshot(region: RegionId, key: &[u8]) -> Result<Vec<u8>, EngineError> {
+/// Maps a snapshot's `meta` key, which may come from another region, to the corresponding key of `region`.
+pub(crate) fn remap_meta_key(region: RegionId, key: &[u8]) -> Result<Vec<u8>, EngineError> {
     let (_, rest) = take_u64(key, "snapshot row")?;
     match rest.split_first() {
         Some((&kind @ (COUNTERS | NAMESPACE | STAGED | FORMAT), rest)) => Ok(meta_key(region, kind, rest)),

@@ -1,26 +1,27 @@
 //! The command that skips revisions after a node without peers has lost the end of its log.
 //!
-//! Clients may know revisions of the lost writes, so those must never be used again. The command's first byte
-//! starts no protobuf message: a release that does not know it stops instead of diverging.
+//! Clients may have seen the revisions of the lost writes, so those must never be reused. The command's first
+//! byte is invalid protobuf, so a release that does not support it stops instead of diverging.
 
 use bytes::Bytes;
 use flaredb_proto::v1::NamespaceMode;
 
 use crate::{EngineError, NamespaceInfo, Transaction, counters::Counters};
 
-const MARK: u8 = 1;
+const SKIP_MARKER: u8 = 1;
 /// More revisions than a log holds, and far fewer than a restore or a migration skips.
 const GAP_MIN: u64 = 1 << 25;
 
-/// Encodes the command. The gap varies with the time, in case an earlier skip was itself among the lost entries.
+/// Encodes the command. The gap varies with the time, in case an earlier skip was itself among the lost
+/// entries.
 pub fn command(unix_time_s: u64) -> Bytes {
     let gap = GAP_MIN + ((unix_time_s % (1 << 12)) << 13);
-    [&[MARK][..], &gap.to_be_bytes()].concat().into()
+    [&[SKIP_MARKER][..], &gap.to_be_bytes()].concat().into()
 }
 
 /// The number of revisions that an encoded command skips; `None` for any other command.
 pub fn gap(command: &[u8]) -> Option<u64> {
-    command.strip_prefix(&[MARK])?.try_into().ok().map(u64::from_be_bytes)
+    command.strip_prefix(&[SKIP_MARKER])?.try_into().ok().map(u64::from_be_bytes)
 }
 
 /// Advances FlareDB's Strong namespaces and compacts their history, so that watchers reload.
@@ -33,8 +34,9 @@ pub(crate) fn apply(transaction: &mut Transaction<'_>, gap: u64) -> Result<(), E
     counters.revision = revision;
     counters.write(&mut transaction.batch, transaction.region);
     // A namespace that is migrating in keeps the revisions of its source.
-    for info in
-        namespaces.into_iter().filter(|info| info.mode == NamespaceMode::Strong && info.away().is_none())
+    for info in namespaces
+        .into_iter()
+        .filter(|info| info.mode == NamespaceMode::Strong && info.blocking_move().is_none())
     {
         transaction.skip_to(info.id, revision);
         transaction.compact(&NamespaceInfo { revision, ..info }, revision)?;

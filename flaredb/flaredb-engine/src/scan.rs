@@ -1,4 +1,4 @@
-//! Pages of a key range, at the present revision or at a retained one.
+//! Paginated range scans, at the current revision or a retained one.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -10,40 +10,40 @@ use flaredb_proto::{
 
 use crate::{NamespaceId, ReadError, RecordView, Region, Span};
 
-/// What to read.
+/// The parameters of a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScanRange {
-    /// First key.
+    /// The start key, inclusive.
     pub start: Bytes,
-    /// First key behind the range; `None`: to the end of the namespace.
+    /// The end key, exclusive, or `None` for the end of the namespace.
     pub end: Option<Bytes>,
-    /// Most records; 0 or more than 1,024: 1,024.
+    /// Maximum number of records, capped at 1,024. 0 also means 1,024.
     pub limit: usize,
-    /// Most bytes of keys and values, but for a first record that is larger.
+    /// Maximum bytes of keys and values. The first record may exceed it.
     pub bytes_max: usize,
-    /// `None`: the present one.
+    /// The revision to read, or `None` for the current one.
     pub revision: Option<u64>,
-    /// So much of the beginning of each value.
+    /// Values are truncated to this length.
     pub value_bytes_max: usize,
-    /// Show keys that begin alike as one.
+    /// Groups keys by common prefix.
     pub fold: Option<Fold>,
 }
 
-/// Keys that have the delimiter behind their first bytes are told by what they begin with, up to its end.
+/// Groups keys into common prefixes that end with a delimiter, as S3 listings do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fold {
-    /// Of each key; the delimiter is not looked for among them.
+    /// The offset in each key at which the search for the delimiter starts.
     pub first_bytes: usize,
-    /// Not empty.
+    /// The delimiter. Must not be empty.
     pub delimiter: Bytes,
 }
 
 impl Fold {
-    /// What a key is told by, if it has the delimiter.
+    /// Returns `key` up to and including the delimiter, or `None` if it has no delimiter.
     pub fn of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
-        let behind = key.get(self.first_bytes..)?;
-        let at = behind.windows(self.delimiter.len()).position(|part| part == self.delimiter)?;
-        key.get(..self.first_bytes + at + self.delimiter.len())
+        let suffix = key.get(self.first_bytes..)?;
+        let offset = suffix.windows(self.delimiter.len()).position(|part| part == self.delimiter)?;
+        key.get(..self.first_bytes + offset + self.delimiter.len())
     }
 }
 
@@ -64,24 +64,24 @@ impl Default for ScanRange {
 /// One record of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScanRecord {
-    /// Its key.
+    /// The record's key.
     pub key: Bytes,
-    /// Its value, or as much of it as was asked for.
+    /// The value, truncated to [`ScanRange::value_bytes_max`].
     pub value: Bytes,
-    /// The revision that wrote it.
+    /// The revision that wrote the record.
     pub version: u64,
 }
 
-/// A page.
+/// One page of scan results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScanPage {
-    /// Its records, in the order of keys.
+    /// The records, in key order.
     pub records: Vec<ScanRecord>,
-    /// What the folded keys begin with, in order.
+    /// The common prefixes produced by [`ScanRange::fold`], in order.
     pub folded: Vec<Bytes>,
-    /// The revision that they are of.
+    /// The revision that was read.
     pub revision: u64,
-    /// Where the next page starts; `None`: this was the last.
+    /// The start key of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
 }
 
@@ -89,55 +89,58 @@ impl Region {
     /// Reads one page.
     ///
     /// # Errors
-    /// When the revision is not retained or not reached, the namespace is gone, or the state cannot be read.
+    /// If the revision is compacted or in the future, the namespace does not exist, or the state cannot be
+    /// read.
     pub fn scan(&self, namespace: NamespaceId, range: ScanRange) -> Result<ScanPage, ReadError> {
-        let mut page = Page::new(&range);
+        let mut page = PageBuilder::new(&range);
         let span = Span { start: range.start.clone(), end: range.end.clone(), revision: range.revision };
-        let revision = self.jump(namespace, &span, &mut |record| page.take(record))?;
+        let revision = self.visit_seeking(namespace, &span, &mut |record| page.push(record))?;
         Ok(ScanPage { records: page.records, folded: page.folded, revision, next: page.next })
     }
 }
 
-struct Page<'a> {
+struct PageBuilder<'a> {
     range: &'a ScanRange,
     limit: usize,
     bytes: usize,
     records: Vec<ScanRecord>,
     folded: Vec<Bytes>,
-    /// The first key that there was no room for.
+    /// The first key that did not fit.
     next: Option<Bytes>,
 }
 
-impl<'a> Page<'a> {
+impl<'a> PageBuilder<'a> {
     fn new(range: &'a ScanRange) -> Self {
         let limit = if range.limit == 0 { SCAN_RECORDS_MAX } else { range.limit.min(SCAN_RECORDS_MAX) };
         Self { range, limit, bytes: 0, records: Vec::new(), folded: Vec::new(), next: None }
     }
 
-    /// Takes the record, or what it is told by, and says where to go on; or notes that there was no room for it.
-    fn take(&mut self, record: RecordView<'_>) -> ControlFlow<(), Option<Bytes>> {
-        if let Some(folded) = self.range.fold.as_ref().and_then(|fold| fold.of(record.key)) {
-            if !self.has_room(record.key, folded.len()) {
+    /// Adds the record, or adds its common prefix and returns the key to skip to. Breaks when the page is
+    /// full.
+    fn push(&mut self, record: RecordView<'_>) -> ControlFlow<(), Option<Bytes>> {
+        if let Some(prefix) = self.range.fold.as_ref().and_then(|fold| fold.of(record.key)) {
+            if !self.try_reserve(record.key, prefix.len()) {
                 return Break(());
             }
-            self.folded.push(Bytes::copy_from_slice(folded));
-            // Behind the last possible key there is nothing.
-            return prefix_end(folded).map_or(Break(()), |next| Continue(Some(next.into())));
+            self.folded.push(Bytes::copy_from_slice(prefix));
+            // A prefix without a successor covers all remaining keys.
+            return prefix_end(prefix).map_or(Break(()), |next| Continue(Some(next.into())));
         }
         let value = &record.value[..record.value.len().min(self.range.value_bytes_max)];
-        if !self.has_room(record.key, record.key.len() + value.len()) {
+        if !self.try_reserve(record.key, record.key.len() + value.len()) {
             return Break(());
         }
-        let (key, value) = (Bytes::copy_from_slice(record.key), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(record.key);
+        let value = Bytes::copy_from_slice(value);
         self.records.push(ScanRecord { key, value, version: record.version });
         Continue(None)
     }
 
-    /// Takes up room for so many bytes; otherwise the next page starts at the key. The first record always has room.
-    fn has_room(&mut self, key: &[u8], bytes: usize) -> bool {
-        let taken = self.records.len() + self.folded.len();
-        let is_full = taken >= self.limit || self.bytes + bytes > self.range.bytes_max.min(SCAN_BYTES_MAX);
-        if is_full && taken > 0 {
+    /// Reserves `bytes` in the page, or makes `key` the start of the next page. The first record always fits.
+    fn try_reserve(&mut self, key: &[u8], bytes: usize) -> bool {
+        let count = self.records.len() + self.folded.len();
+        let is_full = count >= self.limit || self.bytes + bytes > self.range.bytes_max.min(SCAN_BYTES_MAX);
+        if is_full && count > 0 {
             self.next = Some(Bytes::copy_from_slice(key));
             return false;
         }

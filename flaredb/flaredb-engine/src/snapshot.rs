@@ -1,6 +1,6 @@
-//! A consistent view of a region, read in chunks that say where the next one starts.
+//! A point-in-time view of a region, read in chunks with a cursor.
 //!
-//! A chunk is a run of rows, each `family u8 | key length u32 | key | value length u32 | value`.
+//! A chunk is a sequence of rows, each `family u8 | key length u32 | key | value length u32 | value`.
 
 mod reads;
 mod renewal;
@@ -19,8 +19,7 @@ use crate::{
     region::{applied_key, counters_key, format_key, is_state, parse_applied},
 };
 
-/// Rows of this size at most are read by [`Snapshot::hash`] at once.
-const HASHED_BYTES: usize = 1 << 20;
+const HASH_CHUNK_BYTES: usize = 1 << 20;
 
 type View<'a> = rocksdb::Snapshot<'a>;
 
@@ -39,16 +38,16 @@ pub struct Snapshot {
     engine: Engine,
     region: RegionId,
     applied: Applied,
-    /// The namespaces of the region, by number, whose rows are in the view.
+    /// The region's namespaces in this view, sorted by id.
     namespaces: Vec<NamespaceInfo>,
 }
 
-/// One piece of a snapshot.
+/// One chunk of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunk {
-    /// A run of rows.
+    /// The encoded rows.
     pub data: Bytes,
-    /// The cursor of the next piece; `None`: this was the last.
+    /// The cursor of the next chunk, or `None` for the last chunk.
     pub next: Option<Vec<u8>>,
 }
 
@@ -76,7 +75,7 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// The position that the view shows.
+    /// The applied log position of this view.
     pub fn applied(&self) -> &Applied {
         &self.applied
     }
@@ -95,15 +94,15 @@ impl Snapshot {
                 namespaces.push(NamespaceInfo::decode(row.value)?);
             }
         }
-        // Those of a restore that has not finished come behind the others.
+        // Staged namespaces are stored after the live ones, so the list is not in id order yet.
         namespaces.sort_by_key(|info| info.id);
         Ok(namespaces)
     }
 
-    /// Reads the piece at `cursor` (empty: the first) of about `bytes_max` bytes.
+    /// Reads about `bytes_max` bytes at `cursor`. An empty cursor reads the first chunk.
     ///
     /// # Errors
-    /// When the state cannot be read or the cursor is none.
+    /// If the state cannot be read or the cursor is invalid.
     pub fn read(&self, cursor: &[u8], bytes_max: usize) -> Result<Chunk, EngineError> {
         let (mut family, start) = if cursor.is_empty() { (0, &[][..]) } else { take_u8(cursor, "cursor")? };
         let mut start = start.to_vec();
@@ -120,23 +119,24 @@ impl Snapshot {
         Ok(Chunk { data: data.freeze(), next: None })
     }
 
-    /// Rows of one family from `start` on, and where to go on if there was no room for all.
+    /// Reads one column family's rows from `start`. Also returns the key to resume from if they did not all
+    /// fit.
     fn read_family(
         &self,
         family: u8,
         start: &[u8],
         bytes_max: usize,
     ) -> Result<(Bytes, Option<Vec<u8>>), EngineError> {
-        let name = name_of(family)?;
+        let name = family_name(family)?;
         let mut data = BytesMut::new();
         self.view.with_dependent(|_, view| {
-            let mut options = Engine::in_order();
-            // What is read once from end to end would drive out what is read often.
+            let mut options = Engine::total_order();
+            // A one-off full scan would evict hot blocks.
             options.fill_cache(false);
             let mut rows = view.raw_iterator_cf_opt(self.engine.family(name)?, options);
             rows.seek(start);
             while let Some((key, value)) = rows.item() {
-                if self.holds(name, key) {
+                if self.is_state_row(name, key) {
                     if data.len() + key.len() + value.len() > bytes_max && !(data.is_empty() && start == key)
                     {
                         return Ok((data.freeze(), Some(key.to_vec())));
@@ -151,7 +151,7 @@ impl Snapshot {
     }
 
     /// Whether a row belongs to the region's state.
-    fn holds(&self, family: &str, key: &[u8]) -> bool {
+    fn is_state_row(&self, family: &str, key: &[u8]) -> bool {
         if family == META {
             return is_state(self.region, key);
         }
@@ -159,19 +159,16 @@ impl Snapshot {
         id.is_some_and(|id| self.namespaces.binary_search_by_key(&id, |info| info.id.0).is_ok())
     }
 
-    /// SHA-256 over all rows.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns the SHA-256 of all rows.
     pub fn hash(&self) -> Result<[u8; 32], EngineError> {
         Ok(self.hash_part(&[], u64::MAX, Duration::ZERO)?.0)
     }
 
-    /// SHA-256 over about `bytes_max` bytes of rows from `cursor` on (empty: from the first), and the cursor of what
-    /// follows. Rests for `pause` after each MiB, so that nobody else waits for the disk.
+    /// Hashes about `bytes_max` bytes of rows from `cursor`, or from the start if it is empty. Returns the
+    /// SHA-256 and the next cursor. Sleeps for `pause` after each MiB to leave disk bandwidth for other work.
     ///
     /// # Errors
-    /// When the state cannot be read or the cursor is none.
+    /// If the state cannot be read or the cursor is invalid.
     pub fn hash_part(
         &self,
         cursor: &[u8],
@@ -179,9 +176,10 @@ impl Snapshot {
         pause: Duration,
     ) -> Result<([u8; 32], Option<Vec<u8>>), EngineError> {
         let mut hash = Sha256::new();
-        let (mut next, mut bytes) = (Some(cursor.to_vec()), 0_u64);
-        while let Some(at) = next.as_ref().filter(|_| bytes < bytes_max) {
-            let chunk = self.read(at, HASHED_BYTES)?;
+        let mut next = Some(cursor.to_vec());
+        let mut bytes = 0_u64;
+        while let Some(position) = next.as_ref().filter(|_| bytes < bytes_max) {
+            let chunk = self.read(position, HASH_CHUNK_BYTES)?;
             hash.update(&chunk.data);
             bytes = bytes.saturating_add(u64::try_from(chunk.data.len()).unwrap_or(u64::MAX));
             next = chunk.next;
@@ -195,7 +193,7 @@ impl Snapshot {
 
 fn put_row(data: &mut BytesMut, family: u8, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
     let length =
-        |bytes: &[u8]| u32::try_from(bytes.len()).map_err(|_large| EngineError::Corrupt { what: "row" });
+        |bytes: &[u8]| u32::try_from(bytes.len()).map_err(|_overflow| EngineError::Corrupt { what: "row" });
     data.put_u8(family);
     data.put_u32(length(key)?);
     data.put_slice(key);
@@ -204,7 +202,7 @@ fn put_row(data: &mut BytesMut, family: u8, key: &[u8], value: &[u8]) -> Result<
     Ok(())
 }
 
-fn name_of(family: u8) -> Result<&'static str, EngineError> {
+fn family_name(family: u8) -> Result<&'static str, EngineError> {
     FAMILIES.get(usize::from(family)).copied().ok_or(EngineError::Corrupt { what: "snapshot row" })
 }
 
@@ -216,26 +214,27 @@ pub(crate) struct Row<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// The rows of a chunk, up to the first that is damaged.
+/// Decodes a chunk's rows, stopping after the first error.
 pub(crate) fn rows(mut data: &[u8]) -> impl Iterator<Item = Result<Row<'_>, EngineError>> {
     std::iter::from_fn(move || {
         if data.is_empty() {
             return None;
         }
-        let row = row(data);
-        let used = row.as_ref().map_or(data.len(), |row| 9 + row.key.len() + row.value.len());
-        data.advance(used);
+        let row = decode_row(data);
+        let row_len = row.as_ref().map_or(data.len(), |row| 9 + row.key.len() + row.value.len());
+        data.advance(row_len);
         Some(row)
     })
 }
 
-fn row(data: &[u8]) -> Result<Row<'_>, EngineError> {
-    const WHAT: &str = "snapshot row";
-    let bytes = |length: u32| usize::try_from(length).map_err(|_large| EngineError::Corrupt { what: WHAT });
-    let (family, rest) = take_u8(data, WHAT)?;
-    let (length, rest) = take_u32(rest, WHAT)?;
-    let (key, rest) = take(rest, bytes(length)?, WHAT)?;
-    let (length, rest) = take_u32(rest, WHAT)?;
-    let (value, _) = take(rest, bytes(length)?, WHAT)?;
-    Ok(Row { family: name_of(family)?, key, value })
+fn decode_row(data: &[u8]) -> Result<Row<'_>, EngineError> {
+    const ROW_KIND: &str = "snapshot row";
+    let bytes =
+        |length: u32| usize::try_from(length).map_err(|_overflow| EngineError::Corrupt { what: ROW_KIND });
+    let (family, rest) = take_u8(data, ROW_KIND)?;
+    let (length, rest) = take_u32(rest, ROW_KIND)?;
+    let (key, rest) = take(rest, bytes(length)?, ROW_KIND)?;
+    let (length, rest) = take_u32(rest, ROW_KIND)?;
+    let (value, _) = take(rest, bytes(length)?, ROW_KIND)?;
+    Ok(Row { family: family_name(family)?, key, value })
 }

@@ -1,8 +1,9 @@
 //! A command's transactional access to a region. It is the extension point for all command sets
 //! ([`Region::apply_with`](crate::Region::apply_with)), including FlareDB's.
 //!
-//! A command sees what the ones before it in the same run have done, although nothing is written before the run ends.
-//! Beside records there are *aux rows*: small rows of a namespace with no history, part of its snapshots and its hash.
+//! A command sees the effects of earlier commands in the same batch, although nothing is written until the
+//! batch ends. Besides records, a namespace has *aux rows*: small unversioned rows that are included in
+//! snapshots and in the state hash.
 
 use std::sync::Arc;
 
@@ -22,11 +23,11 @@ use crate::{
     region,
 };
 
-/// The state as the commands so far have left it, and the ways to change it.
+/// Read-write access to a region's state, including the changes of earlier commands in the batch.
 pub struct Transaction<'a> {
     pub(crate) batch: Batch<'a>,
     pub(crate) region: RegionId,
-    /// As the commands so far have left it.
+    /// The state format, including any raise earlier in the batch.
     pub(crate) format: u32,
 }
 
@@ -36,7 +37,8 @@ impl std::fmt::Debug for Transaction<'_> {
     }
 }
 
-/// A revision in the making. What it writes can be read at once; the namespace is at it when it is finished.
+/// An open revision. Its writes are readable immediately, and [`Transaction::finish`] advances the namespace
+/// to it.
 #[derive(Debug)]
 pub struct Revision {
     namespace: NamespaceId,
@@ -47,7 +49,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Its number.
+    /// The revision number.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -59,93 +61,88 @@ impl Revision {
 }
 
 impl Transaction<'_> {
-    /// The state's [`crate::format`]: whatever a command has not always done depends on it.
+    /// The state's [`crate::format`]. Any change to a command's behaviour must be gated on it.
     pub fn format(&self) -> u32 {
         self.format
     }
 
-    /// Raises the format; one that the state has passed changes nothing.
+    /// Raises the format, unless it is already at least `to`.
     pub(crate) fn raise_format(&mut self, to: u32) -> Result<(), EngineError> {
-        if format::known(to)? > self.format {
+        if format::check_supported(to)? > self.format {
             self.format = to;
             self.batch.put(META, region::format_key(self.region), to.to_be_bytes().to_vec());
         }
         Ok(())
     }
 
-    /// What is known about a namespace; `None`: there is none of this number.
+    /// Looks up a namespace by id.
     pub fn namespace(&self, id: NamespaceId) -> Option<&Arc<NamespaceInfo>> {
         self.batch.table.get(id)
     }
 
-    /// The Strong namespace of this name, which is made if it is not there; a new one is at `revision`, or behind the
-    /// last revision that any namespace of the region has had.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns the id of the Strong namespace `name`, creating it if needed. A new namespace starts at
+    /// `revision`, or later if that is needed to avoid reusing the revisions of deleted namespaces.
     pub fn ensure_namespace(&mut self, name: &str, revision: u64) -> Result<NamespaceId, EngineError> {
-        if let Some(info) = self.batch.table.named(name) {
+        if let Some(info) = self.batch.table.get_by_name(name) {
             return Ok(info.id);
         }
         let info = NamespaceInfo { revision, ..NamespaceInfo::empty(name.to_owned()) };
         Ok(add_namespace(self, info)?.id)
     }
 
-    /// Which version of a record is the newest, without its value; `None`: there is no such record.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns a record's current version without its value, or `None` if it is absent.
     pub fn current(&mut self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Current>, EngineError> {
         self.batch.current(namespace, key)
     }
 
-    /// A record.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads a record.
     pub fn get(&mut self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Versioned>, EngineError> {
         let Some(current) = self.batch.current(namespace, key)? else { return Ok(None) };
         let value = self.batch.value(namespace, key, current)?;
         Ok(Some(Versioned { value, version: current.version }))
     }
 
-    /// Moves the namespace on to a revision that is of another store, of which nothing else is known; never back.
+    /// Advances the namespace to `revision`, such as one from another store, without recording events. Never
+    /// moves it back.
     pub fn skip_to(&mut self, namespace: NamespaceId, revision: u64) {
         self.batch.change(namespace, |info| info.revision = info.revision.max(revision));
     }
 
-    /// Begins the revision that follows the namespace's last one. One at a time, finished before the command ends.
+    /// Opens the namespace's next revision. Only one may be open at a time, and it must be finished before
+    /// the command returns.
     pub fn begin(&self, info: &NamespaceInfo) -> Revision {
         self.begin_at(info, info.revision + 1)
     }
 
-    /// As [`Transaction::begin`], under a number that is larger than that of the last one.
+    /// Like [`Transaction::begin`], with an explicit number, which must exceed the current revision.
     pub(crate) fn begin_at(&self, info: &NamespaceInfo, number: u64) -> Revision {
         Revision { namespace: info.id, number, position: 0, growth: Growth::default(), history_bytes: 0 }
     }
 
-    /// Puts a record that is not there yet, at a version that the namespace has passed. No history tells of it.
-    pub(crate) fn take_in(&mut self, namespace: NamespaceId, key: &[u8], value: Bytes, version: u64) {
+    /// Inserts a new record at a past version, without recording an event.
+    pub(crate) fn import_record(&mut self, namespace: NamespaceId, key: &[u8], value: Bytes, version: u64) {
         let mut growth = Growth::default();
         growth.add(None, Some(key.len() + value.len()));
         self.batch.add_version(namespace, key, version, Some(value));
-        self.batch.change(namespace, |info| growth.of(info).set(info));
+        self.batch.change(namespace, |info| growth.resulting_size(info).store_in(info));
     }
 
-    /// Puts a value, or deletes the record (`None`), which was `before` until now. No revision writes a key twice.
+    /// Puts `value`, or deletes the record if it is `None`. `previous` is the record's current state. A
+    /// revision must not write a key twice.
     pub fn write(
         &mut self,
         revision: &mut Revision,
         key: &Bytes,
         value: Option<Bytes>,
-        before: Option<Current>,
+        previous: Option<Current>,
     ) {
-        let (namespace, number) = (revision.namespace, revision.number);
+        let namespace = revision.namespace;
+        let number = revision.number;
         let size = |value_bytes: usize| key.len() + value_bytes;
-        let after = value.as_ref().map(|value| size(value.len()));
-        revision.growth.add(before.map(|before| size(before.value_bytes)), after);
-        let previous_version = before.map_or(0, |before| before.version);
-        let superseded_bytes = before.map_or(0, |before| size(before.value_bytes));
+        let new_size = value.as_ref().map(|value| size(value.len()));
+        revision.growth.add(previous.map(|previous| size(previous.value_bytes)), new_size);
+        let previous_version = previous.map_or(0, |previous| previous.version);
+        let superseded_bytes = previous.map_or(0, |previous| size(previous.value_bytes));
         let superseded_bytes =
             (self.format >= 2).then(|| u32::try_from(superseded_bytes).unwrap_or(u32::MAX));
         let event = Event { put: value.is_some(), previous_version, superseded_bytes, key: key.clone() };
@@ -155,26 +152,23 @@ impl Transaction<'_> {
         if value.is_none() && planted::has(Bug::NoTombstone) {
             return;
         }
-        let resets = planted::has(Bug::VersionReset) && previous_version == 0;
-        self.batch.add_version(namespace, key, if resets { 1 } else { number }, value);
+        let reset_version = planted::has(Bug::VersionReset) && previous_version == 0;
+        self.batch.add_version(namespace, key, if reset_version { 1 } else { number }, value);
     }
 
-    /// Moves the namespace to the revision, unless that has written nothing.
+    /// Advances the namespace to `revision`, unless the revision is empty.
     pub fn finish(&mut self, revision: &Revision) {
         if revision.is_empty() {
             return;
         }
         self.batch.change(revision.namespace, |info| {
-            revision.growth.of(info).set(info);
+            revision.growth.resulting_size(info).store_in(info);
             info.history_bytes = info.history_bytes.saturating_add(revision.history_bytes);
             info.revision = revision.number;
         });
     }
 
-    /// An aux row.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads one aux row.
     pub fn aux(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.batch.get(RAW, &keys::record(namespace, key))
     }
@@ -182,19 +176,16 @@ impl Transaction<'_> {
     /// Puts an aux row.
     pub fn put_aux(&mut self, namespace: NamespaceId, key: &[u8], row: impl Into<Bytes>) {
         self.batch.put(RAW, keys::record(namespace, key), row);
-        self.batch.note_change(namespace);
+        self.batch.mark_changed(namespace);
     }
 
     /// Deletes an aux row.
     pub fn delete_aux(&mut self, namespace: NamespaceId, key: &[u8]) {
         self.batch.delete(RAW, keys::record(namespace, key));
-        self.batch.note_change(namespace);
+        self.batch.mark_changed(namespace);
     }
 
-    /// The aux rows from `start` to before `end`, in order, at most `limit` of them.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads up to `limit` aux rows in `start..end`, in key order.
     pub fn aux_rows(
         &self,
         namespace: NamespaceId,
@@ -202,7 +193,8 @@ impl Transaction<'_> {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
-        let (start, end) = (keys::record(namespace, start), keys::record(namespace, end));
+        let start = keys::record(namespace, start);
+        let end = keys::record(namespace, end);
         let rows = self.batch.rows(RAW, &start, &end, limit)?.into_iter();
         rows.map(|(key, row)| Ok((Bytes::copy_from_slice(keys::user_key(&key)?), row))).collect()
     }

@@ -1,7 +1,7 @@
-//! The versions of a record: one row of `cas` for each that is retained, the newest first.
+//! Record versions. Each retained version is one `cas` row, and the newest sorts first.
 //!
-//! What is superseded stays where it was written, so a write is one row and not two. In return, reading a record is a
-//! seek to its first row.
+//! Superseded versions stay in place, so a write adds one row instead of two. The trade-off is that a read
+//! needs a seek to the record's first row.
 
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions, Snapshot};
@@ -11,55 +11,55 @@ use crate::{Engine, EngineError, NamespaceId, engine::CAS, keys};
 /// One version of a record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Version<'a> {
-    /// The revision that wrote it.
+    /// The revision that wrote this version.
     pub(crate) number: u64,
-    /// `None`: the revision deleted the record.
+    /// `None` for a tombstone.
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// Looks for the newest versions of records, as RocksDB holds them at one moment.
-pub(crate) struct Newest<'a>(DBRawIterator<'a>);
+/// Looks up the newest versions of records in a consistent view of RocksDB.
+pub(crate) struct VersionReader<'a>(DBRawIterator<'a>);
 
-/// Number and value of a version; without a value, it deleted the record.
+/// A version number and its value, or `None` for a tombstone.
 pub(crate) type OwnedVersion = (u64, Option<Bytes>);
 
-impl<'a> Newest<'a> {
+impl<'a> VersionReader<'a> {
     pub(crate) fn open(engine: &'a Engine) -> Result<Self, EngineError> {
-        Ok(Self(engine.db.raw_iterator_cf_opt(engine.family(CAS)?, of_one_record())))
+        Ok(Self(engine.db.raw_iterator_cf_opt(engine.family(CAS)?, single_record_options())))
     }
 
-    /// As a view shows them.
+    /// Reads from an existing RocksDB snapshot.
     pub(crate) fn in_view(engine: &Engine, view: &'a Snapshot<'a>) -> Result<Self, EngineError> {
-        Ok(Self(view.raw_iterator_cf_opt(engine.family(CAS)?, of_one_record())))
+        Ok(Self(view.raw_iterator_cf_opt(engine.family(CAS)?, single_record_options())))
     }
 
     /// A copy of a record's newest version.
-    pub(crate) fn owned(
+    pub(crate) fn newest_owned(
         &mut self,
         namespace: NamespaceId,
         key: &[u8],
     ) -> Result<Option<OwnedVersion>, EngineError> {
-        let found = self.of(&keys::versions(namespace, key))?;
-        Ok(found.map(|found| (found.number, found.value.map(Bytes::copy_from_slice))))
+        let version = self.newest(&keys::versions_start(namespace, key))?;
+        Ok(version.map(|version| (version.number, version.value.map(Bytes::copy_from_slice))))
     }
 
-    /// The newest version of the record whose rows `versions` stands before.
-    pub(crate) fn of(&mut self, versions: &[u8]) -> Result<Option<Version<'_>>, EngineError> {
-        self.0.seek(versions);
+    /// Returns a record's newest version, given the lower bound of its `cas` keys.
+    pub(crate) fn newest(&mut self, start_key: &[u8]) -> Result<Option<Version<'_>>, EngineError> {
+        self.0.seek(start_key);
         self.0.status()?;
-        let row = self.0.item().filter(|(row, _)| keys::record_part(row) == keys::record_part(versions));
-        row.map(|(row, value)| read(row, value)).transpose()
+        let row = self.0.item().filter(|(row, _)| keys::record_prefix(row) == keys::record_prefix(start_key));
+        row.map(|(row, value)| decode(row, value)).transpose()
     }
 }
 
-fn of_one_record() -> ReadOptions {
+fn single_record_options() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_prefix_same_as_start(true);
     options
 }
 
-/// Reads a row of `cas`.
-pub(crate) fn read<'a>(row: &[u8], value: &'a [u8]) -> Result<Version<'a>, EngineError> {
+/// Decodes a `cas` row.
+pub(crate) fn decode<'a>(row: &[u8], value: &'a [u8]) -> Result<Version<'a>, EngineError> {
     let (number, put) = keys::version_of(row)?;
     Ok(Version { number, value: put.then_some(value) })
 }

@@ -1,7 +1,7 @@
-//! Records of a key range, shown one after the other where they lie, at the present revision or at a retained one.
+//! Iterates over a key range without copying values, at the current revision or a retained one.
 //!
-//! Each key is what its largest version up to that revision says. Its newer versions come before that one and its older
-//! ones behind it; where there are many of them, they are jumped over.
+//! Each key resolves to its newest version at or below that revision. Versions are stored newest first, and
+//! long runs of unwanted versions are skipped with a seek.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -21,247 +21,254 @@ use crate::{
     versions::{self, Version},
 };
 
-/// Rows that are stepped over before a jump, which costs about as much as these.
+/// The number of `next` calls to try before a seek, which costs about as much.
 const STEPS_MAX: usize = 8;
 
-/// Which records to look at.
+/// A key range at a revision.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Span {
-    /// First key.
+    /// The start key, inclusive.
     pub start: Bytes,
-    /// First key behind the range; `None`: to the end of the namespace.
+    /// The end key, exclusive, or `None` for the end of the namespace.
     pub end: Option<Bytes>,
-    /// `None`: the present one.
+    /// The revision to read, or `None` for the current one.
     pub revision: Option<u64>,
 }
 
-/// A record, as long as one looks at it.
+/// A record borrowed for the duration of a visitor call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordView<'a> {
-    /// Its key.
+    /// The record's key.
     pub key: &'a [u8],
-    /// Its value.
+    /// The record's value.
     pub value: &'a [u8],
-    /// The revision that wrote it.
+    /// The revision that wrote the record.
     pub version: u64,
 }
 
-/// Looks at a record, and says whether to go on.
+/// A callback for each record. `Break` stops the iteration.
 pub(crate) type Visitor<'a> = dyn FnMut(RecordView<'_>) -> ControlFlow<()> + 'a;
 
-/// Looks at a record, and says whether to go on, and from which key if not from the next one.
-pub(crate) type Jumper<'a> = dyn FnMut(RecordView<'_>) -> ControlFlow<(), Option<Bytes>> + 'a;
+/// A [`Visitor`] that can skip ahead to a key by returning `Continue(Some(key))`.
+pub(crate) type SeekingVisitor<'a> = dyn FnMut(RecordView<'_>) -> ControlFlow<(), Option<Bytes>> + 'a;
 
 impl Region {
-    /// Shows the records of a range to `look`, in the order of keys, as they are at one moment; returns the revision
-    /// that they are of. Nothing is kept, so a range may be as large as it likes; files that the records are in stay
-    /// while they are looked at.
+    /// Calls `visitor` for each record in `span`, in key order and from a consistent view. Returns the
+    /// revision that was read.
+    ///
+    /// Nothing is buffered, so the range can be of any size. The underlying SST files are pinned during the
+    /// call.
     ///
     /// # Errors
-    /// When the revision is not retained or not reached, the namespace is gone, or the state cannot be read.
+    /// If the revision is compacted or in the future, the namespace does not exist, or the state cannot be
+    /// read.
     pub fn visit(
         &self,
         namespace: NamespaceId,
         span: &Span,
-        mut look: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
+        mut visitor: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
     ) -> Result<u64, ReadError> {
-        self.jump(namespace, span, &mut |record| look(record).map_continue(|()| None))
+        self.visit_seeking(namespace, span, &mut |record| visitor(record).map_continue(|()| None))
     }
 
-    /// As [`Region::visit`], for who passes over much of the range.
-    pub(crate) fn jump(
+    /// Like [`Region::visit`], but the visitor can skip ahead.
+    pub(crate) fn visit_seeking(
         &self,
         namespace: NamespaceId,
         span: &Span,
-        look: &mut Jumper<'_>,
+        visitor: &mut SeekingVisitor<'_>,
     ) -> Result<u64, ReadError> {
-        self.whole(|| {
+        self.guarded_read(|| {
             let view = self.engine().db.snapshot();
             let info = namespace_in(&view, self, namespace)?;
-            jump_in(self.engine(), &view, &info, span, look)
+            visit_seeking_in(self.engine(), &view, &info, span, visitor)
         })
     }
 }
 
-/// Shows the records of a range as a view of the database has them; returns the revision that they are of.
+/// Visits the records of `span` in a RocksDB snapshot. Returns the revision that was read.
 pub(crate) fn visit_in(
     engine: &Engine,
     view: &rocksdb::Snapshot<'_>,
     info: &NamespaceInfo,
     span: &Span,
-    look: &mut Visitor<'_>,
+    visitor: &mut Visitor<'_>,
 ) -> Result<u64, ReadError> {
-    jump_in(engine, view, info, span, &mut |record| look(record).map_continue(|()| None))
+    visit_seeking_in(engine, view, info, span, &mut |record| visitor(record).map_continue(|()| None))
 }
 
-fn jump_in(
+fn visit_seeking_in(
     engine: &Engine,
     view: &rocksdb::Snapshot<'_>,
     info: &NamespaceInfo,
     span: &Span,
-    look: &mut Jumper<'_>,
+    visitor: &mut SeekingVisitor<'_>,
 ) -> Result<u64, ReadError> {
-    let revision = retained(info, span.revision)?;
-    let rows = view.raw_iterator_cf_opt(engine.family(CAS)?, options(info.id, span));
-    Records { rows, namespace: info.id, revision }.visit(span, look)?;
+    let revision = resolve_revision(info, span.revision)?;
+    let rows = view.raw_iterator_cf_opt(engine.family(CAS)?, read_options(info.id, span));
+    RecordCursor { rows, namespace: info.id, revision }.visit(span, visitor)?;
     Ok(revision)
 }
 
 impl Transaction<'_> {
-    /// As [`Region::visit`], with what the commands so far have done, also under an unfinished revision.
+    /// Like [`Region::visit`], but includes this transaction's writes, even those of an unfinished revision.
     ///
     /// # Errors
-    /// When the revision is not retained or not reached, there is no such namespace, or the state cannot be read.
+    /// If the revision is compacted or in the future, the namespace does not exist, or the state cannot be
+    /// read.
     pub fn visit(
         &self,
         namespace: NamespaceId,
         span: &Span,
-        mut look: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
+        mut visitor: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
     ) -> Result<u64, ReadError> {
         let info = self.namespace(namespace).ok_or(ReadError::NoNamespace(namespace.0))?;
-        let revision = retained(info, span.revision)?;
-        self.batch.visit(namespace, span, &mut look)?;
+        let revision = resolve_revision(info, span.revision)?;
+        self.batch.visit(namespace, span, &mut visitor)?;
         Ok(revision)
     }
 }
 
 impl Batch<'_> {
-    /// Shows what RocksDB has, and in its place or between it what the run has written.
+    /// Visits the stored records merged with this batch's pending writes.
     pub(crate) fn visit(
         &self,
         namespace: NamespaceId,
         span: &Span,
-        look: &mut Visitor<'_>,
+        visitor: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let written = self.written(namespace, span);
-        let mut written = Written { rows: written.into_iter().peekable(), done: false };
-        if !self.is_of_a_removed(CAS, &keys::record(namespace, &[])) {
+        let pending = self.pending_writes(namespace, span);
+        let mut pending = PendingCursor { rows: pending.into_iter().peekable(), done: false };
+        if !self.in_removed_namespace(CAS, &keys::record(namespace, &[])) {
             let engine = self.engine();
-            let rows = engine.db.raw_iterator_cf_opt(engine.family(CAS)?, options(namespace, span));
+            let rows = engine.db.raw_iterator_cf_opt(engine.family(CAS)?, read_options(namespace, span));
             let revision = span.revision.unwrap_or(u64::MAX);
-            let mut base = |record: RecordView<'_>| match self.has_forgotten(namespace, record) {
+            let mut visit_stored = |record: RecordView<'_>| match self.has_compacted(namespace, record) {
                 true => Continue(None),
-                false => written.before(record, look).map_continue(|()| None),
+                false => pending.visit_through(record, visitor).map_continue(|()| None),
             };
-            Records { rows, namespace, revision }.visit(span, &mut base)?;
+            RecordCursor { rows, namespace, revision }.visit(span, &mut visit_stored)?;
         }
-        written.rest(look);
+        pending.visit_remaining(visitor);
         Ok(())
     }
 }
 
-/// What a run has made of records: version and value, or their absence.
-pub(crate) type WrittenRecords = BTreeMap<Bytes, Option<(u64, Bytes)>>;
+/// A batch's writes by key: version and value, or `None` for a delete.
+pub(crate) type PendingWrites = BTreeMap<Bytes, Option<(u64, Bytes)>>;
 
-/// The part of them that has not been shown yet.
-struct Written {
+/// A cursor over the pending writes that have not been visited yet.
+struct PendingCursor {
     rows: Peekable<btree_map::IntoIter<Bytes, Option<(u64, Bytes)>>>,
-    /// Nobody wants to see more.
+    /// True once the visitor has returned `Break`.
     done: bool,
 }
 
-impl Written {
-    /// Shows what stands before a record that RocksDB has, and then that record, unless it has been superseded.
-    fn before(&mut self, record: RecordView<'_>, look: &mut Visitor<'_>) -> ControlFlow<()> {
+impl PendingCursor {
+    /// Visits the pending writes up to the stored `record`, then `record` itself unless one of them
+    /// supersedes it.
+    fn visit_through(&mut self, record: RecordView<'_>, visitor: &mut Visitor<'_>) -> ControlFlow<()> {
         let mut superseded = false;
-        while let Some((key, written)) = self.rows.next_if(|(key, _)| &**key <= record.key) {
+        while let Some((key, pending)) = self.rows.next_if(|(key, _)| &**key <= record.key) {
             superseded = key == record.key;
-            self.show(&key, written.as_ref(), look)?;
+            self.visit_write(&key, pending.as_ref(), visitor)?;
         }
         if superseded {
             return Continue(());
         }
-        self.look(record, look)
+        self.visit_record(record, visitor)
     }
 
-    fn rest(mut self, look: &mut Visitor<'_>) {
-        while let Some((key, written)) = self.rows.next().filter(|_| !self.done) {
-            if self.show(&key, written.as_ref(), look).is_break() {
+    fn visit_remaining(mut self, visitor: &mut Visitor<'_>) {
+        while let Some((key, pending)) = self.rows.next().filter(|_| !self.done) {
+            if self.visit_write(&key, pending.as_ref(), visitor).is_break() {
                 return;
             }
         }
     }
 
-    fn show(
+    fn visit_write(
         &mut self,
         key: &[u8],
-        written: Option<&(u64, Bytes)>,
-        look: &mut Visitor<'_>,
+        pending: Option<&(u64, Bytes)>,
+        visitor: &mut Visitor<'_>,
     ) -> ControlFlow<()> {
-        let Some((version, value)) = written else { return Continue(()) };
-        self.look(RecordView { key, value, version: *version }, look)
+        let Some((version, value)) = pending else { return Continue(()) };
+        self.visit_record(RecordView { key, value, version: *version }, visitor)
     }
 
-    fn look(&mut self, record: RecordView<'_>, look: &mut Visitor<'_>) -> ControlFlow<()> {
-        let flow = look(record);
+    fn visit_record(&mut self, record: RecordView<'_>, visitor: &mut Visitor<'_>) -> ControlFlow<()> {
+        let flow = visitor(record);
         self.done = flow.is_break();
         flow
     }
 }
 
-fn options(namespace: NamespaceId, span: &Span) -> ReadOptions {
-    let end = span.end.as_ref().map(|end| keys::versions(namespace, end));
-    let mut options = Engine::in_order_before(end.unwrap_or_else(|| keys::namespace_end(namespace)));
-    // Who goes on at the revision of an earlier page reads much, once: it would drive out what is read often.
+fn read_options(namespace: NamespaceId, span: &Span) -> ReadOptions {
+    let end = span.end.as_ref().map(|end| keys::versions_start(namespace, end));
+    let mut options = Engine::total_order_before(end.unwrap_or_else(|| keys::namespace_end(namespace)));
+    // An explicit revision suggests a later page of a long scan, which would evict hot blocks.
     options.fill_cache(span.revision.is_none());
     options
 }
 
-/// The revision to read at, if the namespace can still show it.
-fn retained(info: &NamespaceInfo, wanted: Option<u64>) -> Result<u64, ReadError> {
-    match wanted {
+/// Returns the revision to read at, or an error if it is not readable.
+fn resolve_revision(info: &NamespaceInfo, revision: Option<u64>) -> Result<u64, ReadError> {
+    match revision {
         None => Ok(info.revision),
         Some(requested) if requested > info.revision => {
             Err(ReadError::FutureRevision { requested, newest: info.revision })
         }
-        // The state just before the oldest retained event is still whole.
+        // The revision just before the oldest retained event is still fully readable.
         Some(requested) if requested + 1 < info.oldest_revision => {
             Err(ReadError::TooOld { requested, oldest: info.oldest_revision })
         }
-        Some(requested) => match info.passed_over(requested) {
+        Some(requested) => match info.migration_gap_end(requested) {
             Some(oldest) => Err(ReadError::TooOld { requested, oldest }),
             None => Ok(requested),
         },
     }
 }
 
-/// The rows of a namespace in RocksDB, and the revision as of which they are read.
-struct Records<'a> {
+/// An iterator over a namespace's stored records as of `revision`.
+struct RecordCursor<'a> {
     rows: DBRawIterator<'a>,
     namespace: NamespaceId,
     revision: u64,
 }
 
-impl Records<'_> {
-    fn visit(&mut self, span: &Span, look: &mut Jumper<'_>) -> Result<(), EngineError> {
-        self.rows.seek(keys::versions(self.namespace, &span.start));
+impl RecordCursor<'_> {
+    fn visit(&mut self, span: &Span, visitor: &mut SeekingVisitor<'_>) -> Result<(), EngineError> {
+        self.rows.seek(keys::versions_start(self.namespace, &span.start));
         while let Some(row) = self.rows.key() {
-            let (key, part) = (keys::record_key(row)?, keys::record_part(row).to_vec());
-            self.go_to(&keys::versions_from(&part, self.revision));
-            let next = match self.version(&part)? {
-                Some((version, value)) => look(RecordView { key: &key, value, version }),
+            let key = keys::record_key(row)?;
+            let prefix = keys::record_prefix(row).to_vec();
+            self.advance_to(&keys::versions_from(&prefix, self.revision));
+            let next = match self.current_put(&prefix)? {
+                Some((version, value)) => visitor(RecordView { key: &key, value, version }),
                 None => Continue(None),
             };
             match next {
                 Break(()) => return Ok(()),
-                Continue(None) => self.go_to(&keys::versions_end(&part)),
-                Continue(Some(key)) => self.go_to(&keys::versions(self.namespace, &key)),
+                Continue(None) => self.advance_to(&keys::versions_end(&prefix)),
+                Continue(Some(key)) => self.advance_to(&keys::versions_start(self.namespace, &key)),
             }
         }
         Ok(self.rows.status()?)
     }
 
-    /// Version and value of the record, if the row is one of its versions and put something.
-    fn version(&self, part: &[u8]) -> Result<Option<(u64, &[u8])>, EngineError> {
-        let Some((row, value)) = self.rows.item().filter(|(row, _)| keys::record_part(row) == part) else {
+    /// Returns the current row's version and value, if it is a put of the record with this prefix.
+    fn current_put(&self, prefix: &[u8]) -> Result<Option<(u64, &[u8])>, EngineError> {
+        let Some((row, value)) = self.rows.item().filter(|(row, _)| keys::record_prefix(row) == prefix)
+        else {
             return Ok(None);
         };
-        let Version { number, value } = versions::read(row, value)?;
+        let Version { number, value } = versions::decode(row, value)?;
         Ok(value.map(|value| (number, value)))
     }
 
-    /// Goes on to the first row that is not before `target`.
-    fn go_to(&mut self, target: &[u8]) {
+    /// Advances to the first row at or after `target`.
+    fn advance_to(&mut self, target: &[u8]) {
         for _ in 0..STEPS_MAX {
             if self.rows.key().is_none_or(|row| row >= target) {
                 return;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flaredb_proto::v1::{Compare, Write, refused::Reason, write::Op};
 use sha2::{Digest as _, Sha256};
 
-use super::{REUSED_IDEMPOTENCY_ID, Stop, refused};
+use super::{CommandError, REUSED_IDEMPOTENCY_ID, rejection};
 use crate::{NamespaceId, batch::Batch, codec::take_u64, engine::IDS, keys};
 
 const DIGEST_BYTES: usize = 16;
@@ -30,13 +30,17 @@ impl<'a> RequestId<'a> {
     }
 
     /// Returns the revision that an earlier attempt wrote. A row without a digest matches every request.
-    pub(super) fn find(&self, batch: &Batch<'_>, namespace: NamespaceId) -> Result<Option<u64>, Stop> {
+    pub(super) fn find(
+        &self,
+        batch: &Batch<'_>,
+        namespace: NamespaceId,
+    ) -> Result<Option<u64>, CommandError> {
         let Some(row) = batch.get(IDS, &keys::record(namespace, self.id))? else {
             return Ok(None);
         };
         let (revision, stored) = take_u64(&row, "idempotency id")?;
         if !stored.is_empty() && self.digest.is_some_and(|digest| digest != stored) {
-            return Err(refused(Reason::Invalid, REUSED_IDEMPOTENCY_ID));
+            return Err(rejection(Reason::Invalid, REUSED_IDEMPOTENCY_ID));
         }
         Ok(Some(revision))
     }

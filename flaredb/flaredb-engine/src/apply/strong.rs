@@ -1,4 +1,5 @@
-//! Commands of Strong namespaces: compares, then writes under one new revision, then its history.
+//! Commands for Strong namespaces: evaluate the compares, apply the writes at one new revision, and record
+//! its history.
 
 use std::ops::ControlFlow::Break;
 
@@ -12,97 +13,116 @@ use flaredb_proto::{
     },
 };
 
-use super::{Effect, Stop, idempotency::RequestId, inside_prefix, namespace, refused, within_quota};
+use super::{
+    CommandError, CommandResult, check_key_prefix, check_quota, idempotency::RequestId, rejection,
+    require_namespace,
+};
 use crate::{
     NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, growth::Growth, recent::Current,
     transaction::Transaction,
 };
 
-/// One write of a batch with what it meets.
-pub(super) struct Step {
+/// One write of a batch, with the record's current state.
+pub(super) struct PlannedWrite {
     key: Bytes,
     /// The new value; `None` deletes.
     value: Option<Bytes>,
-    before: Option<Current>,
+    previous: Option<Current>,
 }
 
-pub(super) fn put(transaction: &mut Transaction<'_>, put: CasPut) -> Effect {
+pub(super) fn put(transaction: &mut Transaction<'_>, put: CasPut) -> CommandResult {
     let compare = Compare { key: put.key.clone(), version: put.expected_version, ..Compare::default() };
     let write = Write { key: put.key, op: Some(Op::Put(put.value)) };
-    change(transaction, put.namespace_id, &[compare], vec![write], &put.idempotency_id)
+    compare_and_write(transaction, put.namespace_id, &[compare], vec![write], &put.idempotency_id)
 }
 
-pub(super) fn delete(transaction: &mut Transaction<'_>, delete: CasDelete) -> Effect {
+pub(super) fn delete(transaction: &mut Transaction<'_>, delete: CasDelete) -> CommandResult {
     if delete.expected_version == 0 {
-        return Err(refused(Reason::Invalid, "a delete of an absent record"));
+        return Err(rejection(Reason::Invalid, "a delete of an absent record"));
     }
     let compare = Compare { key: delete.key.clone(), version: delete.expected_version, ..Compare::default() };
     let write = Write { key: delete.key, op: Some(Op::Delete(true)) };
-    change(transaction, delete.namespace_id, &[compare], vec![write], &delete.idempotency_id)
+    compare_and_write(transaction, delete.namespace_id, &[compare], vec![write], &delete.idempotency_id)
 }
 
-pub(super) fn commit(transaction: &mut Transaction<'_>, commit: CasCommit) -> Effect {
-    change(transaction, commit.namespace_id, &commit.compares, commit.writes, &commit.idempotency_id)
+pub(super) fn commit(transaction: &mut Transaction<'_>, commit: CasCommit) -> CommandResult {
+    compare_and_write(
+        transaction,
+        commit.namespace_id,
+        &commit.compares,
+        commit.writes,
+        &commit.idempotency_id,
+    )
 }
 
-fn change(
+fn compare_and_write(
     transaction: &mut Transaction<'_>,
     namespace_id: u32,
     compares: &[Compare],
     writes: Vec<Write>,
     idempotency_id: &Bytes,
-) -> Effect {
+) -> CommandResult {
     let format = transaction.format;
     let batch = &mut transaction.batch;
-    let info = namespace(batch, namespace_id, NamespaceMode::Strong)?;
+    let info = require_namespace(batch, namespace_id, NamespaceMode::Strong)?;
     let request_id = RequestId::new(format, idempotency_id, compares, &writes);
-    // Also where the records have gone: who asks learns there whether it had happened here before.
+    // Check the id even if the records have moved, so that a retry learns that it was already applied here.
     if let Some(request_id) = &request_id
         && let Some(revision) = request_id.find(batch, info.id)?
     {
         return Ok(Outcome::Done(revision));
     }
-    if info.away().is_some() {
-        return Err(refused(Reason::Moved, info.name.clone()));
+    if info.blocking_move().is_some() {
+        return Err(rejection(Reason::Moved, info.name.clone()));
     }
-    check(batch, format, &info, compares)?;
-    let steps = plan(batch, &info, writes)?;
+    check_compares(batch, format, &info, compares)?;
+    let steps = plan_writes(batch, &info, writes)?;
     if steps.is_empty() {
         return Ok(Outcome::Done(info.revision));
     }
     let mut growth = Growth::default();
     for step in &steps {
         let size = |value_bytes: usize| step.key.len() + value_bytes;
-        let before = step.before.map(|before| size(before.value_bytes));
-        growth.add(before, step.value.as_ref().map(|value| size(value.len())));
+        let previous = step.previous.map(|previous| size(previous.value_bytes));
+        growth.add(previous, step.value.as_ref().map(|value| size(value.len())));
     }
-    within_quota(growth, &info)?;
+    check_quota(growth, &info)?;
     let revision = transaction.begin(&info);
-    // The batch changes it in place, unless somebody else holds it.
+    // Release the `Arc` so that the batch can update it without cloning.
     drop(info);
-    let number = carry_out(transaction, revision, steps);
+    let number = write_revision(transaction, revision, steps);
     if let Some(request_id) = request_id {
         request_id.store(&mut transaction.batch, NamespaceId(namespace_id), number);
     }
     Ok(Outcome::Done(number))
 }
 
-/// Writes a whole revision; returns its number.
-pub(super) fn carry_out(transaction: &mut Transaction<'_>, mut revision: Revision, steps: Vec<Step>) -> u64 {
+/// Applies `steps` as one revision and returns its number.
+pub(super) fn write_revision(
+    transaction: &mut Transaction<'_>,
+    mut revision: Revision,
+    steps: Vec<PlannedWrite>,
+) -> u64 {
     for step in steps {
-        transaction.write(&mut revision, &step.key, step.value, step.before);
+        transaction.write(&mut revision, &step.key, step.value, step.previous);
     }
     transaction.finish(&revision);
     revision.number()
 }
 
-fn check(batch: &mut Batch<'_>, format: u32, info: &NamespaceInfo, compares: &[Compare]) -> Result<(), Stop> {
-    let (mut conflicts, mut bytes) = (Vec::new(), 0);
+fn check_compares(
+    batch: &mut Batch<'_>,
+    format: u32,
+    info: &NamespaceInfo,
+    compares: &[Compare],
+) -> Result<(), CommandError> {
+    let mut conflicts = Vec::new();
+    let mut bytes = 0;
     for compare in compares {
-        // A program that knows only the first format takes every compare for one of a record.
+        // Format 1 has no prefix compares and treats them as record compares.
         let conflict = match compare.nothing_under.is_empty() || format < 2 {
             true => compare_record(batch, info, compare)?,
-            false => first_under(batch, info, &compare.nothing_under)?,
+            false => compare_prefix(batch, info, &compare.nothing_under)?,
         };
         if let Some(mut conflict) = conflict {
             bytes += conflict.actual_value.len();
@@ -112,69 +132,75 @@ fn check(batch: &mut Batch<'_>, format: u32, info: &NamespaceInfo, compares: &[C
             conflicts.push(conflict);
         }
     }
-    if conflicts.is_empty() { Ok(()) } else { Err(Stop::Conflicts(conflicts)) }
+    if conflicts.is_empty() { Ok(()) } else { Err(CommandError::Conflicts(conflicts)) }
 }
 
 fn compare_record(
     batch: &mut Batch<'_>,
     info: &NamespaceInfo,
     compare: &Compare,
-) -> Result<Option<Conflict>, Stop> {
-    inside_prefix(info, &compare.key)?;
-    let found = batch.current(info.id, &compare.key)?;
-    let actual = found.map_or(0, |found| found.version);
+) -> Result<Option<Conflict>, CommandError> {
+    check_key_prefix(info, &compare.key)?;
+    let current = batch.current(info.id, &compare.key)?;
+    let actual = current.map_or(0, |current| current.version);
     if actual == compare.version {
         return Ok(None);
     }
-    let value = found.map(|found| batch.value(info.id, &compare.key, found)).transpose()?;
-    let (key, expected) = (compare.key.clone(), compare.version);
+    let value = current.map(|current| batch.value(info.id, &compare.key, current)).transpose()?;
+    let key = compare.key.clone();
+    let expected = compare.version;
     Ok(Some(Conflict { key, expected, actual, actual_value: value.unwrap_or_default() }))
 }
 
-/// The first record whose key begins with this.
-fn first_under(batch: &Batch<'_>, info: &NamespaceInfo, beginning: &Bytes) -> Result<Option<Conflict>, Stop> {
-    inside_prefix(info, beginning)?;
-    let end = prefix_end(beginning).map(Bytes::from);
-    let span = Span { start: beginning.clone(), end, revision: None };
+/// Returns the first record under `prefix` as a conflict.
+fn compare_prefix(
+    batch: &Batch<'_>,
+    info: &NamespaceInfo,
+    prefix: &Bytes,
+) -> Result<Option<Conflict>, CommandError> {
+    check_key_prefix(info, prefix)?;
+    let end = prefix_end(prefix).map(Bytes::from);
+    let span = Span { start: prefix.clone(), end, revision: None };
     let mut first = None;
     batch.visit(info.id, &span, &mut |record| {
-        let (key, actual_value) = (Bytes::copy_from_slice(record.key), Bytes::copy_from_slice(record.value));
+        let key = Bytes::copy_from_slice(record.key);
+        let actual_value = Bytes::copy_from_slice(record.value);
         first = Some(Conflict { key, expected: 0, actual: record.version, actual_value });
         Break(())
     })?;
     Ok(first)
 }
 
-/// The writes that change something, with what they meet.
-pub(super) fn plan(
+/// Validates the writes and looks up their current records. Deletes of absent records are dropped.
+pub(super) fn plan_writes(
     batch: &mut Batch<'_>,
     info: &NamespaceInfo,
     writes: Vec<Write>,
-) -> Result<Vec<Step>, Stop> {
-    let mut steps: Vec<Step> = Vec::with_capacity(writes.len());
+) -> Result<Vec<PlannedWrite>, CommandError> {
+    let mut steps: Vec<PlannedWrite> = Vec::with_capacity(writes.len());
     for write in writes {
-        inside_prefix(info, &write.key)?;
+        check_key_prefix(info, &write.key)?;
         let value = match write.op {
             Some(Op::Put(value)) => Some(value),
             Some(Op::Delete(_)) => None,
-            None => return Err(refused(Reason::Invalid, "a write that neither puts nor deletes")),
+            None => return Err(rejection(Reason::Invalid, "a write that neither puts nor deletes")),
         };
-        let before = batch.current(info.id, &write.key)?;
-        if value.is_some() || before.is_some() {
-            steps.push(Step { key: write.key, value, before });
+        let previous = batch.current(info.id, &write.key)?;
+        if value.is_some() || previous.is_some() {
+            steps.push(PlannedWrite { key: write.key, value, previous });
         }
     }
-    let mut seen: Vec<&Bytes> = steps.iter().map(|step| &step.key).collect();
-    seen.sort_unstable();
-    if seen.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(refused(Reason::Invalid, "a batch that writes one key twice"));
+    let mut keys: Vec<&Bytes> = steps.iter().map(|step| &step.key).collect();
+    keys.sort_unstable();
+    if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Err(rejection(Reason::Invalid, "a batch that writes one key twice"));
     }
     Ok(steps)
 }
 
-/// Forgets revisions up to and including the one named.
-pub(super) fn compact(transaction: &mut Transaction<'_>, compact: &CompactHistory) -> Effect {
-    let info = namespace(&transaction.batch, compact.namespace_id, NamespaceMode::Strong)?;
+/// Compacts history up to and including the given revision.
+pub(super) fn compact(transaction: &mut Transaction<'_>, compact: &CompactHistory) -> CommandResult {
+    let info = require_namespace(&transaction.batch, compact.namespace_id, NamespaceMode::Strong)?;
     let ids_revision = compact.ids_revision.unwrap_or(compact.revision);
     Ok(Outcome::Done(transaction.compact_with_ids(&info, compact.revision, Some(ids_revision))?))
 }

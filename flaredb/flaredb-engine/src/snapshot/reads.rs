@@ -11,30 +11,30 @@ use crate::{
 };
 
 impl Snapshot {
-    /// The namespace of that name.
+    /// Looks up a namespace by name.
     pub fn namespace(&self, name: &str) -> Option<&NamespaceInfo> {
         self.namespaces.iter().find(|info| info.name == name)
     }
 
-    /// As [`Region::visit`](crate::Region::visit).
+    /// Like [`Region::visit`](crate::Region::visit), on this snapshot.
     ///
     /// # Errors
-    /// When the revision is not retained or not reached, or the state cannot be read.
+    /// If the revision is compacted or in the future, or the state cannot be read.
     pub fn visit(
         &self,
         namespace: &NamespaceInfo,
         span: &Span,
-        mut look: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
+        mut visitor: impl FnMut(RecordView<'_>) -> ControlFlow<()>,
     ) -> Result<u64, ReadError> {
         self.view
-            .with_dependent(|_, view| visit_in(&self.engine, view, namespace, span, &mut look))
+            .with_dependent(|_, view| visit_in(&self.engine, view, namespace, span, &mut visitor))
             .inspect_err(|error| self.engine.report_read(error))
     }
 
-    /// What the revisions from `from` on did, as [`Region::events`](crate::Region::events).
+    /// Like [`Region::events`](crate::Region::events), on this snapshot and for all keys.
     ///
     /// # Errors
-    /// When `from` is not retained, or the state cannot be read.
+    /// If `from` is not retained, or the state cannot be read.
     pub fn events(
         &self,
         namespace: &NamespaceInfo,
@@ -46,10 +46,7 @@ impl Snapshot {
             .inspect_err(|error| self.engine.report_read(error))
     }
 
-    /// As [`Region::aux_rows`](crate::Region::aux_rows).
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Like [`Region::aux_rows`](crate::Region::aux_rows), on this snapshot.
     pub fn aux_rows(
         &self,
         namespace: &NamespaceInfo,
@@ -59,8 +56,8 @@ impl Snapshot {
     ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
         self.view
             .with_dependent(|_, view| {
-                let end = Engine::in_order_before(keys::record(namespace.id, end));
-                let rows = view.raw_iterator_cf_opt(self.engine.family(RAW)?, end);
+                let options = Engine::total_order_before(keys::record(namespace.id, end));
+                let rows = view.raw_iterator_cf_opt(self.engine.family(RAW)?, options);
                 Ok(aux_rows::read(rows, &keys::record(namespace.id, start), limit)?)
             })
             .inspect_err(|error| self.engine.report_read(error))

@@ -1,12 +1,13 @@
 //! Adapts a saved snapshot for the cluster that is restored from it.
 //!
-//! The cluster that it was saved from has gone on, and its clients know versions and positions that it gave out since. None
-//! of those may ever mean something else. So each Strong namespace goes on at a revision that the old cluster cannot have
-//! reached, and its history begins there: a version from the lost stretch equals no version any more, and whoever follows
-//! the records from there, or from before, is told to read them anew.
+//! The source cluster kept running after the backup, and its clients hold versions and revisions that it
+//! issued since. Those must never be reused. So each Strong namespace resumes at a revision that the source
+//! cluster cannot have reached, and its history starts there. A version from the lost period then matches no
+//! record, and watchers at older revisions must reload.
 //!
-//! Restoring the same backup twice must not give out the same revisions either, so they are taken from the time. This is
-//! done to the rows before they are proposed: no replica has a clock, and each takes the same rows.
+//! Restoring one backup twice must not reuse revisions either, so they are derived from the time. The rows
+//! are rewritten before they are proposed, because `apply` cannot read a clock and all replicas must get the
+//! same rows.
 
 use std::borrow::Cow;
 
@@ -22,37 +23,38 @@ use crate::{
     counters::Counters,
     engine::{CAS, FAMILIES, HIST, META},
     format, keys,
-    region::{counters_key, format_key, is_namespace, meta_of_snapshot},
+    region::{counters_key, format_key, is_namespace, remap_meta_key},
 };
 
-/// More revisions than any namespace makes in a millisecond, for as long as a cluster lives.
+/// Exceeds any namespace's average write rate over the lifetime of a cluster.
 const REVISIONS_PER_MS: u64 = 1 << 10;
-/// Revisions stay within what JSON's numbers hold exactly, also if a clock is centuries ahead.
+/// Keeps revisions exactly representable as JSON numbers, even if the clock is centuries ahead.
 const NOW_MS_MAX: u64 = 1 << 43;
 
-/// Renews the chunks of a saved snapshot, in order.
+/// Rewrites a saved snapshot for restoring: advances revisions and drops history. Chunks must be passed in
+/// order.
 #[derive(Debug)]
 pub struct Renewal {
-    /// No namespace of the cluster has had a larger revision.
-    known: u64,
+    /// The highest revision that the target cluster has used.
+    last_revision: u64,
     now_ms: u64,
-    /// Of the cluster's state.
+    /// The target cluster's state format.
     format: u32,
-    /// What the rows of the last record begin with.
-    record: Vec<u8>,
+    /// The key prefix of the last record seen.
+    last_record: Vec<u8>,
 }
 
 impl Renewal {
-    /// For a region that has had revisions up to `known` and whose state has this [`mod@format`], at a time in milliseconds
-    /// since 1970.
-    pub fn new(known: u64, format: u32, now_ms: u64) -> Self {
-        Self { known, now_ms: now_ms.min(NOW_MS_MAX), format, record: Vec::new() }
+    /// Takes the target region's highest revision and [`mod@format`], and the current Unix time in
+    /// milliseconds.
+    pub fn new(last_revision: u64, format: u32, now_ms: u64) -> Self {
+        Self { last_revision, now_ms: now_ms.min(NOW_MS_MAX), format, last_record: Vec::new() }
     }
 
-    /// The rows of the next chunk, as they go into the cluster.
+    /// Rewrites the next chunk.
     ///
     /// # Errors
-    /// When the chunk is damaged, or its rows are written as the cluster does not know them yet.
+    /// If the chunk is corrupt, or its format is too new for the cluster.
     pub fn rows(&mut self, chunk: &[u8]) -> Result<Bytes, EngineError> {
         let mut renewed = BytesMut::with_capacity(chunk.len());
         for row in rows(chunk) {
@@ -66,59 +68,65 @@ impl Renewal {
         Ok(renewed.freeze())
     }
 
-    /// A row's value; `None`: the row stays behind.
+    /// Returns the row's new value, or `None` to drop the row.
     fn renew<'a>(&mut self, row: &Row<'a>) -> Result<Option<Cow<'a, [u8]>>, EngineError> {
         Ok(match row.family {
             META => self.renew_meta(row)?,
-            CAS => self.is_a_record(row.key)?.then_some(row.value.into()),
-            // Whoever does not know what became of a commit may send it again.
+            CAS => self.is_live_version(row.key)?.then_some(row.value.into()),
+            // Keep idempotency ids, because clients may retry commits with an unknown outcome.
             HIST => keys::is_id(row.key).then_some(row.value.into()),
             _ => Some(row.value.into()),
         })
     }
 
     fn renew_meta<'a>(&self, row: &Row<'a>) -> Result<Option<Cow<'a, [u8]>>, EngineError> {
-        const ANY: RegionId = RegionId(0);
-        let key = meta_of_snapshot(ANY, row.key)?;
-        if key == format_key(ANY) {
-            // The cluster has one of its own, and a replica of the first version does not know such rows.
-            return format::takes(self.format, row.value).map(|()| None);
+        const ANY_REGION: RegionId = RegionId(0);
+        let key = remap_meta_key(ANY_REGION, row.key)?;
+        if key == format_key(ANY_REGION) {
+            // Drop the row: the cluster has its own format, and format 1 releases reject it.
+            return format::check_restorable(self.format, row.value).map(|()| None);
         }
-        if key == counters_key(ANY) {
+        if key == counters_key(ANY_REGION) {
             let Counters { last_id, revision, .. } = Counters::decode(row.value)?;
-            let renewed = Counters { last_id, revision: self.next(revision), restoring: Vec::new() };
+            let renewed =
+                Counters { last_id, revision: self.resume_revision(revision), restore_id: Vec::new() };
             return Ok(Some(renewed.encode().into()));
         }
-        if !is_namespace(ANY, &key) {
+        if !is_namespace(ANY_REGION, &key) {
             return Ok(Some(row.value.into()));
         }
         let mut info = NamespaceInfo::decode(row.value)?;
-        // What is on its way keeps the revisions of the store that it comes from, and what has gone makes none.
-        let is_here = info.moving.as_ref().is_none_or(|moving| moving.state() == State::Here);
+        // A namespace that is migrating in keeps its source's revisions, and one that migrated out creates
+        // none.
+        let is_here = info.moving.as_ref().is_none_or(|migration| migration.state() == State::Here);
         if info.mode == NamespaceMode::Strong && is_here {
-            info.revision = self.next(info.revision);
+            info.revision = self.resume_revision(info.revision);
         }
         info.oldest_revision = info.revision.saturating_add(1);
         info.history_bytes = 0;
-        info.forgetting = Forgetting::default();
+        info.compaction_cursor = Forgetting::default();
         Ok(Some(info.encode().into()))
     }
 
-    /// Whether a row is the newest version of a record that is there. Newer versions come first.
-    fn is_a_record(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        let record = keys::record_part(key);
-        if record == self.record {
+    /// Whether `key` is the newest version of a live record. Relies on newer versions sorting first.
+    fn is_live_version(&mut self, key: &[u8]) -> Result<bool, EngineError> {
+        let record = keys::record_prefix(key);
+        if record == self.last_record {
             return Ok(false);
         }
-        record.clone_into(&mut self.record);
+        record.clone_into(&mut self.last_record);
         Ok(keys::version_of(key)?.1)
     }
 
-    /// Where to go on behind `revision`. A clock that is behind the backup's does not tell how far that is, but still tells
-    /// one restore from another.
-    fn next(&self, revision: u64) -> u64 {
-        let known = self.known.max(revision);
-        let by_clock = self.now_ms * REVISIONS_PER_MS;
-        if by_clock > known { by_clock } else { known.saturating_add(REVISION_GAP + by_clock % REVISION_GAP) }
+    /// Returns the revision to resume at, above `revision`. If the clock is behind the backup, it cannot
+    /// provide the revision, but still makes each restore's revision distinct.
+    fn resume_revision(&self, revision: u64) -> u64 {
+        let last_revision = self.last_revision.max(revision);
+        let clock_revision = self.now_ms * REVISIONS_PER_MS;
+        if clock_revision > last_revision {
+            clock_revision
+        } else {
+            last_revision.saturating_add(REVISION_GAP + clock_revision % REVISION_GAP)
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! A state's format: kept, raised, handed on with snapshots, and refused where it is not known.
+//! Tests that the state format is persisted, raised, carried in snapshots, and rejected if unsupported.
 
 use bytes::Bytes;
 use flaredb_engine::{Applied, EngineError, Entry, Region, Renewal, format};
@@ -15,20 +15,21 @@ fn apply(region: &Region, command: &Bytes) -> Result<Vec<FlareResponse>, EngineE
 }
 
 #[test]
-fn format_rises_is_kept_and_never_falls() {
+fn format_is_persistent_and_never_lowered() {
     let store = Store::strong();
     assert_eq!(store.region.format(), format::FIRST);
     apply(&store.region, &format::raise(format::NEWEST)).unwrap();
     apply(&store.region, &format::raise(format::FIRST)).unwrap();
     assert_eq!(store.region.format(), format::NEWEST);
-    let (folder, hash) = (store.folder, store.region.state_hash().unwrap());
+    let dir = store.dir;
+    let hash = store.region.state_hash().unwrap();
     drop(store.region);
-    let region = open(&folder);
+    let region = open(&dir);
     assert_eq!((region.format(), region.state_hash().unwrap()), (format::NEWEST, hash));
 }
 
 #[test]
-fn snapshot_hands_the_format_on_and_a_saved_one_is_restored_whichever_format_the_cluster_has() {
+fn install_adopts_snapshot_format_and_restore_keeps_cluster_format() {
     let mut source = Store::strong();
     source.apply(put("k", "v", 0));
     apply(&source.region, &format::raise(format::NEWEST)).unwrap();
@@ -39,29 +40,29 @@ fn snapshot_hands_the_format_on_and_a_saved_one_is_restored_whichever_format_the
     install.write(&rows).unwrap();
     install.finish(snapshot.applied().clone()).unwrap();
     assert_eq!(target.region.format(), format::NEWEST);
-    for mut restored in [Store::new(), Store::new().in_newest_format()] {
-        let format = restored.region.format();
+    for mut store in [Store::new(), Store::new().in_newest_format()] {
+        let format = store.region.format();
         let mut restore = |rows| {
-            let all = RestoreRecords { rows, last: true, first: true, ..RestoreRecords::default() };
-            restored.apply(Command::RestoreRecords(all))
+            let request = RestoreRecords { rows, last: true, first: true, ..RestoreRecords::default() };
+            store.apply(Command::RestoreRecords(request))
         };
-        let as_saved = restore(rows.clone());
-        assert!(matches!(as_saved, Outcome::Refused(_)), "the first version refuses a format: {as_saved:?}");
+        let outcome = restore(rows.clone());
+        assert!(matches!(outcome, Outcome::Refused(_)), "a format row must be rejected: {outcome:?}");
         assert_eq!(restore(Renewal::new(0, format, 0).rows(&rows).unwrap()), Outcome::Done(1));
-        assert_eq!(restored.get("k").map(|(value, _)| value), Some("v".to_owned()));
-        assert_eq!(restored.region.format(), format);
+        assert_eq!(store.get("k").map(|(value, _)| value), Some("v".to_owned()));
+        assert_eq!(store.region.format(), format);
     }
 }
 
 #[test]
-fn what_this_version_does_not_know_stops_the_replica_and_changes_nothing() {
+fn unknown_format_or_command_fails_without_changes() {
     let store = Store::strong();
-    let before = store.region.state_hash().unwrap();
-    let newer = apply(&store.region, &format::raise(format::NEWEST + 1)).unwrap_err();
-    assert!(matches!(newer, EngineError::Format { .. }), "{newer}");
+    let initial_hash = store.region.state_hash().unwrap();
+    let format_error = apply(&store.region, &format::raise(format::NEWEST + 1)).unwrap_err();
+    assert!(matches!(format_error, EngineError::Format { .. }), "{format_error}");
     // Field 1000, with an empty message in it.
-    let unknown = apply(&store.region, &Bytes::from_static(&[0xc2, 0x3e, 0x00])).unwrap_err();
-    assert!(matches!(unknown, EngineError::UnknownCommand { .. }), "{unknown}");
+    let command_error = apply(&store.region, &Bytes::from_static(&[0xc2, 0x3e, 0x00])).unwrap_err();
+    assert!(matches!(command_error, EngineError::UnknownCommand { .. }), "{command_error}");
     assert!(FlareRequest::decode(&[0xc2, 0x3e, 0x00][..]).unwrap().command.is_none());
-    assert_eq!(store.region.state_hash().unwrap(), before);
+    assert_eq!(store.region.state_hash().unwrap(), initial_hash);
 }

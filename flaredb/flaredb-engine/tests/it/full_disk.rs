@@ -1,4 +1,5 @@
-//! RocksDB on a disk that is full: what finds it so changes nothing, reads go on, and the same works again later.
+//! Tests RocksDB on a full disk: failed writes change nothing, reads keep working, and writes resume once
+//! space is free.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use photon_testkit::disk::Disk;
 
 use crate::store::{encode, put};
 
-/// Larger than what files of RocksDB may still have reserved when the disk is full.
+/// Enough values to exceed any space that RocksDB has preallocated.
 const VALUES: u64 = 64;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -42,22 +43,22 @@ fn create(region: &Region, index: u64) {
     apply(region, index, Command::CreateNamespace(create)).unwrap();
 }
 
-fn written(region: &Region, index: u64) -> Result<(), EngineError> {
+fn put_value(region: &Region, index: u64) -> Result<(), EngineError> {
     apply(region, index, put(&index.to_string(), &value(index), 0))
 }
 
 #[test]
 #[ignore = "needs root"]
-fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is_room() {
+fn flush_and_apply_fail_cleanly_on_full_disk_and_recover() {
     let disk = Disk::of_mib(96);
     let region = open(&disk);
     create(&region, 1);
-    (2..VALUES).for_each(|index| written(&region, index).unwrap());
+    (2..VALUES).for_each(|index| put_value(&region, index).unwrap());
     disk.fill();
     assert!(region.flush().unwrap_err().is_full());
     assert_eq!(region.flushed_index(), 0);
-    let refused = written(&region, VALUES).unwrap_err();
-    assert!(refused.is_full(), "{refused}");
+    let write_error = put_value(&region, VALUES).unwrap_err();
+    assert!(write_error.is_full(), "{write_error}");
     assert_eq!(region.applied().index, VALUES - 1);
     for index in 2..VALUES {
         let (record, _) = region.get(NamespaceId(1), index.to_string().as_bytes()).unwrap();
@@ -65,12 +66,12 @@ fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is
     }
     let hash = region.state_hash().unwrap();
     disk.free();
-    let freed = Instant::now();
-    while let Err(error) = written(&region, VALUES) {
-        assert!(error.is_full() && freed.elapsed() < TIMEOUT, "{error}");
+    let freed_at = Instant::now();
+    while let Err(error) = put_value(&region, VALUES) {
+        assert!(error.is_full() && freed_at.elapsed() < TIMEOUT, "{error}");
         std::thread::sleep(Duration::from_millis(20));
     }
-    photon_testkit::budget::time("resuming writes", freed.elapsed(), Duration::from_secs(8));
+    photon_testkit::budget::time("resuming writes", freed_at.elapsed(), Duration::from_secs(8));
     assert_ne!(region.state_hash().unwrap(), hash);
     assert_eq!(region.flush().unwrap(), VALUES);
     let hash = region.state_hash().unwrap();
@@ -78,10 +79,10 @@ fn flush_and_apply_that_find_the_disk_full_change_nothing_and_work_when_there_is
     assert_eq!(open(&disk).state_hash().unwrap(), hash);
 }
 
-/// What deletes it is little, and on a full disk nothing comes after it.
+/// The tombstones are small, and on a full disk no later writes trigger a RocksDB compaction.
 #[test]
 #[ignore = "needs root"]
-fn what_was_forgotten_gives_its_room_back_though_nothing_new_is_written() {
+fn merge_reclaims_compacted_history_without_new_writes() {
     const KEYS: u64 = 8;
     const REVISIONS: u64 = 400;
     let disk = Disk::of_mib(96);
@@ -99,17 +100,18 @@ fn what_was_forgotten_gives_its_room_back_though_nothing_new_is_written() {
             region.flush().unwrap();
         }
     }
-    let before = engine.files_bytes().unwrap();
-    assert!(before > 24 << 20, "{before} bytes of history");
-    let (revision, ids_revision) = (REVISIONS - 1, Some(REVISIONS));
-    let forget = CompactHistory { namespace_id: 1, revision, ids_revision };
-    apply(&region, first + REVISIONS + 1, Command::CompactHistory(forget)).unwrap();
+    let bytes_before = engine.files_bytes().unwrap();
+    assert!(bytes_before > 24 << 20, "{bytes_before} bytes of history");
+    let revision = REVISIONS - 1;
+    let ids_revision = Some(REVISIONS);
+    let compact = CompactHistory { namespace_id: 1, revision, ids_revision };
+    apply(&region, first + REVISIONS + 1, Command::CompactHistory(compact)).unwrap();
     assert!(region.has_to_merge().unwrap());
     region.flush().unwrap();
     region.merge().unwrap();
     assert!(!region.has_to_merge().unwrap());
-    let after = engine.files_bytes().unwrap();
-    assert!(after < 2 << 20, "{after} bytes for {KEYS} records");
+    let bytes_after = engine.files_bytes().unwrap();
+    assert!(bytes_after < 2 << 20, "{bytes_after} bytes for {KEYS} records");
     for revision in REVISIONS - KEYS + 1..=REVISIONS {
         let (record, _) = region.get(NamespaceId(1), (revision % KEYS).to_string().as_bytes()).unwrap();
         assert_eq!(record.unwrap().value, value(revision));

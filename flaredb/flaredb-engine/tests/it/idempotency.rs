@@ -22,7 +22,7 @@ fn in_format_2(store: Store) -> Store {
     let command = format::raise(2);
     let entry = Entry { index, command: Some(&command) };
     store.region.apply(&[entry], Applied { index, ..Applied::default() }).unwrap();
-    Store::of(store.folder, store.region)
+    Store::from_region(store.dir, store.region)
 }
 
 #[test]

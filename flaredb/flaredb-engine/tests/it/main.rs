@@ -1,4 +1,5 @@
-//! The engine against real RocksDB folders: examples of each promise, and random commands against a model.
+//! Tests the engine on real RocksDB databases, with an example of each guarantee and model-based property
+//! tests.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Memory does not grow with the data.
+//! Tests that memory usage does not grow with the data.
 
 use bytes::Bytes;
 use flaredb_engine::{Durability, Engine, NamespaceId, Options, Region, RegionId, ScanRange};
@@ -10,13 +10,13 @@ const MEMORY_BYTES: u64 = 32 << 20;
 const RECORDS: u32 = 8_000;
 const VALUE_BYTES: usize = 4 << 10;
 
-/// About 32 MiB that do not compress, all of it in files.
-fn filled() -> (Engine, Store) {
-    let folder = tempfile::tempdir().unwrap();
+/// Creates a store with about 32 MiB of incompressible data, all flushed.
+fn filled_store() -> (Engine, Store) {
+    let dir = tempfile::tempdir().unwrap();
     let options =
         Options { durability: Durability::Flushed, memory_bytes: MEMORY_BYTES, ..Options::default() };
-    let engine = Engine::open(folder.path(), options).unwrap();
-    let mut store = Store::of(folder, engine.region(RegionId(1)).unwrap());
+    let engine = Engine::open(dir.path(), options).unwrap();
+    let mut store = Store::from_region(dir, engine.region(RegionId(1)).unwrap());
     store.create("strong", NamespaceMode::Strong, "");
     let numbers: Vec<u32> = (0..RECORDS).collect();
     for numbers in numbers.chunks(500) {
@@ -44,35 +44,36 @@ fn value(number: u32) -> Bytes {
 
 /// Reads every record; returns how many pages that took.
 fn scan(region: &Region) -> usize {
-    let (mut pages, mut found) = (0, 0);
+    let mut pages = 0;
+    let mut record_count = 0;
     let mut range = ScanRange::default();
     loop {
         let page = region.scan(NamespaceId(1), range).unwrap();
         pages += 1;
-        found += page.records.len();
+        record_count += page.records.len();
         let Some(next) = page.next else { break };
         range = ScanRange { start: next, revision: Some(page.revision), ..ScanRange::default() };
     }
-    assert_eq!(found, usize::try_from(RECORDS).unwrap());
+    assert_eq!(record_count, usize::try_from(RECORDS).unwrap());
     pages
 }
 
 #[test]
-fn reads_fill_the_cache_up_to_its_bound_and_open_files_take_nothing_beside_it() {
-    let (engine, store) = filled();
+fn reads_stay_within_memory_budget() {
+    let (engine, store) = filled_store();
     for number in 0..RECORDS {
         assert!(store.region.get(NamespaceId(1), &key(number)).unwrap().0.is_some());
     }
     let memory = engine.memory().unwrap();
-    let bytes = memory.block_cache_bytes + store.region.remembered_bytes();
+    let bytes = memory.block_cache_bytes + store.region.recent_cache_bytes();
     assert!(bytes > MEMORY_BYTES / 2, "{memory:?}");
     assert!(bytes <= MEMORY_BYTES + (1 << 20), "{memory:?}");
     assert!(memory.table_readers_bytes < 1 << 20, "{memory:?}");
 }
 
 #[test]
-fn long_scan_leaves_no_more_than_its_first_page_in_the_cache() {
-    let (engine, store) = filled();
+fn long_scan_caches_only_first_page() {
+    let (engine, store) = filled_store();
     let before = engine.memory().unwrap();
     assert!(scan(&store.region) > 5);
     let after = engine.memory().unwrap();

@@ -1,4 +1,4 @@
-//! Records that come from another store, keep what they were there, and go back.
+//! Tests of migrating records from another store, with their versions preserved, and back.
 
 use flaredb_engine::{EventLimits, NamespaceId, ReadError, ScanRange};
 use flaredb_proto::v1::{
@@ -8,22 +8,22 @@ use flaredb_proto::v1::{
 
 use crate::store::{Store, commit, put};
 
-const ONE: NamespaceId = NamespaceId(1);
-const ALL: EventLimits = EventLimits { revisions_max: 1_000, bytes_max: 1 << 20 };
+const NAMESPACE: NamespaceId = NamespaceId(1);
+const LIMITS: EventLimits = EventLimits { revisions_max: 1_000, bytes_max: 1 << 20 };
 
-fn begin(epoch: u64, anew: bool) -> Command {
-    begin_after(epoch, anew, 0)
+fn begin(epoch: u64, restart: bool) -> Command {
+    begin_after(epoch, restart, 0)
 }
 
-/// Begins where the records of an earlier stay have all gone back.
-fn begin_after(epoch: u64, anew: bool, opened_at: u64) -> Command {
+/// Starts an import after the records of the namespace opened at `opened_at` have migrated back.
+fn begin_after(epoch: u64, restart: bool, opened_at: u64) -> Command {
     Command::BeginImport(BeginImportRequest {
         namespace: "moving".to_owned(),
         key_prefix: "/m/".into(),
         epoch,
         revision: 90,
         endpoints: vec!["https://cf1:2379".to_owned()],
-        anew,
+        anew: restart,
         opened_at,
     })
 }
@@ -61,7 +61,7 @@ fn leave(epoch: u64) -> Command {
     Command::Leave(LeaveRequest { namespace: "moving".to_owned(), epoch, endpoints: Vec::new() })
 }
 
-fn namespace(outcome: Outcome) -> Namespace {
+fn expect_namespace(outcome: Outcome) -> Namespace {
     match outcome {
         Outcome::Namespace(namespace) => namespace,
         other => panic!("{other:?}"),
@@ -71,120 +71,129 @@ fn namespace(outcome: Outcome) -> Namespace {
 fn reason(outcome: &Outcome) -> Reason {
     match outcome {
         Outcome::Refused(refused) => refused.reason(),
-        other => panic!("{other:?} is no refusal"),
+        other => panic!("{other:?} is not a rejection"),
     }
 }
 
-/// Two records, one of which is superseded and one deleted while they come.
-fn moved() -> Store {
+/// A store in the middle of importing two records, of which one was then updated and the other deleted.
+fn importing_store() -> Store {
     let mut store = Store::new();
-    namespace(store.apply(begin(7, false)));
-    namespace(store.apply(records(7, &[("/m/a", 40), ("/m/b", 12)], true)));
-    namespace(store.apply(revisions(7, &[(95, "/m/a", Some("new")), (101, "/m/b", None)])));
+    expect_namespace(store.apply(begin(7, false)));
+    expect_namespace(store.apply(records(7, &[("/m/a", 40), ("/m/b", 12)], true)));
+    expect_namespace(store.apply(revisions(7, &[(95, "/m/a", Some("new")), (101, "/m/b", None)])));
     store
 }
 
 #[test]
-fn records_keep_their_versions_and_changes_their_revisions() {
-    let mut store = moved();
+fn import_preserves_versions_and_revisions() {
+    let mut store = importing_store();
     assert_eq!(store.get("/m/a"), Some(("new".to_owned(), 95)));
     assert_eq!(store.get("/m/b"), None);
-    let before = store.region.scan(ONE, ScanRange { revision: Some(90), ..ScanRange::default() }).unwrap();
-    let before: Vec<_> = before.records.iter().map(|record| (&record.key[..], record.version)).collect();
-    assert_eq!(before, [(&b"/m/a"[..], 40), (b"/m/b", 12)]);
-    let info = namespace(store.apply(end(7)));
+    let initial =
+        store.region.scan(NAMESPACE, ScanRange { revision: Some(90), ..ScanRange::default() }).unwrap();
+    let initial: Vec<_> = initial.records.iter().map(|record| (&record.key[..], record.version)).collect();
+    assert_eq!(initial, [(&b"/m/a"[..], 40), (b"/m/b", 12)]);
+    let info = expect_namespace(store.apply(end(7)));
     assert!(info.revision > 1 << 40 && info.keys == 1, "{info:?}");
-    let history = store.region.events(ONE, b"", 91, ALL).unwrap();
+    let history = store.region.events(NAMESPACE, b"", 91, LIMITS).unwrap();
     let numbers: Vec<_> = history.revisions.iter().map(|revision| revision.revision).collect();
     assert_eq!((numbers, history.next), (vec![95, 101], info.revision + 1));
-    assert!(matches!(store.region.events(ONE, b"", 90, ALL), Err(ReadError::TooOld { .. })));
+    assert!(matches!(store.region.events(NAMESPACE, b"", 90, LIMITS), Err(ReadError::TooOld { .. })));
     assert_eq!(store.apply(put("/m/a", "newer", 95)), Outcome::Done(info.revision + 1));
 }
 
 #[test]
-fn steps_that_are_repeated_change_nothing() {
-    let mut store = moved();
+fn import_steps_are_idempotent() {
+    let mut store = importing_store();
     let hash = store.region.state_hash().unwrap();
-    namespace(store.apply(records(7, &[("/m/a", 40), ("/m/b", 12)], true)));
-    namespace(store.apply(revisions(7, &[(95, "/m/a", Some("new")), (101, "/m/b", None)])));
-    namespace(store.apply(begin(7, false)));
+    expect_namespace(store.apply(records(7, &[("/m/a", 40), ("/m/b", 12)], true)));
+    expect_namespace(store.apply(revisions(7, &[(95, "/m/a", Some("new")), (101, "/m/b", None)])));
+    expect_namespace(store.apply(begin(7, false)));
     assert_eq!(store.region.state_hash().unwrap(), hash);
-    let ended = namespace(store.apply(end(7)));
-    assert_eq!(namespace(store.apply(end(7))), ended);
+    let info = expect_namespace(store.apply(end(7)));
+    assert_eq!(expect_namespace(store.apply(end(7))), info);
 }
 
 #[test]
-fn nobody_else_writes_while_records_are_away() {
-    let mut store = moved();
+fn writes_are_rejected_before_cutover_and_after_leave() {
+    let mut store = importing_store();
     assert_eq!(reason(&store.apply(put("/m/c", "1", 0))), Reason::Moved);
-    namespace(store.apply(end(7)));
-    let written = store.apply(commit(&[], &[("/m/c", Some("1"))], "id"));
-    assert_eq!(namespace(store.apply(leave(8))).r#move.unwrap().state(), State::Gone);
+    expect_namespace(store.apply(end(7)));
+    let first_outcome = store.apply(commit(&[], &[("/m/c", Some("1"))], "id"));
+    assert_eq!(expect_namespace(store.apply(leave(8))).r#move.unwrap().state(), State::Gone);
     assert_eq!(reason(&store.apply(put("/m/d", "1", 0))), Reason::Moved);
-    assert_eq!(store.apply(commit(&[], &[("/m/c", Some("1"))], "id")), written, "it had happened here");
+    assert_eq!(
+        store.apply(commit(&[], &[("/m/c", Some("1"))], "id")),
+        first_outcome,
+        "a retry must return the original outcome"
+    );
 }
 
 #[test]
-fn who_has_lost_the_lock_moves_nothing() {
-    let mut store = moved();
-    assert_eq!(namespace(store.apply(begin(9, false))).keys, 1);
-    for late in [begin(7, false), records(7, &[], true), revisions(7, &[]), end(7), leave(7)] {
-        assert_eq!(reason(&store.apply(late)), Reason::Fenced);
+fn stale_epoch_is_fenced() {
+    let mut store = importing_store();
+    assert_eq!(expect_namespace(store.apply(begin(9, false))).keys, 1);
+    for stale_command in [begin(7, false), records(7, &[], true), revisions(7, &[]), end(7), leave(7)] {
+        assert_eq!(reason(&store.apply(stale_command)), Reason::Fenced);
     }
 }
 
 #[test]
-fn import_begins_anew_or_not_at_all_where_there_are_records() {
-    let mut store = moved();
-    assert_eq!(namespace(store.apply(begin(7, true))).keys, 0);
-    namespace(store.apply(records(7, &[("/m/a", 40)], true)));
-    let first = namespace(store.apply(end(7)));
+fn import_restarts_only_without_local_records() {
+    let mut store = importing_store();
+    assert_eq!(expect_namespace(store.apply(begin(7, true))).keys, 0);
+    expect_namespace(store.apply(records(7, &[("/m/a", 40)], true)));
+    let first = expect_namespace(store.apply(end(7)));
     assert_eq!(reason(&store.apply(begin(9, true))), Reason::NotEmpty);
-    namespace(store.apply(leave(9)));
-    namespace(store.apply(begin_after(11, false, first.revision)));
-    namespace(store.apply(records(11, &[], true)));
-    let second = namespace(store.apply(end(11)));
-    assert!(second.revision > first.revision, "no version of the first stay is one of the second");
-    let position = store.region.events(NamespaceId(second.id), b"", first.revision + 1, ALL);
-    assert!(matches!(position, Err(ReadError::TooOld { .. })), "{position:?}");
+    expect_namespace(store.apply(leave(9)));
+    expect_namespace(store.apply(begin_after(11, false, first.revision)));
+    expect_namespace(store.apply(records(11, &[], true)));
+    let second = expect_namespace(store.apply(end(11)));
+    assert!(second.revision > first.revision, "the second import must not reuse versions");
+    let events = store.region.events(NamespaceId(second.id), b"", first.revision + 1, LIMITS);
+    assert!(matches!(events, Err(ReadError::TooOld { .. })), "{events:?}");
 }
 
 #[test]
-fn who_looked_before_the_records_were_opened_forgets_none_of_them() {
-    let mut store = moved();
-    namespace(store.apply(end(7)));
-    let late = [begin(9, false), begin(9, true)];
-    let written = store.apply(commit(&[], &[("/m/c", Some("1"))], "id"));
-    for late in late.clone() {
-        assert_eq!(reason(&store.apply(late)), Reason::NotEmpty);
+fn stale_begin_is_rejected_after_cutover() {
+    let mut store = importing_store();
+    expect_namespace(store.apply(end(7)));
+    let stale_begins = [begin(9, false), begin(9, true)];
+    let first_outcome = store.apply(commit(&[], &[("/m/c", Some("1"))], "id"));
+    for stale_command in stale_begins.clone() {
+        assert_eq!(reason(&store.apply(stale_command)), Reason::NotEmpty);
     }
-    namespace(store.apply(leave(7)));
-    for late in late.clone() {
-        assert_eq!(reason(&store.apply(late)), Reason::NotEmpty, "what was written has not gone back yet");
+    expect_namespace(store.apply(leave(7)));
+    for stale_command in stale_begins.clone() {
+        assert_eq!(
+            reason(&store.apply(stale_command)),
+            Reason::NotEmpty,
+            "new writes have not migrated back yet"
+        );
     }
-    assert_eq!(store.apply(commit(&[], &[("/m/c", Some("1"))], "id")), written);
+    assert_eq!(store.apply(commit(&[], &[("/m/c", Some("1"))], "id")), first_outcome);
 }
 
 #[test]
-fn records_that_were_deleted_since_the_opening_do_not_come_again() {
-    let mut store = moved();
-    namespace(store.apply(end(7)));
+fn stale_begin_cannot_resurrect_deleted_records() {
+    let mut store = importing_store();
+    expect_namespace(store.apply(end(7)));
     store.apply(commit(&[], &[("/m/a", None)], ""));
     assert_eq!(reason(&store.apply(begin(9, false))), Reason::NotEmpty);
 }
 
 #[test]
-fn import_that_is_refused_has_written_nothing() {
+fn rejected_import_writes_nothing() {
     let mut store = Store::new();
-    namespace(store.apply(begin(7, false)));
+    expect_namespace(store.apply(begin(7, false)));
     let hash = store.region.state_hash().unwrap();
-    for wrong in [
+    for invalid_command in [
         records(7, &[("/m/a", 40), ("/other", 40)], false),
         records(7, &[("/m/b", 40), ("/m/a", 40)], false),
         records(7, &[("/m/a", 91)], false),
         revisions(7, &[(95, "/m/a", None)]),
     ] {
-        assert!(matches!(reason(&store.apply(wrong)), Reason::Invalid | Reason::OutsideKeyPrefix));
+        assert!(matches!(reason(&store.apply(invalid_command)), Reason::Invalid | Reason::OutsideKeyPrefix));
     }
     assert_eq!(store.region.state_hash().unwrap(), hash);
 }

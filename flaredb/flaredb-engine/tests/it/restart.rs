@@ -1,4 +1,4 @@
-//! What a crash leaves, and what a snapshot carries.
+//! Tests of crash recovery, snapshot installation and restore.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -37,57 +37,58 @@ fn replay(region: &flaredb_engine::Region, commands: &[Bytes], from: u64) {
     }
 }
 
-/// The files as a power cut leaves them: closing the database would flush.
-fn after_power_cut(folder: &TempDir) -> TempDir {
-    let left = TempDir::new().unwrap();
-    for file in std::fs::read_dir(folder.path()).unwrap() {
+/// Simulates a power cut by copying the open database's files. Closing the database would flush it.
+fn after_power_cut(dir: &TempDir) -> TempDir {
+    let crashed_dir = TempDir::new().unwrap();
+    for file in std::fs::read_dir(dir.path()).unwrap() {
         let file = file.unwrap();
-        std::fs::copy(file.path(), left.path().join(file.file_name())).unwrap();
+        std::fs::copy(file.path(), crashed_dir.path().join(file.file_name())).unwrap();
     }
-    left
+    crashed_dir
 }
 
 #[test]
-fn flush_covers_what_a_snapshot_showed_before_it_although_others_write() {
+fn flush_covers_earlier_snapshot_during_writes() {
     let mut store = Store::strong();
-    let (region, stop) = (store.region.clone(), AtomicBool::new(false));
+    let region = store.region.clone();
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let flushing = scope.spawn(|| {
+        let flusher = scope.spawn(|| {
             for _ in 0..200 {
-                let shown = region.snapshot().unwrap().applied().index;
-                assert!(region.flush().unwrap() >= shown);
+                let snapshot_index = region.snapshot().unwrap().applied().index;
+                assert!(region.flush().unwrap() >= snapshot_index);
             }
             stop.store(true, Ordering::Relaxed);
         });
-        while !stop.load(Ordering::Relaxed) && !flushing.is_finished() {
+        while !stop.load(Ordering::Relaxed) && !flusher.is_finished() {
             store.apply(put("k", "v", 0));
         }
     });
 }
 
 #[test]
-fn entries_applied_again_after_any_crash_leave_the_same_state() {
+fn replay_after_crash_yields_same_state() {
     let commands = history();
-    let whole = TempDir::new().unwrap();
-    let region = open(&whole);
+    let reference_dir = TempDir::new().unwrap();
+    let region = open(&reference_dir);
     replay(&region, &commands, 0);
-    let wanted = region.state_hash().unwrap();
+    let expected_hash = region.state_hash().unwrap();
     for flushed in 0..=commands.len() {
-        let folder = TempDir::new().unwrap();
-        let region = open(&folder);
+        let dir = TempDir::new().unwrap();
+        let region = open(&dir);
         replay(&region, &commands[..flushed], 0);
         region.flush().unwrap();
         replay(&region, &commands, u64::try_from(flushed).unwrap());
-        let left = after_power_cut(&folder);
-        let region = open(&left);
+        let crashed_dir = after_power_cut(&dir);
+        let region = open(&crashed_dir);
         assert_eq!(region.flushed_index(), u64::try_from(flushed).unwrap());
         replay(&region, &commands, 0);
-        assert_eq!(region.state_hash().unwrap(), wanted, "flushed at {flushed}");
+        assert_eq!(region.state_hash().unwrap(), expected_hash, "flushed at {flushed}");
     }
 }
 
 #[test]
-fn installed_snapshot_is_the_same_state_however_small_its_chunks_are() {
+fn snapshot_installs_with_any_chunk_size() {
     let mut source = Store::strong();
     for number in 0..50 {
         source.apply(put(&format!("key{number}"), &"v".repeat(number), 0));
@@ -99,8 +100,8 @@ fn installed_snapshot_is_the_same_state_however_small_its_chunks_are() {
         target.create("to be replaced", NamespaceMode::Eventual, "");
         let mut install = target.region.install().unwrap();
         let mut cursor = Some(Vec::new());
-        while let Some(at) = cursor {
-            let chunk = snapshot.read(&at, bytes_max).unwrap();
+        while let Some(position) = cursor {
+            let chunk = snapshot.read(&position, bytes_max).unwrap();
             install.write(&chunk.data).unwrap();
             cursor = chunk.next;
         }
@@ -113,7 +114,7 @@ fn installed_snapshot_is_the_same_state_however_small_its_chunks_are() {
 }
 
 #[test]
-fn crash_during_an_installation_leaves_an_empty_region() {
+fn crash_during_install_leaves_empty_region() {
     let source = Store::strong();
     let chunk = source.region.snapshot().unwrap().read(&[], 1 << 20).unwrap();
     let mut target = Store::strong();
@@ -122,15 +123,15 @@ fn crash_during_an_installation_leaves_an_empty_region() {
     install.write(&chunk.data).unwrap();
     drop(install);
     assert!(matches!(target.region.get(NamespaceId(1), b"k"), Err(ReadError::Installing)));
-    let folder = target.folder;
+    let dir = target.dir;
     drop(target.region);
-    let region = open(&folder);
+    let region = open(&dir);
     assert_eq!((region.applied().index, region.namespaces().len()), (0, 0));
     assert!(region.get(NamespaceId(1), b"k").is_err());
 }
 
 #[test]
-fn restored_rows_keep_versions_and_go_on_counting() {
+fn restore_preserves_versions_and_continues_revisions() {
     let mut source = Store::strong();
     source.apply(put("k", "v", 0));
     source.apply(put("k", "w", 1));
@@ -152,9 +153,10 @@ fn chunks() -> Vec<Bytes> {
     source.apply(put("a", "v", 0));
     source.apply(put("b", "w", 0));
     let snapshot = source.region.snapshot().unwrap();
-    let (mut chunks, mut cursor) = (Vec::new(), Some(Vec::new()));
-    while let Some(at) = cursor {
-        let chunk = snapshot.read(&at, 40).unwrap();
+    let mut chunks = Vec::new();
+    let mut cursor = Some(Vec::new());
+    while let Some(position) = cursor {
+        let chunk = snapshot.read(&position, 40).unwrap();
         chunks.push(chunk.data);
         cursor = chunk.next;
     }
@@ -162,24 +164,29 @@ fn chunks() -> Vec<Bytes> {
     chunks
 }
 
-fn refusal(outcome: &Outcome) -> Option<Reason> {
+fn rejection_reason(outcome: &Outcome) -> Option<Reason> {
     if let Outcome::Refused(refused) = outcome { Some(refused.reason()) } else { None }
 }
 
 #[test]
-fn restored_namespaces_appear_with_the_last_rows_and_not_before() {
-    let (chunks, mut target) = (chunks(), Store::new());
+fn restored_namespaces_appear_only_with_last_chunk() {
+    let chunks = chunks();
+    let mut target = Store::new();
     for (number, rows) in chunks.iter().enumerate() {
         assert!(target.region.namespaces().is_empty());
         target.apply(restore(rows.clone(), number == 0, number + 1 == chunks.len()));
     }
     assert_eq!(target.get("a"), Some(("v".to_owned(), 1)));
-    assert_eq!(refusal(&target.apply(restore(chunks[0].clone(), true, true))), Some(Reason::NotEmpty));
+    assert_eq!(
+        rejection_reason(&target.apply(restore(chunks[0].clone(), true, true))),
+        Some(Reason::NotEmpty)
+    );
 }
 
 #[test]
-fn nothing_of_an_unfinished_restore_shows_up_in_what_comes_after_it() {
-    let (chunks, mut target) = (chunks(), Store::new());
+fn unfinished_restore_leaves_no_rows() {
+    let chunks = chunks();
+    let mut target = Store::new();
     for (number, rows) in chunks[..chunks.len() - 1].iter().enumerate() {
         target.apply(restore(rows.clone(), number == 0, false));
     }
@@ -188,22 +195,22 @@ fn nothing_of_an_unfinished_restore_shows_up_in_what_comes_after_it() {
     let id = target.region.namespaces()[0].id;
     assert_eq!(target.region.get(id, b"a").unwrap().0, None);
     let last = chunks.last().unwrap().clone();
-    assert_eq!(refusal(&target.apply(restore(last, false, true))), Some(Reason::NotEmpty));
-    let mut again = Store::new();
-    again.apply(restore(chunks[0].clone(), true, false));
+    assert_eq!(rejection_reason(&target.apply(restore(last, false, true))), Some(Reason::NotEmpty));
+    let mut retry_target = Store::new();
+    retry_target.apply(restore(chunks[0].clone(), true, false));
     for (number, rows) in chunks.iter().enumerate() {
-        again.apply(restore(rows.clone(), number == 0, number + 1 == chunks.len()));
+        retry_target.apply(restore(rows.clone(), number == 0, number + 1 == chunks.len()));
     }
-    assert_eq!(again.get("b"), Some(("w".to_owned(), 2)));
+    assert_eq!(retry_target.get("b"), Some(("w".to_owned(), 2)));
 }
 
 #[test]
-fn rows_without_their_namespace_are_refused() {
+fn restore_rejects_orphaned_or_malformed_rows() {
     let mut target = Store::new();
     let rows = chunks().pop().unwrap();
-    assert_eq!(refusal(&target.apply(restore(rows, true, true))), Some(Reason::Invalid));
+    assert_eq!(rejection_reason(&target.apply(restore(rows, true, true))), Some(Reason::Invalid));
     assert_eq!(
-        refusal(&target.apply(restore(Bytes::from_static(b"junk"), true, true))),
+        rejection_reason(&target.apply(restore(Bytes::from_static(b"junk"), true, true))),
         Some(Reason::Invalid)
     );
 }

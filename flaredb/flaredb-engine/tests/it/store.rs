@@ -1,4 +1,4 @@
-//! An engine in a temporary folder, driven one command at a time.
+//! An engine in a temporary directory, driven one command at a time.
 
 use bytes::Bytes;
 use flaredb_engine::{Applied, Durability, Engine, Entry, NamespaceId, Options, Region, RegionId};
@@ -10,40 +10,40 @@ use prost::Message as _;
 use tempfile::TempDir;
 
 pub(crate) struct Store {
-    /// Closed before its folder goes.
+    /// Declared first, so that it closes before the directory is removed.
     pub(crate) region: Region,
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     index: u64,
 }
 
 impl Store {
     pub(crate) fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let region = open(&folder);
-        Self::of(folder, region)
+        let dir = TempDir::new().unwrap();
+        let region = open(&dir);
+        Self::from_region(dir, region)
     }
 
-    /// A region that was opened otherwise.
-    pub(crate) fn of(folder: TempDir, region: Region) -> Self {
+    /// Wraps a region that the caller opened.
+    pub(crate) fn from_region(dir: TempDir, region: Region) -> Self {
         let index = region.applied().index;
-        Self { folder, region, index }
+        Self { dir, region, index }
     }
 
-    /// In the newest format.
+    /// Upgrades the region to the newest format.
     pub(crate) fn in_newest_format(mut self) -> Self {
         self.region.take_newest_format().unwrap();
         self.index = self.region.applied().index;
         self
     }
 
-    /// With one Strong namespace, which gets the number 1.
+    /// Creates a store with one Strong namespace, whose ID is 1.
     pub(crate) fn strong() -> Self {
         let mut store = Self::new();
         store.create("strong", NamespaceMode::Strong, "");
         store
     }
 
-    /// With one Eventual namespace, which gets the number 1.
+    /// Creates a store with one Eventual namespace, whose ID is 1.
     pub(crate) fn eventual() -> Self {
         let mut store = Self::new();
         store.create("eventual", NamespaceMode::Eventual, "");
@@ -63,7 +63,7 @@ impl Store {
         self.apply_all(vec![command]).remove(0)
     }
 
-    /// Applies a run of commands in one write.
+    /// Applies a batch of commands in one write.
     pub(crate) fn apply_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         let encoded: Vec<_> = commands.into_iter().map(encode).collect();
         let first = self.index + 1;
@@ -81,9 +81,9 @@ impl Store {
     }
 }
 
-pub(crate) fn open(folder: &TempDir) -> Region {
+pub(crate) fn open(dir: &TempDir) -> Region {
     let options = Options { durability: Durability::Flushed, ..Options::default() };
-    Engine::open(folder.path(), options).unwrap().region(RegionId(1)).unwrap()
+    Engine::open(dir.path(), options).unwrap().region(RegionId(1)).unwrap()
 }
 
 pub(crate) fn encode(command: Command) -> Bytes {
