@@ -14,31 +14,34 @@ use crate::{
     peers::dial,
     quarantine,
     scrub::Scrubber,
-    space::Watcher,
+    space::SpaceMonitor,
 };
 
-/// A node and one of its regions, whose background tasks are to be started.
+/// Starts the background tasks of one region on a node.
 #[derive(Debug)]
 pub struct BackgroundTasks<'a> {
     /// The node.
     pub host: &'a Host,
     /// The region.
     pub hosted: &'a Arc<Hosted>,
-    /// The process.
+    /// The process's runtime context.
     pub context: &'a Context,
-    /// Ends what is open when the replica is quarantined.
+    /// Cancelled when the replica is quarantined, to close open streams.
     pub serving: &'a CancellationToken,
 }
 
 impl BackgroundTasks<'_> {
-    /// Starts what every region needs: the watch over the disk, contact with the leader, the forming of the cluster, the
-    /// state's format, the quarantine, and the end.
+    /// Starts the tasks that every region needs: disk space and leader contact monitoring, cluster bootstrap,
+    /// format upgrades, quarantine enforcement and graceful shutdown.
     pub fn start(&self, cluster: &ClusterConfig) {
-        let (host, hosted, context) = (self.host, self.hosted, self.context);
-        let (group, stop) = (&hosted.group, context.tasks.shutdown());
-        let space = Watcher {
+        let host = self.host;
+        let hosted = self.hosted;
+        let context = self.context;
+        let group = &hosted.group;
+        let stop = context.tasks.shutdown();
+        let space = SpaceMonitor {
             disk: Arc::clone(&host.disk),
-            room: Arc::clone(&host.room),
+            free_space: Arc::clone(&host.room),
             space: host.raft.space().clone(),
             group: group.clone(),
             state: hosted.state.clone(),
@@ -47,11 +50,11 @@ impl BackgroundTasks<'_> {
         };
         context.tasks.spawn_critical("space", until(stop.clone(), space.watch()));
         let contact =
-            freshness::keep(group.clone(), Arc::clone(&hosted.hub), context.health.condition("raft"));
+            freshness::monitor(group.clone(), Arc::clone(&hosted.hub), context.health.condition("raft"));
         context.tasks.spawn_critical("raft contact", until(stop.clone(), contact));
-        let form = bootstrap::form(group, cluster);
-        context.tasks.spawn("forming", until(stop.clone(), form));
-        let formats = formats::keep(Arc::clone(hosted), dial(context.tls.as_ref()));
+        let bootstrap_task = bootstrap::form_cluster(group, cluster);
+        context.tasks.spawn("forming", until(stop.clone(), bootstrap_task));
+        let formats = formats::upgrade_when_supported(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
         let notice = damage_notice::maintain(
             Arc::clone(&host.quarantine),
@@ -69,14 +72,19 @@ impl BackgroundTasks<'_> {
         );
         let enforce = async move { stop.run_until_cancelled(enforce).await.unwrap_or(Ok(())) };
         context.tasks.spawn_critical("quarantine", enforce);
-        let left =
-            leave(Arc::clone(hosted), host.raft.clone(), Arc::clone(&host.room), context.shutdown.clone());
-        context.tasks.spawn("raft", left);
+        let shutdown_task = shut_down_gracefully(
+            Arc::clone(hosted),
+            host.raft.clone(),
+            Arc::clone(&host.room),
+            context.shutdown.clone(),
+        );
+        context.tasks.spawn("raft", shutdown_task);
     }
 
     /// Starts the audits and the scrub.
     pub fn audit(&self, schedule: Schedule) {
-        let (hosted, tasks) = (self.hosted, &self.context.tasks);
+        let hosted = self.hosted;
+        let tasks = &self.context.tasks;
         let work = Arc::clone(&hosted.auditor).work();
         tasks.spawn_critical("audit", until(tasks.shutdown(), work));
         let scrubber = Scrubber {
@@ -85,17 +93,17 @@ impl BackgroundTasks<'_> {
             quarantine: Arc::clone(&self.host.quarantine),
         };
         tasks.spawn_critical("scrub", until(tasks.shutdown(), scrubber.run(schedule)));
-        let lead = audit::lead(Arc::clone(hosted), dial(self.context.tls.as_ref()), schedule);
+        let lead = audit::run_audits(Arc::clone(hosted), dial(self.context.tls.as_ref()), schedule);
         tasks.spawn_critical("audit lead", until(tasks.shutdown(), lead));
     }
 }
 
-/// Hands leadership over when the process begins to end, so that nobody waits for an election, and stops the Raft host
-/// when nothing is in flight any more.
-async fn leave(
+/// Transfers leadership when draining starts, so that clients need not wait for an election. Stops the Raft
+/// host once no requests are in flight.
+async fn shut_down_gracefully(
     hosted: Arc<Hosted>,
     raft: flaredb_raft::Node,
-    room: Arc<crate::space::FreeSpace>,
+    free_space: Arc<crate::space::FreeSpace>,
     shutdown: Shutdown,
 ) {
     shutdown.draining().cancelled().await;
@@ -106,11 +114,11 @@ async fn leave(
         tracing::info!(region = hosted.id, %error, "leadership was not handed over");
     }
     shutdown.stopping().cancelled().await;
-    room.end();
+    free_space.end();
     raft.shutdown().await;
 }
 
-/// Polls `work` until it ends or is to stop.
+/// Runs `work` until it completes or `stop` is cancelled.
 pub async fn until(stop: CancellationToken, work: impl Future<Output = ()>) {
     stop.run_until_cancelled_owned(work).await;
 }

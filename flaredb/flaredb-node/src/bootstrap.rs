@@ -1,18 +1,20 @@
 //! Bootstraps a cluster from its initial members.
 //!
-//! They have to ask each other first whether it has begun, so they do it while they serve.
+//! The members must first query each other to learn whether the cluster already exists, so bootstrap runs
+//! while they serve.
 
 use flaredb_raft::Group;
 
 use crate::config::ClusterConfig;
 
-/// Begins the cluster of `cluster.initial_members`, or finds out that it has begun. Called before the node serves.
-pub(crate) fn form(group: &Group, config: &ClusterConfig) -> impl Future<Output = ()> + Send + use<> {
+/// Returns a future that bootstraps the cluster from `cluster.initial_members` unless it already exists. Call
+/// this before the node starts serving.
+pub(crate) fn form_cluster(group: &Group, config: &ClusterConfig) -> impl Future<Output = ()> + Send + use<> {
     let members = config.initial_members.iter().map(|member| (member.id, member.endpoint.clone()));
-    let forming = (!config.initial_members.is_empty()).then(|| group.form(members.collect()));
+    let bootstrap = (!config.initial_members.is_empty()).then(|| group.form(members.collect()));
     async move {
-        if let Some(forming) = forming
-            && let Err(error) = forming.await
+        if let Some(bootstrap) = bootstrap
+            && let Err(error) = bootstrap.await
         {
             tracing::error!(%error, "the cluster could not be formed from cluster.initial_members");
         }

@@ -1,7 +1,7 @@
-//! The part of a configuration that every such node has: who it is, which cluster it belongs to, its timing.
+//! Configuration shared by all replicated nodes: identity, cluster membership and Raft timing.
 //!
-//! Refused here, before anything is opened: a node without id, endpoint or data folder, an endpoint that peers
-//! could not dial, and a list of first members that is not the same cluster's on every node.
+//! Validation runs before anything is opened. It rejects a missing ID, endpoint or data directory, an
+//! endpoint that peers could not dial, and an inconsistent list of initial members.
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
@@ -10,15 +10,15 @@ use photon_runtime::ConfigError;
 use serde::{Deserialize, Serialize};
 use tonic::transport::Uri;
 
-/// Who this node is.
+/// This node's identity.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// The node's id in its cluster, from 1. Never given to another node again, not even when this one is gone.
+    /// The node's ID in its cluster, starting at 1. Never reuse it, even after the node is removed.
     pub id: u64,
     /// Where clients and peers reach this node: `https://host:port`, or `http://` on loopback without TLS.
     pub endpoint: String,
-    /// Where the node's data lives. Belongs to one node of one cluster for ever.
+    /// The data directory. It belongs permanently to one node of one cluster.
     pub data_dir: PathBuf,
 }
 
@@ -28,30 +28,31 @@ pub struct NodeConfig {
 pub struct ClusterConfig {
     /// The cluster's name; a peer of another cluster is refused.
     pub id: String,
-    /// The members that form the cluster at its first start: the same list on each of them. Empty on a node that
-    /// joins later by `flaredb member add`.
+    /// The members that form the cluster at its first start: the same list on each of them. Empty on a node
+    /// that joins later by `flaredb member add`.
     pub initial_members: Vec<InitialMember>,
 }
 
-/// One of the first members.
+/// A member that takes part in cluster bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitialMember {
-    /// Its `node.id`.
+    /// The member's `node.id`.
     pub id: u64,
-    /// Its `node.endpoint`.
+    /// The member's `node.endpoint`.
     pub endpoint: String,
 }
 
-/// Timing of the consensus.
+/// Raft timing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftConfig {
-    /// How often a leader says that it is there.
+    /// The interval between leader heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest random wait before an election, once the leader has been silent for the longest one.
+    /// The minimum random delay before an election. It starts once the leader has been silent for
+    /// `election_timeout_max_ms`.
     pub election_timeout_min_ms: u64,
-    /// Longest such wait, and the length of a leader's lease.
+    /// The maximum random delay before an election, and the duration of the leader's lease.
     pub election_timeout_max_ms: u64,
 }
 
@@ -68,24 +69,24 @@ impl Default for RaftConfig {
 }
 
 impl NodeConfig {
-    /// Checks who the node is and who its first peers are.
+    /// Validates the node's identity and the initial members.
     ///
     /// # Errors
-    /// The first field that is wrong, what was found and what would be accepted.
+    /// Names the first invalid field, its value and the accepted values.
     pub fn check(&self, cluster: &ClusterConfig) -> Result<(), ConfigError> {
         self.check_self()?;
         if cluster.id.is_empty() {
-            return Err(wrong("cluster.id", "nothing", "the cluster's name"));
+            return Err(invalid_field("cluster.id", "nothing", "the cluster's name"));
         }
         self.check_members(&cluster.initial_members)
     }
 
     fn check_self(&self) -> Result<(), ConfigError> {
         if self.id == 0 {
-            return Err(wrong("node.id", "0", "an id from 1, other than every other node's"));
+            return Err(invalid_field("node.id", "0", "an id from 1, other than every other node's"));
         }
         if self.data_dir.as_os_str().is_empty() {
-            return Err(wrong("node.data_dir", "nothing", "the folder for this node's data"));
+            return Err(invalid_field("node.data_dir", "nothing", "the folder for this node's data"));
         }
         check_endpoint("node.endpoint", &self.endpoint)
     }
@@ -93,14 +94,18 @@ impl NodeConfig {
     fn check_members(&self, members: &[InitialMember]) -> Result<(), ConfigError> {
         let ids: BTreeSet<u64> = members.iter().map(|member| member.id).collect();
         if ids.len() != members.len() || ids.contains(&0) {
-            return Err(wrong("cluster.initial_members", &format!("ids {ids:?}"), "each id once, from 1"));
+            return Err(invalid_field(
+                "cluster.initial_members",
+                &format!("ids {ids:?}"),
+                "each id once, from 1",
+            ));
         }
         members.iter().try_for_each(|member| check_endpoint("cluster.initial_members", &member.endpoint))?;
-        let own = members.iter().find(|member| member.id == self.id);
-        match own {
+        let local_member = members.iter().find(|member| member.id == self.id);
+        match local_member {
             _ if members.is_empty() => Ok(()),
-            Some(own) if own.endpoint == self.endpoint => Ok(()),
-            _ => Err(wrong(
+            Some(local_member) if local_member.endpoint == self.endpoint => Ok(()),
+            _ => Err(invalid_field(
                 "cluster.initial_members",
                 &format!("no member {} at {}", self.id, self.endpoint),
                 "a list with this node in it, or an empty one on a node that joins later",
@@ -110,24 +115,24 @@ impl NodeConfig {
 }
 
 impl RaftConfig {
-    /// The timing for the Raft host of a server whose calls may take `call` at most.
-    pub fn timing(&self, call: Duration) -> Timing {
-        // Before the call's own time is up, so that the answer can say that the outcome is unknown.
-        let within_a_call = call * 3 / 4;
+    /// Returns the Raft timing for a server whose requests time out after `request_timeout`.
+    pub fn timing(&self, request_timeout: Duration) -> Timing {
+        // Time out before the request does, so that the response can report an unknown outcome.
+        let raft_timeout = request_timeout * 3 / 4;
         Timing {
             heartbeat: Duration::from_millis(self.heartbeat_ms),
             election_min: Duration::from_millis(self.election_timeout_min_ms),
             election_max: Duration::from_millis(self.election_timeout_max_ms),
-            propose_timeout: within_a_call,
-            read_timeout: Timing::default().read_timeout.min(within_a_call),
+            propose_timeout: raft_timeout,
+            read_timeout: Timing::default().read_timeout.min(raft_timeout),
             ..Timing::default()
         }
     }
 
-    /// Checks that elections can work.
+    /// Validates the timing.
     ///
     /// # Errors
-    /// What was found and what would be accepted.
+    /// Fails unless `0 < 2 * heartbeat_ms <= election_timeout_min_ms < election_timeout_max_ms`.
     pub fn check(&self) -> Result<(), ConfigError> {
         let raft = self;
         let in_order = 0 < raft.heartbeat_ms
@@ -135,15 +140,15 @@ impl RaftConfig {
             && raft.election_timeout_min_ms < raft.election_timeout_max_ms;
         let found = format!("{raft:?}");
         let accepted = "0 < 2 * heartbeat_ms <= election_timeout_min_ms < election_timeout_max_ms";
-        if in_order { Ok(()) } else { Err(wrong("raft", &found, accepted)) }
+        if in_order { Ok(()) } else { Err(invalid_field("raft", &found, accepted)) }
     }
 }
 
 fn check_endpoint(field: &str, endpoint: &str) -> Result<(), ConfigError> {
-    if is_dialable(endpoint) { Ok(()) } else { Err(wrong(field, &format!("{endpoint:?}"), DIALABLE)) }
+    if is_dialable(endpoint) { Ok(()) } else { Err(invalid_field(field, &format!("{endpoint:?}"), DIALABLE)) }
 }
 
-/// What [`is_dialable`] accepts, for messages.
+/// Describes the endpoints that [`is_dialable`] accepts, for error messages.
 pub const DIALABLE: &str = "https://host:port, as other nodes reach it";
 
 /// Whether an endpoint is one that a peer can dial.
@@ -157,6 +162,6 @@ pub fn is_dialable(endpoint: &str) -> bool {
     })
 }
 
-fn wrong(field: &str, found: &str, accepted: &str) -> ConfigError {
+fn invalid_field(field: &str, found: &str, accepted: &str) -> ConfigError {
     ConfigError::invalid(field, found, accepted)
 }

@@ -8,8 +8,8 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{metrics::Metrics, quarantine::Quarantine};
 
-/// How soon the notice follows the deletion of the files.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// How often to check whether the files were deleted.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maintains the notice and the metric. Files are added only at start-up, so it returns once none is left.
 pub(crate) async fn maintain(quarantine: Arc<Quarantine>, group: Group, metrics: Metrics, notice: Condition) {
@@ -17,7 +17,7 @@ pub(crate) async fn maintain(quarantine: Arc<Quarantine>, group: Group, metrics:
     loop {
         let archives = quarantine.repair().archives();
         let tails = quarantine.repair().raft_dir().discarded_tails();
-        metrics.damaged_copies(archives.len() + tails.len());
+        metrics.set_damaged_copies(archives.len() + tails.len());
         match (tails.last(), archives.last()) {
             (Some(tail), _) => notice.ok_with(format!(
                 "the end of the Raft log was torn or damaged, and its writes may be lost; the bytes are in {}",
@@ -35,6 +35,6 @@ pub(crate) async fn maintain(quarantine: Arc<Quarantine>, group: Group, metrics:
                 tracing::warn!(%error, "cannot delete the oldest damaged replicas");
             }
         }
-        sleep(INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

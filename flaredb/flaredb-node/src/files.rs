@@ -1,23 +1,23 @@
 //! Divides a node's file descriptor budget.
 //!
-//! Half of them are for connections ([`photon_runtime::open_files`]), a quarter for the database, an eighth for the log, and
-//! the rest for all else. A database that has more files than that opens them as they are needed.
+//! Half goes to connections ([`photon_runtime::open_files`]), a quarter to the database, an eighth to the log
+//! and the remainder to everything else. A database with more files than its share opens them on demand.
 
-/// With fewer, the database and the log would be in each other's way.
+/// Below this limit the database and the log would compete for descriptors.
 const FILES_MIN: u64 = 256;
-/// Files of 64 MiB: more than a node's disk will hold.
+/// At 64 MiB per file, this exceeds the size of a node's disk.
 const DATABASE_FILES_MAX: u32 = 65_536;
-/// More would only let the log grow longer behind a peer that never catches up.
+/// A higher limit would only let the log grow further for a peer that never catches up.
 const LOG_FILES_MAX: u64 = 4_096;
 
-/// What the parts of a node may have open.
+/// The maximum number of open files for each component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Files {
+pub(crate) struct FileBudget {
     pub(crate) database: u32,
     pub(crate) log: u64,
 }
 
-/// The process may have too few files open.
+/// The process's open file limit is too low.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this process may have {limit} files open, and a node needs {FILES_MIN}: raise LimitNOFILE= of its systemd service, \
@@ -27,13 +27,13 @@ pub struct TooFewFiles {
     limit: u64,
 }
 
-/// Shares out `limit` files.
-pub(crate) fn share(limit: u64) -> Result<Files, TooFewFiles> {
+/// Divides the open file limit among the components.
+pub(crate) fn split_budget(limit: u64) -> Result<FileBudget, TooFewFiles> {
     if limit < FILES_MIN {
         return Err(TooFewFiles { limit });
     }
     let database = u32::try_from(limit / 4).unwrap_or(u32::MAX);
-    Ok(Files { database: database.min(DATABASE_FILES_MAX), log: (limit / 8).min(LOG_FILES_MAX) })
+    Ok(FileBudget { database: database.min(DATABASE_FILES_MAX), log: (limit / 8).min(LOG_FILES_MAX) })
 }
 
 #[cfg(test)]
@@ -41,14 +41,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_files_are_shared_and_too_few_refused() {
-        assert_eq!(share(256).unwrap(), Files { database: 64, log: 32 });
-        assert_eq!(share(1_024).unwrap(), Files { database: 256, log: 128 });
-        assert_eq!(share(u64::MAX).unwrap(), Files { database: DATABASE_FILES_MAX, log: LOG_FILES_MAX });
-        let refused = share(64).unwrap_err().to_string();
+    fn budget_is_split_and_low_limit_is_rejected() {
+        assert_eq!(split_budget(256).unwrap(), FileBudget { database: 64, log: 32 });
+        assert_eq!(split_budget(1_024).unwrap(), FileBudget { database: 256, log: 128 });
+        assert_eq!(
+            split_budget(u64::MAX).unwrap(),
+            FileBudget { database: DATABASE_FILES_MAX, log: LOG_FILES_MAX }
+        );
+        let message = split_budget(64).unwrap_err().to_string();
         assert!(
-            refused.starts_with("this process may have 64 files open, and a node needs 256"),
-            "{refused}"
+            message.starts_with("this process may have 64 files open, and a node needs 256"),
+            "{message}"
         );
     }
 }

@@ -1,8 +1,8 @@
 //! Upgrades a cluster to a new state [`mod@format`].
 //!
-//! Versions of the program follow each other on one node after the other, and for a while both are in the cluster. Until
-//! every member knows the newest format, the state keeps the old one and every replica does what the old version does.
-//! Then the leader raises it, with a command that a version which does not know the format cannot carry out.
+//! During a rolling upgrade, old and new binaries share the cluster. Until every member supports the newest
+//! format, the state keeps the old format and every replica behaves like the old version. The leader then
+//! upgrades the format with a command that older binaries cannot apply.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,58 +17,64 @@ use crate::{
     proto::v1::{GetFormatRequest, audits_client::AuditsClient},
 };
 
-/// How often a leader looks whether all members know a newer format.
-const EVERY: Duration = Duration::from_millis(500);
-/// How long a member may take to say what it knows.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the leader checks whether all members support a newer format.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Raises the state's format once all members know the newest one, for as long as that has not happened. `dial` reaches
-/// the other nodes.
-pub(crate) async fn keep<D>(hosted: Arc<Hosted>, dial: D)
+/// Upgrades the state's format once all members support a newer one, and returns when it is the newest.
+/// `dial` builds endpoints for peers.
+pub(crate) async fn upgrade_when_supported<D>(hosted: Arc<Hosted>, dial: D)
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
 {
-    let mut tick = interval(EVERY);
+    let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while hosted.state.format() < format::NEWEST {
         tick.tick().await;
         if !hosted.group.leads() {
             continue;
         }
-        let Some(known) = known_by_all(&hosted, &dial).await.filter(|known| *known > hosted.state.format())
+        let Some(supported_format) = newest_common_format(&hosted, &dial)
+            .await
+            .filter(|supported_format| *supported_format > hosted.state.format())
         else {
             continue;
         };
-        let command = format::raise(known);
+        let command = format::raise(supported_format);
         match hosted.proposals.propose(false, command.len(), || command.clone()).await {
-            Ok(_) => tracing::info!(region = hosted.id, format = known, "the data has a new format"),
+            Ok(_) => {
+                tracing::info!(region = hosted.id, format = supported_format, "the data has a new format")
+            }
             Err(error) => tracing::debug!(%error, "the format was not raised; the next look will"),
         }
     }
 }
 
-/// The newest format that every member knows; `None` if one of them does not say.
-async fn known_by_all<D>(hosted: &Hosted, dial: &D) -> Option<u32>
+/// Returns the newest format that every member supports, or `None` if a member does not respond.
+async fn newest_common_format<D>(hosted: &Hosted, dial: &D) -> Option<u32>
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error>,
 {
     let status = hosted.group.status();
-    let others = status.members.iter().filter(|member| member.id != status.node_id);
-    let known = join_all(others.map(|member| ask(dial, &member.endpoint))).await;
-    known.into_iter().try_fold(format::NEWEST, |least, known| Some(least.min(known?)))
+    let peers = status.members.iter().filter(|member| member.id != status.node_id);
+    let peer_formats = join_all(peers.map(|member| fetch_newest_format(dial, &member.endpoint))).await;
+    peer_formats
+        .into_iter()
+        .try_fold(format::NEWEST, |lowest, supported_format| Some(lowest.min(supported_format?)))
 }
 
-/// The newest format that the node at `endpoint` knows. A version from before there were formats knows the first one.
-async fn ask<D>(dial: &D, endpoint: &str) -> Option<u32>
+/// Fetches the newest format that the node at `endpoint` supports. A binary that predates the RPC supports
+/// only the first format.
+async fn fetch_newest_format<D>(dial: &D, endpoint: &str) -> Option<u32>
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error>,
 {
-    let asked = async {
-        let channel = dial(endpoint).ok()?.connect_timeout(TIMEOUT).connect().await.ok()?;
+    let call = async {
+        let channel = dial(endpoint).ok()?.connect_timeout(QUERY_TIMEOUT).connect().await.ok()?;
         match AuditsClient::new(channel).get_format(Request::new(GetFormatRequest {})).await {
-            Ok(answer) => Some(answer.into_inner().newest),
+            Ok(response) => Some(response.into_inner().newest),
             Err(status) => (status.code() == Code::Unimplemented).then_some(format::FIRST),
         }
     };
-    timeout(TIMEOUT, asked).await.ok().flatten()
+    timeout(QUERY_TIMEOUT, call).await.ok().flatten()
 }

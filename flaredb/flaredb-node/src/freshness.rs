@@ -1,7 +1,7 @@
 //! Checks periodically that this replica is up to date, for readiness and watchers.
 //!
-//! The question is a read index: it is answered only when a leader with a quorum exists and this replica has applied
-//! all that was committed. So "ready" means that a linearizable read works here, and nothing less.
+//! The probe is a read index request. It succeeds only if there is a leader with a quorum and this replica
+//! has applied all committed entries. "Ready" therefore means that a linearizable read works on this node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,52 +11,53 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::hub::Hub;
 
-/// How often the question is asked; watchers get progress as often.
-const EVERY: Duration = Duration::from_millis(500);
+/// Also the interval at which watchers receive progress notifications.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// An answer that takes longer makes the node not ready.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A slower probe marks the node as not ready.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node is told that comes back after its removal.
+/// The message reported by a node that restarts after it was removed from the cluster.
 pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, and delete its data folder \
                            or add it anew under another id and with an empty one";
 
-/// What a node says that began with an empty folder and may have lost what the others count on.
-const NEW: &str = "the data folder was empty: this node takes part as soon as it is a member and most of the other members \
+/// The message reported by a node that started with an empty data directory and may have lost state that its
+/// peers rely on.
+const EMPTY_DATA_DIR: &str = "the data folder was empty: this node takes part as soon as it is a member and most of the other members \
                    are running";
 
 const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node takes part once the other voters have a \
                          leader, or all of them are running";
 
-/// Confirms the replica of `group` for as long as it is polled.
-pub(crate) async fn keep(group: Group, hub: Arc<Hub>, ready: Condition) {
+/// Probes the replica's freshness and updates `hub` and `ready`. Never returns.
+pub(crate) async fn monitor(group: Group, hub: Arc<Hub>, ready: Condition) {
     ready.not_ready("no leader has been heard yet");
-    let mut tick = interval(EVERY);
+    let mut tick = interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let asked = Instant::now();
-        match timeout(TIMEOUT, group.read_index()).await {
+        let probe_start = Instant::now();
+        match timeout(PROBE_TIMEOUT, group.read_index()).await {
             Ok(Ok(_index)) => {
-                hub.confirm(asked);
+                hub.confirm(probe_start);
                 ready.ok();
             }
             _ if group.was_removed() => ready.not_ready(REMOVED),
-            _ if group.is_new() => ready.not_ready(NEW),
+            _ if group.is_new() => ready.not_ready(EMPTY_DATA_DIR),
             _ if group.is_recovering_tail() => ready.not_ready(LOST_TAIL),
             Ok(Err(error)) => ready.not_ready(error.to_string()),
-            Err(_elapsed) => ready.not_ready(why(&group)),
+            Err(_elapsed) => ready.not_ready(timeout_reason(&group)),
         }
     }
 }
 
-fn why(group: &Group) -> String {
+fn timeout_reason(group: &Group) -> String {
     let status = group.status();
     match status.leader {
         None => "no leader is known: are enough of the members running and reachable?".to_owned(),
         Some(leader) => format!(
             "node {leader} leads, but did not answer in {} ms or this node (at {}) has not caught up",
-            TIMEOUT.as_millis(),
+            PROBE_TIMEOUT.as_millis(),
             status.applied_index
         ),
     }

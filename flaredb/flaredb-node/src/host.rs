@@ -1,7 +1,7 @@
-//! A node's folder, opened: its claim, its database, its log, and the region that it hosts.
+//! Opens a node's data directory: its ownership claim, database, log and hosted region.
 //!
-//! Opening is strictly ordered: the data folder must be this node's before anything in it is read, and the engine
-//! and the log must be open before a peer can reach them.
+//! The order is strict. Ownership of the directory is verified before anything in it is read, and the engine
+//! and the log are open before a peer can reach them.
 
 use std::{
     path::{Path, PathBuf},
@@ -13,9 +13,9 @@ use flaredb_engine::{Durability, Engine, Options, Region, RegionId};
 use flaredb_raft::{CheckpointConfig, Connector, FatalHook, Group, LogConfig, NodeConfig, Timing};
 
 use crate::{
-    admission::{WriteLimits, Writes},
+    admission::{WriteAdmission, WriteLimits},
     audit::Auditor,
-    files::{self, Files, TooFewFiles},
+    files::{self, FileBudget, TooFewFiles},
     hub::Hub,
     identity::{Claim, ClaimError, Identity},
     metrics::Metrics,
@@ -27,90 +27,90 @@ use crate::{
     space::{Disk, FreeSpace},
 };
 
-/// The log's files take an eighth of a disk, if that is less than they would take otherwise: they are used again and not given
-/// back, so what they have taken is not there for the data any more, however much of it is deleted.
-const LOG_SHARE: u64 = 8;
-/// The pauses between attempts to open a database that is in use. They are few, because RocksDB begins a new file of messages
-/// with each attempt.
-const IN_USE_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_500];
+/// The log may use at most an eighth of the disk. Segments are recycled rather than deleted, so space that
+/// the log has taken never becomes available for data again.
+const LOG_DISK_DIVISOR: u64 = 8;
+/// The delays between attempts to open a locked database. There are few attempts because RocksDB starts a new
+/// info log for each.
+const OPEN_RETRY_DELAYS_MS: [u64; 5] = [100, 200, 400, 800, 1_500];
 
-/// What a node must be told before its folder is opened.
+/// The settings needed to open a node.
 #[derive(Debug)]
 pub struct Settings {
-    /// Who it is.
+    /// The node's identity.
     pub identity: Identity,
-    /// Where its data lives.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Memory of the database and of the log's newest entries.
+    /// The memory budget for the database and the log cache together.
     pub memory_bytes: u64,
-    /// The part of it for the log's newest entries.
+    /// The part of `memory_bytes` that caches recent log entries.
     pub log_cache_bytes: u64,
-    /// Bytes of the disk that stay free.
+    /// The disk space to keep free.
     pub space_low_bytes: u64,
-    /// How often, at the latest, the state is flushed.
+    /// The maximum time between flushes of the state.
     pub checkpoint_interval: Duration,
-    /// Log entries that stay after that.
+    /// The number of log entries retained after a checkpoint.
     pub log_entries_kept: u64,
-    /// Their bytes.
+    /// The size of the log retained after a checkpoint.
     pub log_bytes_kept: u64,
-    /// Timing of the consensus.
+    /// Raft timing.
     pub timing: Timing,
-    /// How peers are reached.
+    /// Connects to peers.
     pub connector: Connector,
 }
 
-/// A node with its folder open.
+/// A node whose data directory is open.
 #[derive(Debug)]
 pub struct Host {
-    /// Who it is.
+    /// The node's identity.
     pub identity: Identity,
-    /// That its folder is its own.
+    /// Proof that the data directory belongs to this node.
     pub claim: Arc<Claim>,
-    /// Its database.
+    /// The database.
     pub engine: Engine,
-    /// The host of its regions' consensus.
+    /// Runs the Raft groups of the node's regions.
     pub raft: flaredb_raft::Node,
-    /// Where its data is.
+    /// The disk that holds the data directory.
     pub disk: Arc<Disk>,
-    /// The room that is left there.
+    /// Tracks the free space on that disk.
     pub room: Arc<FreeSpace>,
-    /// Whether its replicas are to be trusted.
+    /// The quarantine state of the node's replicas.
     pub quarantine: Arc<Quarantine>,
-    /// What it counts.
+    /// The node's metrics.
     pub metrics: Metrics,
-    /// What the Raft host counts.
+    /// The Raft host's metrics.
     pub raft_metrics: flaredb_raft::Metrics,
 }
 
-/// One region on a node: its replica of the state, its Raft group, and what guards the two.
+/// A region hosted on this node: its state replica, Raft group, admission control and auditor.
 #[derive(Debug)]
 pub struct Hosted {
-    /// Its id, the same on every node.
+    /// The region ID, which is the same on every node.
     pub id: u64,
     /// This node's replica.
     pub state: Region,
-    /// Its consensus.
+    /// The region's Raft group.
     pub group: Group,
-    /// Who waits for changes.
+    /// Notifies watchers of changes.
     pub hub: Arc<Hub>,
-    /// Where its commands go in.
+    /// Admits and proposes the region's commands.
     pub proposals: Arc<Proposals>,
     /// Compares the replica with the others.
     pub auditor: Arc<Auditor>,
-    /// What the node counts.
+    /// The node's metrics.
     pub metrics: Metrics,
 }
 
 /// Why a node could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The process may have too few files open.
+    /// The process's open file limit is too low.
     #[error(transparent)]
     Files(#[from] TooFewFiles),
-    /// The data folder is not this node's.
+    /// The data directory could not be claimed for this node.
     #[error("the data folder cannot be used")]
     Claim(#[from] ClaimError),
-    /// Whether the replica is to be trusted cannot be read.
+    /// The quarantine marker could not be read.
     #[error("quarantine.json in the data folder could not be read")]
     Quarantine(#[source] std::io::Error),
     /// The state could not be opened.
@@ -126,7 +126,7 @@ impl OpenError {
         Self::Engine(Box::new(error))
     }
 
-    /// Replaces an error that damage caused by one that names the repair, and records the damage.
+    /// If damage caused this error, records the damage and returns an error that explains the repair.
     fn diagnose(self, repair: &Repair) -> Self {
         let description = match &self {
             Self::Raft(error) => error.damage(),
@@ -139,12 +139,10 @@ impl OpenError {
 }
 
 impl Host {
-    /// Opens the node's folder.
-    ///
-    /// # Errors
-    /// [`OpenError`]; nothing of another node's or cluster's data is touched.
+    /// Opens the node's data directory. Fails without touching the data if it belongs to another node or
+    /// cluster.
     pub async fn open(settings: Settings) -> Result<Self, OpenError> {
-        let files = files::share(photon_runtime::open_files::limit())?;
+        let files = files::split_budget(photon_runtime::open_files::limit())?;
         let claim = Arc::new(settings.identity.claim(&settings.data_dir)?);
         let verification = Repair::new(&settings.data_dir).prepare().map_err(OpenError::engine)?;
         let quarantine = Arc::new(Quarantine::open(&settings.data_dir).map_err(OpenError::Quarantine)?);
@@ -166,7 +164,7 @@ impl Host {
             verify_and_watch(&engine, &quarantine, verification).await.map_err(diagnose)?;
         }
         let identity = settings.identity.clone();
-        let disk_bytes = disk.look().map_or(u64::MAX, |found| found.total_bytes);
+        let disk_bytes = disk.usage().map_or(u64::MAX, |usage| usage.total_bytes);
         let log = log_config(settings.log_cache_bytes, settings.log_bytes_kept, files, disk_bytes);
         let raft_config = raft_config(settings, log);
         let raft_metrics = raft_config.metrics.clone();
@@ -187,10 +185,8 @@ impl Host {
         })
     }
 
-    /// Starts the node's part in a region. `commands` says what is made of commands, `limits` how many may be under way.
-    ///
-    /// # Errors
-    /// [`OpenError`].
+    /// Starts this node's replica of a region. `commands` builds the state machine, and `limits` bounds
+    /// in-flight writes.
     pub async fn region<C: Commands, E>(
         &self,
         id: u64,
@@ -202,13 +198,13 @@ impl Host {
     {
         let commands = match commands(&self.engine, RegionId(id)) {
             Ok(commands) => commands,
-            Err(error) => return Err(self.fail(OpenError::engine(error)).await),
+            Err(error) => return Err(self.handle_start_failure(OpenError::engine(error)).await),
         };
-        self.claim.recognise(commands.owns_state())?;
+        self.claim.verify_service(commands.owns_state())?;
         let state = commands.state().clone();
         let hub = Arc::new(Hub::new());
-        let woken = Arc::clone(&hub);
-        state.set_listener(Box::new(move |changed| woken.wake(changed)));
+        let listener_hub = Arc::clone(&hub);
+        state.set_listener(Box::new(move |changed| listener_hub.wake(changed)));
         let auditor = Arc::new(Auditor::new(Arc::clone(&self.quarantine), self.metrics.clone()));
         let replica = Replica {
             commands,
@@ -218,22 +214,23 @@ impl Host {
         };
         let group = match self.raft.region(id, Arc::new(replica)).await {
             Ok(group) => group,
-            Err(error) => return Err(self.fail(error.into()).await),
+            Err(error) => return Err(self.handle_start_failure(error.into()).await),
         };
         self.quarantine.repair().unpin_tables();
         let proposals = Proposals {
             group: group.clone(),
-            writes: Writes::new(limits),
-            room: Arc::clone(&self.room),
+            writes: WriteAdmission::new(limits),
+            free_space: Arc::clone(&self.room),
             quarantine: Arc::clone(&self.quarantine),
             metrics: self.metrics.clone(),
         };
-        let (proposals, metrics) = (Arc::new(proposals), self.metrics.clone());
+        let proposals = Arc::new(proposals);
+        let metrics = self.metrics.clone();
         Ok(Hosted { id, state, group, hub, proposals, auditor, metrics })
     }
 
     /// Diagnoses a region's failure to start. A damaged node closes its log, so that the files can be moved.
-    async fn fail(&self, error: OpenError) -> OpenError {
+    async fn handle_start_failure(&self, error: OpenError) -> OpenError {
         let error = error.diagnose(self.quarantine.repair());
         if self.quarantine.repair().damage().is_some() {
             self.raft.shutdown().await;
@@ -251,19 +248,20 @@ async fn verify_and_watch(
     let quarantine = Arc::clone(quarantine);
     engine.on_damage(move |description| quarantine.report_damage(description));
     let engine = engine.clone();
-    let verified = tokio::task::spawn_blocking(move || scrub::verify_at_start(&engine, verification)).await;
-    verified.map_err(OpenError::engine)?.map_err(OpenError::engine)
+    let result = tokio::task::spawn_blocking(move || scrub::verify_at_start(&engine, verification)).await;
+    result.map_err(OpenError::engine)?.map_err(OpenError::engine)
 }
 
-/// A node that has just ended, or was killed, keeps its database until its last call to the disk returns.
-async fn open_engine(folder: &Path, options: Options) -> Result<Engine, flaredb_engine::OpenError> {
-    for pause in IN_USE_PAUSES_MS.map(Duration::from_millis) {
-        match Engine::open(folder, options) {
-            Err(flaredb_engine::OpenError::InUse { .. }) => tokio::time::sleep(pause).await,
-            opened => return opened,
+/// Opens the database, retrying while it is locked. A process that has just exited or been killed holds the
+/// lock until its last disk operation returns.
+async fn open_engine(dir: &Path, options: Options) -> Result<Engine, flaredb_engine::OpenError> {
+    for delay in OPEN_RETRY_DELAYS_MS.map(Duration::from_millis) {
+        match Engine::open(dir, options) {
+            Err(flaredb_engine::OpenError::InUse { .. }) => tokio::time::sleep(delay).await,
+            result => return result,
         }
     }
-    Engine::open(folder, options)
+    Engine::open(dir, options)
 }
 
 fn raft_config(settings: Settings, log: LogConfig) -> NodeConfig {
@@ -277,17 +275,17 @@ fn raft_config(settings: Settings, log: LogConfig) -> NodeConfig {
             ..CheckpointConfig::default()
         },
         log,
-        fatal: FatalHook::new(|_logged| stop_at_once()),
+        fatal: FatalHook::new(|_logged| exit_immediately()),
         ..NodeConfig::new(cluster, node_id, settings.data_dir.join("raft"))
     }
 }
 
-/// The sizes of the log on a disk of so many bytes.
-fn log_config(cache_bytes: u64, kept_bytes: u64, files: Files, disk_bytes: u64) -> LogConfig {
+/// Sizes the log for a disk of `disk_bytes`.
+fn log_config(cache_bytes: u64, kept_bytes: u64, files: FileBudget, disk_bytes: u64) -> LogConfig {
     let log = LogConfig::default();
-    // More than a purge leaves, lest the log asks for one all the time.
+    // Must exceed the size left after a purge, or the log would request purges continuously.
     let retained_bytes = log.retained_bytes.max(kept_bytes.saturating_mul(4) / 3);
-    let share_bytes = (disk_bytes / LOG_SHARE).max(3 * log.segment_bytes);
+    let share_bytes = (disk_bytes / LOG_DISK_DIVISOR).max(3 * log.segment_bytes);
     let (retained_bytes, kept_bytes) = match retained_bytes <= share_bytes {
         true => (retained_bytes, kept_bytes),
         false => (share_bytes, kept_bytes.min((share_bytes - 2 * log.segment_bytes) / 4 * 3)),
@@ -296,8 +294,8 @@ fn log_config(cache_bytes: u64, kept_bytes: u64, files: Files, disk_bytes: u64) 
     LogConfig { cache_bytes_max, kept_bytes, retained_bytes, files_max: files.log, ..log }
 }
 
-/// After a failed write or sync nobody knows what is on the disk: nothing may run on, not even a drain.
-fn stop_at_once() {
+/// After a failed write or sync the disk contents are unknown, so the process exits without draining.
+fn exit_immediately() {
     photon_runtime::end_process(1)
 }
 
@@ -306,32 +304,35 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn database_is_opened_when_a_node_that_ends_lets_go_of_it_and_refused_while_one_runs() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = || open_engine(folder.path(), Options::default());
-        let before = open().await.unwrap();
+    async fn open_waits_for_lock_release_and_fails_while_held() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || open_engine(dir.path(), Options::default());
+        let lock_holder = open().await.unwrap();
         assert!(matches!(open().await, Err(flaredb_engine::OpenError::InUse { .. })));
-        let ends = async {
+        let release_lock = async {
             tokio::time::sleep(Duration::from_secs(2)).await;
-            drop(before);
+            drop(lock_holder);
         };
-        tokio::join!(open(), ends).0.unwrap();
+        tokio::join!(open(), release_lock).0.unwrap();
     }
 
     #[test]
-    fn log_of_a_small_disk_leaves_room_for_the_data() {
-        let files = Files { database: 1_024, log: 1_024 };
-        let on = |disk_mib: u64| log_config(0, 192 << 20, files, disk_mib << 20);
+    fn log_on_small_disk_leaves_space_for_data() {
+        let files = FileBudget { database: 1_024, log: 1_024 };
+        let config_for = |disk_mib: u64| log_config(0, 192 << 20, files, disk_mib << 20);
         let default = LogConfig::default();
         for disk_mib in [100, 200, 300, 1_000, 2_000] {
-            let log = on(disk_mib);
+            let log = config_for(disk_mib);
             assert!(log.retained_bytes <= (disk_mib << 20).max(384 << 20) / 8, "{disk_mib} MiB: {log:?}");
-            // A purge leaves what is kept, in files of which the first and the last may be nearly empty.
-            let left = (log.kept_bytes.div_ceil(log.segment_bytes) + 1) * log.segment_bytes;
-            assert!(left <= log.retained_bytes, "{disk_mib} MiB: the log would ask for purges all the time");
+            // A purge leaves `kept_bytes`, and the first and last segments may be nearly empty.
+            let bytes_after_purge = (log.kept_bytes.div_ceil(log.segment_bytes) + 1) * log.segment_bytes;
+            assert!(
+                bytes_after_purge <= log.retained_bytes,
+                "{disk_mib} MiB: the log would request purges continuously"
+            );
         }
         for disk_mib in [2_048, 1 << 20] {
-            let log = on(disk_mib);
+            let log = config_for(disk_mib);
             assert_eq!((log.retained_bytes, log.kept_bytes), (default.retained_bytes, default.kept_bytes));
         }
     }

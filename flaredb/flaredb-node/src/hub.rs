@@ -1,8 +1,8 @@
-//! Wakes those who wait for a namespace to change, and tells them how fresh this replica is.
+//! Notifies watchers of namespace changes and of this replica's freshness.
 //!
-//! The engine calls in after each apply, on the thread that applies; so waking is all that happens here. Nothing is
-//! queued for a watcher: it reads the engine's history itself, at its own pace, and can therefore neither lose an
-//! event nor make anybody else wait.
+//! The engine calls the hub on the apply thread after each apply, so the hub only wakes tasks. It queues no
+//! events. Each watcher reads the engine's history at its own pace, so it can neither lose an event nor block
+//! other tasks.
 
 use std::{
     collections::BTreeMap,
@@ -19,31 +19,31 @@ pub struct Hub {
     contact: watch::Sender<Option<Instant>>,
 }
 
-/// One waiter's ends.
+/// The receivers held by one watcher.
 #[derive(Debug, Clone)]
 pub struct Subscription {
-    /// Changes when the namespace does.
+    /// Signals each change to the namespace.
     pub changes: watch::Receiver<()>,
-    /// When this replica last held all that was acknowledged anywhere before; `None`: not yet since its start.
+    /// The latest instant at which this replica is known to have been up to date. See [`Hub::confirmed`].
     pub contact: watch::Receiver<Option<Instant>>,
 }
 
 impl Hub {
-    /// A hub that nobody listens to yet.
+    /// Creates a hub with no subscribers.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Waits for changes of one namespace from now on.
+    /// Subscribes to future changes of `namespace`.
     pub fn subscribe(&self, namespace: NamespaceId) -> Subscription {
         let mut namespaces = self.namespaces.write().unwrap_or_else(PoisonError::into_inner);
-        // What nobody waits for any more goes here, so the map never outgrows the number of open watches.
+        // Drop entries without subscribers, so that the map never outgrows the number of open watches.
         namespaces.retain(|_, changes| changes.receiver_count() > 0);
         let changes = namespaces.entry(namespace).or_insert_with(|| watch::Sender::new(())).subscribe();
         Subscription { changes, contact: self.contact.subscribe() }
     }
 
-    /// Wakes those who wait for one of these namespaces.
+    /// Wakes the subscribers of the `changed` namespaces.
     pub fn wake(&self, changed: &[NamespaceId]) {
         let namespaces = self.namespaces.read().unwrap_or_else(PoisonError::into_inner);
         for changes in changed.iter().filter_map(|namespace| namespaces.get(namespace)) {
@@ -51,19 +51,20 @@ impl Hub {
         }
     }
 
-    /// Notes that at `moment` this replica asked a leader with a quorum, and has caught up with its answer since.
-    pub fn confirm(&self, moment: Instant) {
-        // An answer that was overtaken by a later one takes nothing back.
-        self.contact.send_modify(|known| *known = (*known).max(Some(moment)));
+    /// Records that this replica has applied a read index that it requested at `requested_at`.
+    pub fn confirm(&self, requested_at: Instant) {
+        // Confirmations can arrive out of order, so keep the latest.
+        self.contact.send_modify(|latest| *latest = (*latest).max(Some(requested_at)));
     }
 
-    /// When this replica last held all that was acknowledged anywhere before; `None`: not yet since its start.
+    /// Returns the latest instant such that this replica holds all writes acknowledged before it. Returns
+    /// `None` if the replica has not caught up since startup.
     pub fn confirmed(&self) -> Option<Instant> {
         *self.contact.borrow()
     }
 
-    /// Waits until this replica has caught up once since its start. Before that, even an eventual read could go
-    /// back behind what this same replica has shown.
+    /// Waits until this replica has caught up once since startup. Until then, even an eventual read could
+    /// return older data than this replica served before the restart.
     pub async fn recovered(&self) {
         // The sender lives as long as `self`, so the wait cannot fail.
         drop(self.contact.subscribe().wait_for(Option::is_some).await);
@@ -77,19 +78,21 @@ mod tests {
     #[tokio::test]
     async fn only_waiters_of_a_changed_namespace_wake() {
         let hub = Hub::new();
-        let [one, two] = [NamespaceId(1), NamespaceId(2)];
-        let (mut of_one, of_two) = (hub.subscribe(one), hub.subscribe(two));
+        let one = NamespaceId(1);
+        let two = NamespaceId(2);
+        let mut subscription_one = hub.subscribe(one);
+        let subscription_two = hub.subscribe(two);
         hub.wake(&[one]);
-        of_one.changes.changed().await.unwrap();
-        assert!(!of_two.changes.has_changed().unwrap());
+        subscription_one.changes.changed().await.unwrap();
+        assert!(!subscription_two.changes.has_changed().unwrap());
     }
 
     #[test]
-    fn subscriptions_that_ended_are_forgotten() {
+    fn dropped_subscriptions_are_removed() {
         let hub = Hub::new();
         (0..100).for_each(|id| drop(hub.subscribe(NamespaceId(id))));
-        let kept = hub.subscribe(NamespaceId(100));
+        let subscription = hub.subscribe(NamespaceId(100));
         assert_eq!(hub.namespaces.read().unwrap().len(), 1);
-        drop(kept);
+        drop(subscription);
     }
 }

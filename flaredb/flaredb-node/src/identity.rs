@@ -1,12 +1,12 @@
-//! Whose data a data folder holds, and which versions may open it.
+//! Records which node owns a data directory and which versions may open it.
 //!
-//! A node that starts on another node's folder, or on a folder of another cluster or service, would vote twice or mix
-//! two histories. So the first start writes into the folder whose it is, and every later start of somebody else is
-//! refused before anything of the data is opened.
+//! A node started on the directory of another node, cluster or service would vote twice or mix two histories.
+//! The first start therefore writes an identity file (the label), and a later start with a different identity
+//! is rejected before any data is opened.
 //!
-//! The file also says the newest [`mod@format`] that the data has had, from before the data has it. A version that does not
-//! know the format is refused here as well; one from before there were formats does not know the file's fields and refuses
-//! it.
+//! The label also records the newest [`mod@format`] that the data has had, and is updated before the data is
+//! upgraded. A binary that does not support that format is rejected here too. A binary that predates formats
+//! rejects the label because of its unknown fields.
 
 use std::{
     fs::{self, File},
@@ -24,13 +24,13 @@ use crate::repair::remove_if_present;
 pub(crate) const FILE: &str = "identity.json";
 /// Replaces [`FILE`] if that is damaged. It is removed before the label changes, so it is never older.
 const COPY: &str = "identity.copy";
-/// More than any label takes.
-const LABEL_BYTES: usize = 1 << 10;
+/// An upper bound on the size of an encoded label.
+const LABEL_BYTES_MAX: usize = 1 << 10;
 
-/// Who the node is.
+/// A node's identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// What its process serves: `flaredb`, `chainfire`.
+    /// The service that the process runs: `flaredb` or `chainfire`.
     pub service: &'static str,
     /// The node's id inside its cluster.
     pub node_id: u64,
@@ -38,7 +38,8 @@ pub struct Identity {
     pub cluster: String,
 }
 
-/// What the file holds. Without service and format it is one of the first format's, and any version opens it.
+/// The contents of the identity file. A label without `service` and `format` denotes the first format, which
+/// every version can open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Label {
@@ -54,49 +55,49 @@ fn first() -> u32 {
     format::FIRST
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_first(format: &u32) -> bool {
     *format == format::FIRST
 }
 
-/// A data folder that is this node's.
+/// Proof that a data directory belongs to this node.
 #[derive(Debug)]
 pub struct Claim {
-    folder: PathBuf,
+    dir: PathBuf,
     service: &'static str,
     is_new: bool,
     label: Mutex<Label>,
 }
 
-/// Why a data folder cannot be used.
+/// Why a data directory cannot be claimed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// The folder belongs to another node, or to another cluster.
+    /// The directory belongs to another node or cluster.
     #[error(
         "{} belongs to node {found_node} of cluster {found_cluster:?}, but the config says node {node} of cluster \
          {cluster:?}: correct node.id and cluster.id, or choose another node.data_dir",
         path.display()
     )]
     Foreign {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// The node that the folder belongs to.
+        /// The node that owns the directory.
         found_node: u64,
-        /// The cluster that the folder belongs to.
+        /// The cluster that owns the directory.
         found_cluster: String,
-        /// The node of the config.
+        /// The configured node ID.
         node: u64,
-        /// The cluster of the config.
+        /// The configured cluster name.
         cluster: String,
     },
-    /// The folder holds what another service stores.
+    /// The directory holds another service's data.
     #[error("{} holds data of {found}, not of {service}: choose another node.data_dir", path.display())]
     ForeignService {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// Whose data it is.
+        /// The service that owns the data.
         found: String,
-        /// Who wants to use it.
+        /// The service that tried to open it.
         service: String,
     },
     /// A newer version has written the data.
@@ -106,66 +107,68 @@ pub enum ClaimError {
         path.display()
     )]
     Newer {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
         /// The format of the data.
         found: u32,
-        /// The newest one known here.
+        /// The newest format that this binary supports.
         newest: u32,
     },
-    /// The folder's identity file is not one.
+    /// The identity file is malformed.
     #[error("{} does not say whose data this is", path.display())]
     Unreadable {
         /// The identity file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parse error.
         #[source]
         source: serde_json::Error,
     },
-    /// The folder cannot be read or written.
+    /// The directory cannot be read or written.
     #[error("cannot use {}", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
 }
 
 impl Identity {
-    /// Makes the folder if need be, and claims it for this node.
+    /// Creates the directory if necessary and claims it for this node.
     ///
     /// # Errors
-    /// [`ClaimError`], also for a folder that is somebody else's.
-    pub fn claim(&self, folder: &Path) -> Result<Claim, ClaimError> {
-        let path = folder.join(FILE);
-        // What is in it is for nobody else on this machine.
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        made.map_err(|source| io_error(folder, source))?;
+    /// Fails if the directory belongs to another node, cluster or service, has a newer format or a malformed
+    /// label, or cannot be accessed.
+    pub fn claim(&self, dir: &Path) -> Result<Claim, ClaimError> {
+        let path = dir.join(FILE);
+        // Other users on this host must not be able to read the data.
+        let result = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        result.map_err(|source| io_error(dir, source))?;
         let (label, is_new) = match fs::read(&path) {
-            Ok(text) => (
-                self.check(folder, &path, &text).or_else(|error| self.fall_back_to_copy(folder, error))?,
-                false,
-            ),
-            Err(source) if folder.join(COPY).exists() => {
-                (self.fall_back_to_copy(folder, io_error(&path, source))?, false)
+            Ok(text) => {
+                let primary = self.parse_and_validate(dir, &path, &text);
+                let label = primary.or_else(|error| self.fall_back_to_copy(dir, error))?;
+                (label, false)
+            }
+            Err(source) if dir.join(COPY).exists() => {
+                (self.fall_back_to_copy(dir, io_error(&path, source))?, false)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => (self.label(), true),
             Err(source) => return Err(io_error(&path, source)),
         };
         if is_new {
-            label.write(folder).map_err(|source| io_error(&path, source))?;
+            label.write(dir).map_err(|source| io_error(&path, source))?;
         }
         // Reserves the block of the next label: a format upgrade must not stall applying on a full disk.
-        let next = path.with_extension("new");
+        let temp_path = path.with_extension("new");
         if label.format < format::NEWEST
-            && !fs::metadata(&next).is_ok_and(|reserved| reserved.len() > 0)
-            && let Err(error) = fs::write(next, [b' '; LABEL_BYTES])
+            && !fs::metadata(&temp_path).is_ok_and(|reserved| reserved.len() > 0)
+            && let Err(error) = fs::write(temp_path, [b' '; LABEL_BYTES_MAX])
         {
             tracing::warn!(%error, "no space is reserved for a format upgrade");
         }
-        Ok(Claim { folder: folder.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
+        Ok(Claim { dir: dir.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
     }
 
     fn fall_back_to_copy(&self, dir: &Path, error: ClaimError) -> Result<Label, ClaimError> {
@@ -174,7 +177,7 @@ impl Identity {
         }
         let path = dir.join(COPY);
         let text = fs::read(&path).unwrap_or_default();
-        self.check(dir, &path, &text).or(Err(error))
+        self.parse_and_validate(dir, &path, &text).or(Err(error))
     }
 
     fn label(&self) -> Label {
@@ -186,72 +189,68 @@ impl Identity {
         }
     }
 
-    fn check(&self, folder: &Path, path: &Path, text: &[u8]) -> Result<Label, ClaimError> {
-        let found: Label = serde_json::from_slice(text)
+    fn parse_and_validate(&self, dir: &Path, path: &Path, text: &[u8]) -> Result<Label, ClaimError> {
+        let label: Label = serde_json::from_slice(text)
             .map_err(|source| ClaimError::Unreadable { path: path.to_owned(), source })?;
-        if let Some(service) = found.service.as_ref().filter(|service| *service != self.service) {
-            return Err(foreign_service(folder, service, self.service));
+        if let Some(service) = label.service.as_ref().filter(|service| *service != self.service) {
+            return Err(foreign_service(dir, service, self.service));
         }
-        if (found.node_id, &found.cluster) != (self.node_id, &self.cluster) {
+        if (label.node_id, &label.cluster) != (self.node_id, &self.cluster) {
             return Err(ClaimError::Foreign {
-                path: folder.to_owned(),
-                found_node: found.node_id,
-                found_cluster: found.cluster,
+                path: dir.to_owned(),
+                found_node: label.node_id,
+                found_cluster: label.cluster,
                 node: self.node_id,
                 cluster: self.cluster.clone(),
             });
         }
-        if found.format > format::NEWEST {
+        if label.format > format::NEWEST {
             return Err(ClaimError::Newer {
-                path: folder.to_owned(),
-                found: found.format,
+                path: dir.to_owned(),
+                found: label.format,
                 newest: format::NEWEST,
             });
         }
-        Ok(found)
+        Ok(label)
     }
 }
 
 impl Claim {
-    /// Whether nothing was in the folder before.
+    /// Whether the directory was claimed for the first time.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Refuses data that a version which wrote no service into the folder has stored for another one.
-    ///
-    /// # Errors
-    /// [`ClaimError::ForeignService`] if `is_ours` does not hold.
-    pub(crate) fn recognise(&self, is_ours: bool) -> Result<(), ClaimError> {
+    /// Rejects another service's data if the label is too old to name a service. `owns_state` is the state
+    /// machine's judgement of the data.
+    pub(crate) fn verify_service(&self, owns_state: bool) -> Result<(), ClaimError> {
         let is_labelled = self.label.lock().unwrap_or_else(PoisonError::into_inner).service.is_some();
-        if is_labelled || is_ours {
+        if is_labelled || owns_state {
             Ok(())
         } else {
-            Err(foreign_service(&self.folder, "another service", self.service))
+            Err(foreign_service(&self.dir, "another service", self.service))
         }
     }
 
     /// Rewrites the label or its copy if one of them is damaged.
     pub(crate) fn repair_label(&self) {
         let label = self.label.lock().unwrap_or_else(PoisonError::into_inner);
-        label.write_if_different(&self.folder.join(FILE));
-        label.write_if_different(&self.folder.join(COPY));
+        label.write_if_different(&self.dir.join(FILE));
+        label.write_if_different(&self.dir.join(COPY));
     }
 
-    /// Notes that the data is about to have a format, so that no version opens it that does not know that.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
-    pub(crate) fn reach(&self, format: u32) -> io::Result<()> {
+    /// Records `format` before the data is upgraded to it, so that binaries without support for it refuse to
+    /// open the directory.
+    pub(crate) fn record_format(&self, format: u32) -> io::Result<()> {
         let mut label = self.label.lock().unwrap_or_else(PoisonError::into_inner);
         if format <= label.format {
             return Ok(());
         }
-        let new = Label { service: Some(self.service.to_owned()), format, ..label.clone() };
-        remove_if_present(&self.folder.join(COPY))?;
-        new.write(&self.folder)?;
-        new.write_if_different(&self.folder.join(COPY));
-        *label = new;
+        let new_label = Label { service: Some(self.service.to_owned()), format, ..label.clone() };
+        remove_if_present(&self.dir.join(COPY))?;
+        new_label.write(&self.dir)?;
+        new_label.write_if_different(&self.dir.join(COPY));
+        *label = new_label;
         Ok(())
     }
 }
@@ -272,29 +271,25 @@ impl Label {
         }
     }
 
-    fn write(&self, folder: &Path) -> io::Result<()> {
-        write_durably(folder, &folder.join(FILE), &serde_json::to_vec(self)?)
+    fn write(&self, dir: &Path) -> io::Result<()> {
+        write_durably(dir, &dir.join(FILE), &serde_json::to_vec(self)?)
     }
 }
 
-fn foreign_service(folder: &Path, found: &str, service: &str) -> ClaimError {
-    ClaimError::ForeignService {
-        path: folder.to_owned(),
-        found: found.to_owned(),
-        service: service.to_owned(),
-    }
+fn foreign_service(dir: &Path, found: &str, service: &str) -> ClaimError {
+    ClaimError::ForeignService { path: dir.to_owned(), found: found.to_owned(), service: service.to_owned() }
 }
 
-/// Whole or not at all, also when the power goes.
-pub(crate) fn write_durably(folder: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
+/// Replaces the file atomically, even across a power loss.
+pub(crate) fn write_durably(dir: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
+    let temp_path = path.with_extension("new");
     // Truncating first would give up reserved space.
-    let mut file = File::options().write(true).create(true).truncate(false).open(&new)?;
+    let mut file = File::options().write(true).create(true).truncate(false).open(&temp_path)?;
     file.write_all(text)?;
     file.set_len(text.len() as u64)?;
     file.sync_all()?;
-    fs::rename(&new, path)?;
-    File::open(folder)?.sync_all()
+    fs::rename(&temp_path, path)?;
+    File::open(dir)?.sync_all()
 }
 
 fn io_error(path: &Path, source: io::Error) -> ClaimError {
@@ -310,42 +305,42 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_claimed_once_and_recognised_afterwards() {
-        let folder = tempfile::tempdir().unwrap();
-        let nested = folder.path().join("not/yet/there");
+    fn dir_is_new_only_on_first_claim() {
+        let dir = tempfile::tempdir().unwrap();
+        let nested = dir.path().join("not/yet/there");
         assert!(identity(1, "photon").claim(&nested).unwrap().is_new());
         assert!(!identity(1, "photon").claim(&nested).unwrap().is_new());
     }
 
     #[test]
-    fn a_folder_of_another_node_cluster_or_service_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        identity(1, "photon").claim(folder.path()).unwrap();
+    fn dir_of_another_node_cluster_or_service_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        identity(1, "photon").claim(dir.path()).unwrap();
         for other in [identity(2, "photon"), identity(1, "proton")] {
-            let error = other.claim(folder.path()).unwrap_err();
+            let error = other.claim(dir.path()).unwrap_err();
             assert!(error.to_string().contains("belongs to node 1 of cluster \"photon\""), "{error}");
         }
         let chainfire = Identity { service: "chainfire", ..identity(1, "photon") };
-        let error = chainfire.claim(folder.path()).unwrap_err();
+        let error = chainfire.claim(dir.path()).unwrap_err();
         assert!(error.to_string().contains("holds data of flaredb, not of chainfire"), "{error}");
-        identity(1, "photon").claim(folder.path()).unwrap();
+        identity(1, "photon").claim(dir.path()).unwrap();
     }
 
     #[test]
-    fn a_folder_without_a_service_stays_as_it_is_until_its_data_has_another_format() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join(FILE);
-        let released = r#"{"node_id":1,"cluster":"photon"}"#;
-        fs::write(&file, released).unwrap();
-        let claim = identity(1, "photon").claim(folder.path()).unwrap();
-        claim.recognise(false).unwrap_err();
-        claim.recognise(true).unwrap();
-        claim.reach(format::FIRST).unwrap();
-        assert_eq!(fs::read_to_string(&file).unwrap(), released);
-        claim.reach(format::NEWEST).unwrap();
+    fn legacy_label_is_unchanged_until_format_upgrade() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(FILE);
+        let legacy_label = r#"{"node_id":1,"cluster":"photon"}"#;
+        fs::write(&file, legacy_label).unwrap();
+        let claim = identity(1, "photon").claim(dir.path()).unwrap();
+        claim.verify_service(false).unwrap_err();
+        claim.verify_service(true).unwrap();
+        claim.record_format(format::FIRST).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), legacy_label);
+        claim.record_format(format::NEWEST).unwrap();
         let text = fs::read_to_string(&file).unwrap();
         assert!(text.contains("\"service\":\"flaredb\"") && text.contains("\"format\":3"), "{text}");
-        identity(1, "photon").claim(folder.path()).unwrap();
+        identity(1, "photon").claim(dir.path()).unwrap();
     }
 
     #[test]
@@ -365,10 +360,10 @@ mod tests {
     }
 
     #[test]
-    fn data_of_a_newer_version_is_not_opened() {
-        let folder = tempfile::tempdir().unwrap();
-        identity(1, "photon").claim(folder.path()).unwrap().reach(format::NEWEST + 1).unwrap();
-        let error = identity(1, "photon").claim(folder.path()).unwrap_err();
+    fn newer_format_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        identity(1, "photon").claim(dir.path()).unwrap().record_format(format::NEWEST + 1).unwrap();
+        let error = identity(1, "photon").claim(dir.path()).unwrap_err();
         assert!(error.to_string().contains("start the version that wrote it"), "{error}");
     }
 }

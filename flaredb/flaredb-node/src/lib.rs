@@ -1,19 +1,18 @@
 //! Hosts a replicated state machine: everything that the process needs besides consensus.
 //!
-//! flaredb-raft replicates a log, flaredb-engine holds what comes of it, photon-runtime runs a process. Between them
-//! stands what every such process must get right and none should write twice: whose folder it is, how the first
-//! members form a cluster and a later one joins it, room on the disk, replicas that compare themselves, a bound on
-//! what is under way, leadership that is handed over at the end. FlareDB's server and ChainFire's are this plus the
-//! meaning of their requests.
+//! flaredb-raft replicates a log, flaredb-engine stores the resulting state and photon-runtime runs a
+//! process. This crate adds the parts that all such processes share: data directory ownership, cluster
+//! bootstrap and joining, disk space monitoring, replica audits, admission control and leadership transfer at
+//! shutdown. The FlareDB and ChainFire servers add their own request semantics on top.
 //!
 //! # Invariants
-//! - Nothing in a data folder is read before the folder is known to be this node's.
-//! - What is refused was not proposed; what was proposed and has no answer is never called a failure.
-//! - A replica that was found to be damaged, or to differ from the others, answers nothing.
+//! - A data directory is not read until it is known to belong to this node.
+//! - A rejected write was never proposed. A proposal without a response is never reported as failed.
+//! - A replica found to be damaged or divergent serves no requests.
 //!
-//! # What it refuses to do
-//! It knows no request of a service's clients and makes no gRPC status for them: it says why, and the service says it to
-//! its callers. Only what nodes ask each other about their replicas is its own.
+//! # Non-goals
+//! This crate handles no client requests and builds no gRPC statuses for them. It returns typed errors, which
+//! each service translates for its callers. Its only RPCs are the node-to-node queries about replicas.
 
 mod admission;
 pub mod audit;
@@ -46,7 +45,7 @@ pub use host::{Host, Hosted, OpenError, Settings};
 pub use hub::{Hub, Subscription};
 pub use identity::{Claim, ClaimError, Identity};
 pub use membership::{PromoteError, promote};
-pub use metrics::{Counted, MemoryUse, Metrics};
+pub use metrics::{GaugeGuard, MemoryUse, Metrics};
 pub use peers::{
     FINISHING as PEER_FINISHING, STREAMS as PEER_STREAMS, VITAL as PEER_VITAL, dial, peers_only,
 };
@@ -55,14 +54,14 @@ pub use proposals::{NotProposed, Proposals};
 pub use quarantine::{Quarantine, Quarantined};
 pub use repair::open_or_rebuild;
 pub use replica::{Commands, Replica};
-pub use space::{Closed, Disk, Free, FreeSpace, Mib};
+pub use space::{Disk, DiskUsage, FreeSpace, Mib, SpaceError};
 
 // Released names.
 #[doc(hidden)]
 pub use self::{BackgroundTasks as Beside, FreeSpace as Room};
 
 mod proto {
-    /// What nodes ask each other, version 1.
+    /// The node-to-node API, version 1.
     #[expect(
         unreachable_pub,
         unused_qualifications,
@@ -75,5 +74,6 @@ mod proto {
     }
 }
 
-/// The encoded `FileDescriptorSet` of what nodes ask each other, for gRPC reflection and for tests that list every RPC.
+/// The encoded `FileDescriptorSet` of the node-to-node API, for gRPC reflection and for tests that list every
+/// RPC.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -5,42 +5,43 @@ use std::time::Duration;
 use flaredb_raft::{ChangeError, Group, MemberStatus, Role};
 use tokio::time::{Instant, interval};
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Why a learner has no vote.
+/// Why a learner was not promoted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PromoteError {
-    /// The change was refused, or its outcome is not known.
+    /// The membership change was rejected, or its outcome is unknown.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// The learner did not catch up within its time.
+    /// The learner did not catch up before the timeout.
     #[error("node {id} holds {matched} of {goal} log entries and has no vote yet")]
     Behind {
         /// The learner.
         id: u64,
-        /// Where it is reached.
+        /// The learner's endpoint.
         endpoint: String,
-        /// Entries that it holds.
+        /// The last log index replicated to the learner.
         matched: u64,
-        /// Entries that it must hold.
+        /// The log index that the learner must reach.
         goal: u64,
     },
 }
 
-/// Gives a learner a vote once it holds what the log held when this began. That also proves that it is alive: a
-/// dead voter more can cost the cluster its quorum.
+/// Promotes a learner once it has replicated the log as of this call. Catching up also proves that the
+/// learner is alive, which matters because adding a dead voter can cost the cluster its quorum.
 ///
 /// # Errors
-/// [`PromoteError::Behind`] if it does not hold that within `patience`.
-pub async fn promote(group: &Group, id: u64, patience: Duration) -> Result<(), PromoteError> {
+/// [`PromoteError::Behind`] if the learner does not catch up within `timeout`.
+pub async fn promote(group: &Group, id: u64, timeout: Duration) -> Result<(), PromoteError> {
     let goal = group.status().last_log_index;
-    let deadline = Instant::now() + patience;
-    let mut look = interval(LOOK_EVERY);
+    let deadline = Instant::now() + timeout;
+    let mut poll = interval(POLL_INTERVAL);
     loop {
-        look.tick().await;
+        poll.tick().await;
         let status = group.status();
         if status.role != Role::Leader {
-            let (id, endpoint) = (status.leader, status.leader_endpoint);
+            let id = status.leader;
+            let endpoint = status.leader_endpoint;
             return Err(ChangeError::NotLeader { id, endpoint }.into());
         }
         let member = status.members.iter().find(|member| member.id == id);
@@ -49,12 +50,12 @@ pub async fn promote(group: &Group, id: u64, patience: Duration) -> Result<(), P
             return Ok(group.promote(id).await?);
         }
         if Instant::now() >= deadline {
-            return Err(behind(member, goal));
+            return Err(behind_error(member, goal));
         }
     }
 }
 
-fn behind(member: &MemberStatus, goal: u64) -> PromoteError {
+fn behind_error(member: &MemberStatus, goal: u64) -> PromoteError {
     let MemberStatus { id, endpoint, matched_index, .. } = member;
     let matched = matched_index.unwrap_or_default();
     PromoteError::Behind { id: *id, endpoint: endpoint.clone(), matched, goal }

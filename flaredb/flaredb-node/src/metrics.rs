@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use flaredb_engine::Engine;
 
-use crate::space::Free;
+use crate::space::DiskUsage;
 
-/// Counters of one node; clones count together.
+/// One node's metrics. Clones share the same values.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     proposals_in_flight: Gauge,
@@ -58,121 +58,125 @@ impl Default for Metrics {
     }
 }
 
-/// Something that is counted while it lives.
+/// A guard that decrements a gauge when dropped, and optionally records its lifetime in a histogram.
 #[derive(Debug)]
-pub struct Counted {
+pub struct GaugeGuard {
     gauge: Gauge,
-    timed: Option<(Histogram, Instant)>,
+    timer: Option<(Histogram, Instant)>,
 }
 
-impl Drop for Counted {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.gauge.dec();
-        if let Some((seconds, since)) = &self.timed {
-            seconds.observe(since.elapsed().as_secs_f64());
+        if let Some((histogram, start)) = &self.timer {
+            histogram.observe(start.elapsed().as_secs_f64());
         }
     }
 }
 
 impl Metrics {
-    /// Registers everything; the registry has the service's prefix already.
+    /// Registers all metrics. `registry` must already have the service's prefix.
     pub fn register(&self, registry: &mut Registry) {
-        registry.register("proposals_in_flight", "Writes under way", self.proposals_in_flight.clone());
-        let help = "Writes that wait until fewer are under way";
+        registry.register("proposals_in_flight", "Writes in flight", self.proposals_in_flight.clone());
+        let help = "Writes queued by admission control";
         registry.register("proposals_waiting", help, self.proposals_waiting.clone());
-        let help = "Writes refused because too many were under way";
+        let help = "Writes rejected because too many were in flight";
         registry.register("busy_refusals", help, self.busy_refusals.clone());
-        registry.register("proposal_seconds", "From proposal to outcome", self.proposal_seconds.clone());
-        registry.register("watchers", "Watches that are open", self.watchers.clone());
-        let help = "Free bytes of the disk with the data";
+        registry.register(
+            "proposal_seconds",
+            "Time from proposing a write to its outcome",
+            self.proposal_seconds.clone(),
+        );
+        registry.register("watchers", "Open watches", self.watchers.clone());
+        let help = "Free space on the data disk";
         registry.register("disk_free_bytes", help, self.disk_free_bytes.clone());
-        registry.register("disk_bytes", "Bytes of the disk with the data", self.disk_bytes.clone());
+        registry.register("disk_bytes", "Size of the data disk", self.disk_bytes.clone());
         let help = "1 while this node is short of space";
         registry.register("short_of_space", help, self.short_of_space.clone());
         let help = "Writes refused because disks are full";
         registry.register("no_space_refusals", help, self.no_space_refusals.clone());
-        registry.register("audits", "Parts of the rows that this replica has hashed", self.audits.clone());
-        let help = "Audits that this node led and that found replicas to differ";
+        registry.register("audits", "Audit ranges hashed by this replica", self.audits.clone());
+        let help = "Audits led by this node that found divergent replicas";
         registry.register("audit_differences", help, self.audit_differences.clone());
-        let help = "1 while this replica is not trusted and serves nothing";
+        let help = "1 while this replica is quarantined and serves no requests";
         registry.register("quarantined", help, self.quarantined.clone());
         let help = "Damaged replicas and discarded log tails that are kept in the data directory";
         registry.register("damaged_copies", help, self.damaged_copies.clone());
     }
 
-    pub(crate) fn damaged_copies(&self, count: usize) {
+    pub(crate) fn set_damaged_copies(&self, count: usize) {
         self.damaged_copies.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Shows how full the disk is.
-    pub fn disk(&self, free: Free) {
+    /// Records the disk's size and free space.
+    pub fn disk(&self, free: DiskUsage) {
         self.disk_free_bytes.set(i64::try_from(free.free_bytes).unwrap_or(i64::MAX));
         self.disk_bytes.set(i64::try_from(free.total_bytes).unwrap_or(i64::MAX));
     }
 
-    /// Shows whether the node is short of space.
+    /// Records whether the node is short of disk space.
     pub fn short_of_space(&self, short: bool) {
         self.short_of_space.set(i64::from(short));
     }
 
-    /// Counts an audit at which this replica has hashed its part.
+    /// Counts an audit range hashed by this replica.
     pub fn audited(&self) {
         self.audits.inc();
     }
 
-    /// Counts an audit that found replicas to differ.
+    /// Counts an audit that found divergent replicas.
     pub fn audit_differed(&self) {
         self.audit_differences.inc();
     }
 
-    /// Shows that this replica is not trusted.
+    /// Records that this replica is quarantined.
     pub fn quarantined(&self) {
         self.quarantined.set(1);
     }
 
-    /// Counts a write that waits, while it does.
-    pub fn waiting(&self) -> Counted {
-        count(&self.proposals_waiting, None)
+    /// Counts a queued write until the guard is dropped.
+    pub fn waiting(&self) -> GaugeGuard {
+        track(&self.proposals_waiting, None)
     }
 
-    /// Counts a write that was refused because there were too many.
-    pub fn refused_for_number(&self) {
+    /// Counts a write rejected by admission control.
+    pub fn refused_as_busy(&self) {
         self.busy_refusals.inc();
     }
 
-    /// Counts a write that was refused for want of room.
+    /// Counts a write rejected for lack of disk space.
     pub fn refused_for_space(&self) {
         self.no_space_refusals.inc();
     }
 
-    /// Counts and times one proposal until the guard goes.
-    pub fn proposal(&self) -> Counted {
-        let timed = Some((self.proposal_seconds.clone(), Instant::now()));
-        count(&self.proposals_in_flight, timed)
+    /// Counts and times one proposal until the guard is dropped.
+    pub fn proposal(&self) -> GaugeGuard {
+        let timer = Some((self.proposal_seconds.clone(), Instant::now()));
+        track(&self.proposals_in_flight, timer)
     }
 
-    /// Counts one open watch until the guard goes.
-    pub fn watcher(&self) -> Counted {
-        count(&self.watchers, None)
+    /// Counts one open watch until the guard is dropped.
+    pub fn watcher(&self) -> GaugeGuard {
+        track(&self.watchers, None)
     }
 }
 
-fn count(gauge: &Gauge, timed: Option<(Histogram, Instant)>) -> Counted {
+fn track(gauge: &Gauge, timer: Option<(Histogram, Instant)>) -> GaugeGuard {
     gauge.inc();
-    Counted { gauge: gauge.clone(), timed }
+    GaugeGuard { gauge: gauge.clone(), timer }
 }
 
-/// Collects where the database's memory is.
+/// Collects the database's memory usage by component.
 #[derive(Debug)]
 pub struct MemoryUse {
     /// The node's database.
     pub engine: Engine,
-    /// Those of its regions.
+    /// The regions whose record caches are included.
     pub regions: Vec<flaredb_engine::Region>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Part {
+struct PartLabel {
     part: &'static str,
 }
 
@@ -181,7 +185,7 @@ impl Collector for MemoryUse {
         let memory = match self.engine.memory() {
             Ok(memory) => memory,
             Err(error) => {
-                // All other figures are as good as ever.
+                // Do not fail the scrape: the other metrics are still valid.
                 tracing::warn!(%error, "the database does not say where its memory is");
                 return Ok(());
             }
@@ -190,13 +194,15 @@ impl Collector for MemoryUse {
             ("block_cache", memory.block_cache_bytes),
             ("memtables", memory.memtables_bytes),
             ("table_readers", memory.table_readers_bytes),
-            ("recent_records", self.regions.iter().map(flaredb_engine::Region::remembered_bytes).sum()),
+            ("recent_records", self.regions.iter().map(flaredb_engine::Region::recent_cache_bytes).sum()),
         ];
-        let values = Family::<Part, Gauge>::default();
+        let values = Family::<PartLabel, Gauge>::default();
         for (part, bytes) in parts {
-            values.get_or_create(&Part { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
+            values.get_or_create(&PartLabel { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
-        let help = "Memory of the database, by what it is for";
-        values.encode(encoder.encode_descriptor("memory_bytes", help, None, Family::<Part, Gauge>::TYPE)?)
+        let help = "Database memory usage by component";
+        let metric_encoder =
+            encoder.encode_descriptor("memory_bytes", help, None, Family::<PartLabel, Gauge>::TYPE)?;
+        values.encode(metric_encoder)
     }
 }

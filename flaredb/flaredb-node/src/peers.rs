@@ -5,18 +5,20 @@ use std::sync::Arc;
 use photon_runtime::{Action, Resource, Tls, authorize, client::Endpoint, principal};
 use tonic::{Request, Status};
 
-/// Peers talk on; these have no deadline of their own.
+/// Long-running peer RPCs, which are exempt from the request deadline.
 pub const STREAMS: &[&str] = &[
     "/photon.raft.v1.RaftTransport/Append",
     "/photon.raft.v1.RaftTransport/InstallSnapshot",
-    // It waits until the replica gets there.
+    // Blocks until the replica reaches the audit's index.
     "/photon.node.v1.Audits/GetFinding",
 ];
 
-/// What a node that ends answers to the last: what it was forwarded, by nodes that stop when another one leads.
+/// RPCs that a draining node serves until it stops. Peers stop forwarding to it once another node is the
+/// leader.
 pub const FINISHING: &[&str] = &["/photon.raft.v1.RaftTransport/Forward"];
 
-/// What nodes keep each other alive by: few and small, and never to be refused because many clients call.
+/// RPCs that cluster liveness depends on. They are few and small, and must never be shed because of client
+/// load.
 pub const VITAL: &[&str] = &[
     "/photon.raft.v1.RaftTransport/Heartbeat",
     "/photon.raft.v1.RaftTransport/RequestVote",
@@ -25,7 +27,7 @@ pub const VITAL: &[&str] = &[
     "/photon.raft.v1.RaftTransport/ReadIndex",
 ];
 
-/// Reaches peers with this node's own certificate.
+/// Returns a function that builds peer endpoints authenticated with this node's certificate.
 pub fn dial(
     tls: Option<&Arc<Tls>>,
 ) -> impl Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync + 'static {
@@ -33,7 +35,7 @@ pub fn dial(
     move |endpoint| Endpoint::new(endpoint, handshake.as_ref())
 }
 
-/// Lets in the nodes of a service of this cloud, and nobody else.
+/// Returns an interceptor that admits only this cloud's nodes of `service`.
 pub fn peers_only(
     service: &'static str,
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static {

@@ -1,4 +1,4 @@
-//! The way of a command into the log: let in or refused, counted, proposed.
+//! The write path into the Raft log: admission control, metrics and proposal.
 
 use std::sync::Arc;
 
@@ -6,77 +6,81 @@ use bytes::Bytes;
 use flaredb_raft::{Group, ProposeError};
 
 use crate::{
-    admission::{Busy, Entered, Writes},
-    metrics::{Counted, Metrics},
+    admission::{Busy, WriteAdmission, WritePermit},
+    metrics::{GaugeGuard, Metrics},
     quarantine::Quarantine,
-    space::{Closed, FreeSpace},
+    space::{FreeSpace, SpaceError},
 };
 
-/// Why a command has no outcome.
+/// Why a proposal returned no result.
 #[derive(Debug, thiserror::Error)]
 pub enum NotProposed {
-    /// What this replica would answer is not to be trusted; another node will lead in a moment. It did not happen.
+    /// This replica is quarantined, and another node will take over leadership shortly. The command was not
+    /// proposed.
     #[error("this replica is quarantined")]
     Quarantined,
-    /// There is no room for it. It did not happen.
+    /// Disk space is short. The command was not proposed.
     #[error(transparent)]
-    Closed(#[from] Closed),
-    /// Too much is under way. It did not happen.
+    Closed(#[from] SpaceError),
+    /// Too many writes are in flight. The command was not proposed.
     #[error(transparent)]
     Busy(#[from] Busy),
-    /// Consensus did not bring it about, or does not know.
+    /// Raft rejected the proposal, or its outcome is unknown.
     #[error(transparent)]
     Failed(#[from] ProposeError),
 }
 
-/// Where a region's commands go into its log.
+/// Admits a region's commands and proposes them to its Raft group.
 #[derive(Debug)]
 pub struct Proposals {
     pub(crate) group: Group,
-    pub(crate) writes: Writes,
-    pub(crate) room: Arc<FreeSpace>,
+    pub(crate) writes: WriteAdmission,
+    pub(crate) free_space: Arc<FreeSpace>,
     pub(crate) quarantine: Arc<Quarantine>,
     pub(crate) metrics: Metrics,
 }
 
 impl Proposals {
-    /// Proposes a command here and returns what the state machine answered. `makes_room`: it is small and lets
-    /// something be forgotten, so it is let in on a full disk as well. `encode` gives its `bytes` once it is let in.
+    /// Proposes a command on this node and returns the state machine's response.
+    ///
+    /// `frees_space` marks a small command that deletes data, which is admitted even on a full disk. `bytes`
+    /// is the encoded size. `encode` is called only after admission.
     ///
     /// # Errors
-    /// [`NotProposed`]; only [`ProposeError::Indeterminate`] and [`ProposeError::Stopped`] leave open whether it
-    /// happened.
+    /// After [`ProposeError::Indeterminate`] or [`ProposeError::Stopped`] the command may have been
+    /// committed. After any other error it was not.
     pub async fn propose(
         &self,
-        makes_room: bool,
+        frees_space: bool,
         bytes: usize,
         encode: impl FnOnce() -> Bytes,
     ) -> Result<Bytes, NotProposed> {
-        let _under_way = self.enter(makes_room, bytes).await?;
+        let _in_flight = self.admit(frees_space, bytes).await?;
         Ok(self.group.propose(encode()).await?)
     }
 
-    /// Like [`Proposals::propose`], at whichever node leads.
-    ///
-    /// # Errors
-    /// As [`Proposals::propose`].
+    /// Like [`Proposals::propose`], but forwards the command if another node is the leader.
     pub async fn propose_anywhere(
         &self,
-        makes_room: bool,
+        frees_space: bool,
         bytes: usize,
         encode: impl FnOnce() -> Bytes,
     ) -> Result<Bytes, NotProposed> {
-        let _under_way = self.enter(makes_room, bytes).await?;
+        let _in_flight = self.admit(frees_space, bytes).await?;
         Ok(self.group.propose_anywhere(encode()).await?)
     }
 
-    async fn enter(&self, makes_room: bool, bytes: usize) -> Result<(Entered<'_>, Counted), NotProposed> {
+    async fn admit(
+        &self,
+        frees_space: bool,
+        bytes: usize,
+    ) -> Result<(WritePermit<'_>, GaugeGuard), NotProposed> {
         if self.quarantine.is_active() {
             return Err(NotProposed::Quarantined);
         }
-        self.room.admit(makes_room).inspect_err(|_full| self.metrics.refused_for_space())?;
-        let entered = self.writes.enter(bytes, &self.metrics).await;
-        let entered = entered.inspect_err(|_busy| self.metrics.refused_for_number())?;
-        Ok((entered, self.metrics.proposal()))
+        self.free_space.admit(frees_space).inspect_err(|_full| self.metrics.refused_for_space())?;
+        let permit = self.writes.acquire(bytes, &self.metrics).await;
+        let permit = permit.inspect_err(|_busy| self.metrics.refused_as_busy())?;
+        Ok((permit, self.metrics.proposal()))
     }
 }

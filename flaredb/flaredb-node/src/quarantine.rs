@@ -1,10 +1,11 @@
-//! A replica that was found to differ from the others: it serves nothing, and says so, until it is replaced.
+//! Takes a divergent replica out of service and reports it as not ready until it is replaced.
 //!
-//! The log that it has is right, so it goes on to replicate and to vote; what it made of the log is not, so it answers
-//! no read, leads no write, and does not stand for election. A restart does not cure it: the quarantine is a file in
-//! the data folder. It ends when the node is removed and a new one is added with an empty folder.
+//! The replica's log is correct, so it continues to replicate and vote. Its state is not, so it serves no
+//! reads, proposes no writes and does not stand for election. The quarantine is persisted in the data
+//! directory and survives restarts. To end it, remove the node and add a new one with an empty directory.
 //!
-//! A replica with damaged files is quarantined too, but only until its peers can rebuild it; see [`crate::repair`].
+//! A replica with damaged files is quarantined too, but only until its peers can rebuild it; see
+//! [`crate::repair`].
 
 use std::{
     fs, io,
@@ -32,52 +33,47 @@ use crate::{
 };
 
 pub(crate) const FILE: &str = "quarantine.json";
-/// How often a quarantined leader tries to hand over.
-const EVERY: Duration = Duration::from_secs(1);
+/// How often a quarantined leader tries to transfer leadership.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The replica differs from the others; the caller should ask another node.
+/// The replica is quarantined. The caller should retry on another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this node is quarantined: {0}")]
 pub struct Quarantined(pub String);
 
-/// What the file says.
+/// The contents of the quarantine file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Mark {
+struct Marker {
     since_s: u64,
     reason: String,
 }
 
-/// Whether this node's replica is to be trusted.
+/// The quarantine state of this node's replica.
 #[derive(Debug)]
 pub struct Quarantine {
-    folder: PathBuf,
+    dir: PathBuf,
     reason: watch::Sender<Option<String>>,
-    /// Whether there is a reason: looked at by every call.
+    /// Mirrors `reason.is_some()`, because every request checks it.
     active: AtomicBool,
     repair: Repair,
 }
 
 impl Quarantine {
-    /// Reads what an earlier run has found.
+    /// Loads the persisted quarantine state. A malformed file counts as a quarantine.
     ///
     /// # Errors
-    /// When the file cannot be read. One that is damaged counts as a quarantine.
-    pub fn open(folder: &Path) -> io::Result<Self> {
-        let reason = match fs::read(folder.join(FILE)) {
+    /// Fails if the file exists but cannot be read.
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        let reason = match fs::read(dir.join(FILE)) {
             Ok(text) => Some(serde_json::from_slice(&text).map_or_else(
-                |damaged| format!("{FILE} is there and cannot be read: {damaged}"),
-                |mark: Mark| mark.reason,
+                |error| format!("{FILE} is there and cannot be read: {error}"),
+                |marker: Marker| marker.reason,
             )),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
         let active = AtomicBool::new(reason.is_some());
-        Ok(Self {
-            folder: folder.to_owned(),
-            reason: watch::Sender::new(reason),
-            active,
-            repair: Repair::new(folder),
-        })
+        Ok(Self { dir: dir.to_owned(), reason: watch::Sender::new(reason), active, repair: Repair::new(dir) })
     }
 
     pub(crate) fn repair(&self) -> &Repair {
@@ -91,15 +87,15 @@ impl Quarantine {
         self.active.store(true, Ordering::Release);
     }
 
-    /// Why the replica is not to be trusted, if it is not.
+    /// Returns the reason for the quarantine, if one is active.
     pub fn reason(&self) -> Option<String> {
         self.reason.borrow().clone()
     }
 
-    /// Lets a request in, unless the replica is not to be trusted.
+    /// Checks that the replica may serve a request.
     ///
     /// # Errors
-    /// [`Quarantined`], so that the caller asks another node.
+    /// [`Quarantined`] if a quarantine is active. The client should retry on another node.
     pub fn check(&self) -> Result<(), Quarantined> {
         if !self.is_active() {
             return Ok(());
@@ -107,29 +103,30 @@ impl Quarantine {
         Err(Quarantined(self.reason().unwrap_or_default()))
     }
 
-    /// Whether what the replica would answer is not to be trusted.
+    /// Whether the replica is quarantined.
     pub fn is_active(&self) -> bool {
         self.active.load(Ordering::Acquire)
     }
 
-    /// From now on the replica is not trusted.
+    /// Quarantines the replica and persists the reason.
     pub(crate) fn begin(&self, reason: String) {
         tracing::error!(reason, "this replica differs from the others and is quarantined; replace this node");
-        if let Err(error) = self.write(&reason) {
+        if let Err(error) = self.persist(&reason) {
             tracing::error!(%error, "could not persist the quarantine; it ends with this process");
         }
         self.reason.send_replace(Some(reason));
         self.active.store(true, Ordering::Release);
     }
 
-    fn write(&self, reason: &str) -> io::Result<()> {
+    fn persist(&self, reason: &str) -> io::Result<()> {
         let since_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        let text = serde_json::to_vec(&Mark { since_s, reason: reason.to_owned() })?;
-        identity::write_durably(&self.folder, &self.folder.join(FILE), &text)
+        let text = serde_json::to_vec(&Marker { since_s, reason: reason.to_owned() })?;
+        identity::write_durably(&self.dir, &self.dir.join(FILE), &text)
     }
 }
 
-/// Enforces a quarantine as soon as there is one. Returns an error when the process must restart to rebuild the replica.
+/// Waits for a quarantine and enforces it. Returns an error when the process must restart to rebuild the
+/// replica.
 pub(crate) async fn enforce(
     quarantine: Arc<Quarantine>,
     group: Group,
@@ -147,14 +144,14 @@ pub(crate) async fn enforce(
     group.set_electable(false);
     serving.cancel();
     let has_peers = || quarantine.repair.raft_dir().has_peers();
-    // Once the state is flushed, cutting a damaged log loses nothing.
+    // Once the state is flushed, truncating a damaged log loses nothing.
     if quarantine.repair.damage().is_some()
         && !has_peers()
         && let Err(error) = group.checkpoint().await
     {
         tracing::warn!(%error, "cannot flush the damaged replica");
     }
-    let mut tick = interval(EVERY);
+    let mut tick = interval(TRANSFER_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
@@ -178,22 +175,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quarantine_outlives_the_process() {
-        let folder = tempfile::tempdir().unwrap();
-        let quarantine = Quarantine::open(folder.path()).unwrap();
+    fn quarantine_survives_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let quarantine = Quarantine::open(dir.path()).unwrap();
         quarantine.check().unwrap();
         assert!(!quarantine.is_active());
         quarantine.begin("row 7".to_owned());
         assert!(quarantine.check().unwrap_err().to_string().ends_with("quarantined: row 7"));
-        let reopened = Quarantine::open(folder.path()).unwrap();
+        let reopened = Quarantine::open(dir.path()).unwrap();
         assert_eq!(reopened.reason().as_deref(), Some("row 7"));
         assert!(reopened.is_active());
     }
 
     #[test]
-    fn damaged_file_is_a_quarantine_as_well() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(FILE), "{").unwrap();
-        assert!(Quarantine::open(folder.path()).unwrap().check().is_err());
+    fn malformed_marker_counts_as_quarantine() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE), "{").unwrap();
+        assert!(Quarantine::open(dir.path()).unwrap().check().is_err());
     }
 }

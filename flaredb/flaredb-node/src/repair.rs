@@ -1,8 +1,8 @@
 //! Decides what a node does about damaged files.
 //!
 //! Damage is recorded in [`REPORT`] and repaired at the next opening of the data directory. A node with peers
-//! moves its database and log into [`ARCHIVE`] and rejoins as an empty replica. A node without peers holds the
-//! only copy, so it changes nothing and refuses to start.
+//! moves its database and log into [`ARCHIVE`] and rejoins as an empty replica. A node without peers holds
+//! the only copy, so it changes nothing and refuses to start.
 
 use std::{
     fs::{self, File},
@@ -22,7 +22,7 @@ const REPORT: &str = "damage.txt";
 const ARCHIVE: &str = "damaged";
 /// Hard links to the tables as they were before this start.
 const PINNED_TABLES: &str = "tables-before-start";
-/// Created by the operator of a node without peers. It counts for one start.
+/// Created by the operator of a node without peers. It applies to one start only.
 const ACCEPT_LOSS: &str = "accept-data-loss";
 /// Archived replicas that remain after a successful rebuild.
 const ARCHIVES_MAX: usize = 3;
@@ -44,7 +44,7 @@ pub(crate) struct Repair {
     damage: OnceLock<String>,
 }
 
-/// How much of the database a start verifies.
+/// How much of the database is verified at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verification {
     /// As much as a short time allows.
@@ -95,10 +95,11 @@ impl Repair {
         Ok(if is_damaged { Verification::Full } else { Verification::Brief })
     }
 
-    /// Moves the replica's files away. The report moves last and names the directory, so a crash resumes this.
+    /// Moves the replica's files away. The report moves last and names the directory, so a crash resumes
+    /// this.
     fn archive(&self) -> io::Result<()> {
-        let reported = fs::metadata(self.dir.join(REPORT))?.modified()?;
-        let reported_ms = reported.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let reported_at = fs::metadata(self.dir.join(REPORT))?.modified()?;
+        let reported_ms = reported_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let archive = self.dir.join(ARCHIVE).join(reported_ms.to_string());
         self.raft.move_aside(&archive.join("raft"))?;
         for name in ["state", PINNED_TABLES, quarantine::FILE, REPORT] {
@@ -111,8 +112,8 @@ impl Repair {
         Ok(())
     }
 
-    /// Keeps the tables until the start has succeeded. RocksDB takes a manifest that lost its end for a torn
-    /// write, and deletes the tables that the rest does not list.
+    /// Hard-links the tables until startup has succeeded. RocksDB treats a truncated manifest as a torn
+    /// write, and deletes the tables that the remainder does not list.
     pub(crate) fn pin_tables(&self) {
         let pinned = self.dir.join(PINNED_TABLES);
         for entry in fs::read_dir(self.dir.join("state")).into_iter().flatten().flatten() {

@@ -1,8 +1,7 @@
 //! Adapts an engine region to the Raft host's state machine interface.
 //!
-//! The two crates do not know each other; this file is all that joins them. It decides nothing: commands go to the
-//! state machine as the bytes that were proposed, answers come back as the bytes that are sent to the proposer. Only
-//! audits are the node's own, in whatever log they stand.
+//! Neither crate depends on the other; only this module connects them. Commands and responses pass through as
+//! opaque bytes. The exception is audit entries, which the node handles itself for every service.
 
 use std::{error::Error, io, sync::Arc, time::UNIX_EPOCH};
 
@@ -17,43 +16,44 @@ use prost::Message as _;
 use crate::{
     audit::{self, Auditor},
     identity::Claim,
-    space::{Closed, FreeSpace},
+    space::{FreeSpace, SpaceError},
 };
 
-/// What a state machine makes of its commands; everything else about a replica is the same for all of them.
+/// The service-specific part of a state machine: how it applies commands. All services share the rest of
+/// [`Replica`].
 pub trait Commands: std::fmt::Debug + Send + Sync + 'static {
-    /// The region that it changes.
+    /// The region that the commands modify.
     fn state(&self) -> &flaredb_engine::Region;
 
-    /// Applies entries in order, in one write with the position; one answer for each.
+    /// Applies entries in order, atomically with the applied position. Returns one response per entry.
     ///
     /// # Errors
-    /// When the region could not be written; nothing has changed then.
+    /// Fails without changing the region if it cannot be written.
     fn apply(
         &self,
         entries: &[Entry<'_>],
         applied: flaredb_engine::Applied,
     ) -> Result<Vec<Bytes>, EngineError>;
 
-    /// Whether an encoded command is small and lets something be forgotten, so that it is let in on a full disk.
+    /// Whether an encoded command is small and frees space, so that it is admitted on a full disk.
     fn makes_room(&self, _command: &[u8]) -> bool {
         false
     }
 
-    /// Whether what the region holds looks like something that such commands have made.
+    /// Whether the region's contents appear to have been written by this state machine.
     fn owns_state(&self) -> bool;
 }
 
-/// A region of the engine, as the Raft host drives it. Where it finds the disk full, it waits.
+/// An engine region driven by the Raft host. On a full disk its operations block until space is available.
 #[derive(Debug)]
 pub struct Replica<C> {
-    /// What is made of commands.
+    /// Applies the service's commands.
     pub commands: C,
-    /// Where it waits.
+    /// Retries operations while the disk is full.
     pub room: Arc<FreeSpace>,
-    /// Who is told of audits.
+    /// Receives audit entries.
     pub auditor: Arc<Auditor>,
-    /// What is told of the state's format.
+    /// Records format upgrades in the identity file.
     pub claim: Arc<Claim>,
 }
 
@@ -64,11 +64,11 @@ impl<C: Commands> StateMachine for Replica<C> {
 
     fn apply(&self, commands: Vec<CommandEntry>, applied: Applied) -> io::Result<Vec<Bytes>> {
         if let Some(format) = commands.iter().filter_map(|entry| format::raised_by(&entry.command)).max() {
-            self.room.patiently(|| self.claim.reach(format))?;
+            self.room.retry_while_full(|| self.claim.record_format(format))?;
         }
         let entries: Vec<Entry<'_>> = commands.iter().map(to_engine).collect();
         let applied = from_host(applied);
-        let mut responses = self.room.patiently(|| self.commands.apply(&entries, applied.clone()))?;
+        let mut responses = self.room.retry_while_full(|| self.commands.apply(&entries, applied.clone()))?;
         if let (Some(last), Some(response)) = (commands.last(), responses.last_mut())
             && audit::is_audit(&last.command)
         {
@@ -83,8 +83,8 @@ impl<C: Commands> StateMachine for Replica<C> {
             return Err(ProposeError::Unavailable);
         }
         self.room.admit(self.commands.makes_room(command)).map_err(|closed| match closed {
-            Closed::NoRoom(_) => ProposeError::NoSpace,
-            Closed::HandingOver => ProposeError::Unavailable,
+            SpaceError::NoRoom(_) => ProposeError::NoSpace,
+            SpaceError::HandingOver => ProposeError::Unavailable,
         })
     }
 
@@ -105,51 +105,56 @@ impl<C: Commands> StateMachine for Replica<C> {
     }
 
     fn snapshot(&self) -> io::Result<Box<dyn SnapshotReader>> {
-        Ok(Box::new(View(self.commands.state().snapshot().map_err(fault)?)))
+        let snapshot = self.commands.state().snapshot().map_err(to_io_error)?;
+        Ok(Box::new(OutgoingSnapshot(snapshot)))
     }
 
     fn install(&self) -> io::Result<Box<dyn SnapshotWriter>> {
-        let install = self.room.patiently(|| self.commands.state().install())?;
-        Ok(Box::new(Installation { install, room: Arc::clone(&self.room), claim: Arc::clone(&self.claim) }))
+        let install = self.room.retry_while_full(|| self.commands.state().install())?;
+        Ok(Box::new(IncomingSnapshot {
+            install,
+            free_space: Arc::clone(&self.room),
+            claim: Arc::clone(&self.claim),
+        }))
     }
 }
 
 /// A snapshot that is being read.
-struct View(flaredb_engine::Snapshot);
+struct OutgoingSnapshot(flaredb_engine::Snapshot);
 
-impl SnapshotReader for View {
+impl SnapshotReader for OutgoingSnapshot {
     fn applied(&self) -> Applied {
         to_host(self.0.applied().clone())
     }
 
     fn read(&self, cursor: &[u8], bytes_max: usize) -> io::Result<SnapshotChunk> {
-        let chunk = self.0.read(cursor, bytes_max).map_err(fault)?;
+        let chunk = self.0.read(cursor, bytes_max).map_err(to_io_error)?;
         Ok(SnapshotChunk { data: chunk.data, next: chunk.next })
     }
 }
 
 /// A snapshot that is being received.
-struct Installation {
+struct IncomingSnapshot {
     install: flaredb_engine::Install,
-    room: Arc<FreeSpace>,
+    free_space: Arc<FreeSpace>,
     claim: Arc<Claim>,
 }
 
-impl SnapshotWriter for Installation {
+impl SnapshotWriter for IncomingSnapshot {
     fn write(&mut self, chunk: Bytes) -> io::Result<()> {
-        self.room.patiently(|| self.install.write(&chunk))
+        self.free_space.retry_while_full(|| self.install.write(&chunk))
     }
 
     fn finish(self: Box<Self>, applied: Applied) -> io::Result<()> {
         let applied = from_host(applied);
-        let format = self.install.format().map_err(fault)?;
-        self.room.patiently(|| self.claim.reach(format))?;
-        self.room.patiently(|| self.install.clone().finish(applied.clone()))
+        let format = self.install.format().map_err(to_io_error)?;
+        self.free_space.retry_while_full(|| self.claim.record_format(format))?;
+        self.free_space.retry_while_full(|| self.install.clone().finish(applied.clone()))
     }
 }
 
 fn to_engine(entry: &CommandEntry) -> Entry<'_> {
-    // The host's own entries and audits change nothing but the position.
+    // Raft-internal entries and audits only advance the applied position.
     let command = Some(&entry.command).filter(|command| !command.is_empty() && !audit::is_audit(command));
     Entry { index: entry.index, command }
 }
@@ -162,7 +167,7 @@ fn from_host(applied: Applied) -> flaredb_engine::Applied {
     flaredb_engine::Applied { index: applied.index, host: applied.host }
 }
 
-fn fault(error: impl Error + Send + Sync + 'static) -> io::Error {
+fn to_io_error(error: impl Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
 }
 
@@ -178,9 +183,9 @@ mod tests {
     use crate::{identity::Identity, metrics::Metrics, quarantine::Quarantine, space::Disk};
 
     #[derive(Debug)]
-    struct Flare(Region);
+    struct FlareCommands(Region);
 
-    impl Commands for Flare {
+    impl Commands for FlareCommands {
         fn state(&self) -> &Region {
             &self.0
         }
@@ -199,47 +204,54 @@ mod tests {
         }
     }
 
-    fn open(folder: &TempDir) -> Replica<Flare> {
-        let engine = Engine::open(folder.path(), Options::default()).unwrap();
-        let quarantine = Arc::new(Quarantine::open(folder.path()).unwrap());
+    fn open(dir: &TempDir) -> Replica<FlareCommands> {
+        let engine = Engine::open(dir.path(), Options::default()).unwrap();
+        let quarantine = Arc::new(Quarantine::open(dir.path()).unwrap());
         let auditor = Arc::new(Auditor::new(quarantine, Metrics::default()));
-        let room = Arc::new(FreeSpace::on(Arc::new(Disk::new(folder.path().to_owned(), 0))));
+        let free_space = Arc::new(FreeSpace::on(Arc::new(Disk::new(dir.path().to_owned(), 0))));
         let identity = Identity { service: "flaredb", node_id: 1, cluster: "photon".to_owned() };
-        let claim = Arc::new(identity.claim(folder.path()).unwrap());
-        Replica { commands: Flare(engine.region(RegionId(1)).unwrap()), room, auditor, claim }
+        let claim = Arc::new(identity.claim(dir.path()).unwrap());
+        Replica {
+            commands: FlareCommands(engine.region(RegionId(1)).unwrap()),
+            room: free_space,
+            auditor,
+            claim,
+        }
     }
 
-    fn apply(replica: &Replica<Flare>, index: u64, command: Command) {
+    fn apply(replica: &Replica<FlareCommands>, index: u64, command: Command) {
         let command = FlareRequest { command: Some(command) }.encode_to_vec().into();
         let applied = Applied { index, host: Bytes::from_static(b"host") };
         assert_eq!(replica.apply(vec![CommandEntry { index, command }], applied).unwrap().len(), 1);
     }
 
     #[test]
-    fn snapshot_that_travels_through_the_host_is_the_same_state() {
-        let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let [source, target] = [open(&folders[0]), open(&folders[1])];
+    fn installed_snapshot_matches_source_state() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let source = open(&dirs[0]);
+        let target = open(&dirs[1]);
         let mode = NamespaceMode::Strong.into();
         let create =
             CreateNamespaceRequest { name: "n".to_owned(), mode, ..CreateNamespaceRequest::default() };
         apply(&source, 1, Command::CreateNamespace(create));
         for index in 2..50 {
-            let (key, value) = (index.to_string().into(), vec![7; 5_000].into());
+            let key = index.to_string().into();
+            let value = vec![7; 5_000].into();
             apply(
                 &source,
                 index,
                 Command::CasPut(CasPut { namespace_id: 1, key, value, ..CasPut::default() }),
             );
         }
-        let view = StateMachine::snapshot(&source).unwrap();
+        let reader = StateMachine::snapshot(&source).unwrap();
         let mut writer = StateMachine::install(&target).unwrap();
         let mut cursor = Some(Vec::new());
-        while let Some(at) = cursor {
-            let chunk = view.read(&at, 10_000).unwrap();
+        while let Some(position) = cursor {
+            let chunk = reader.read(&position, 10_000).unwrap();
             writer.write(chunk.data).unwrap();
             cursor = chunk.next;
         }
-        writer.finish(view.applied()).unwrap();
+        writer.finish(reader.applied()).unwrap();
         assert_eq!(target.applied().unwrap(), source.applied().unwrap());
         assert_eq!(target.flushed_index(), 49);
         assert_eq!(target.commands.0.state_hash().unwrap(), source.commands.0.state_hash().unwrap());

@@ -1,6 +1,7 @@
 //! Verifies the checksums of the database and the log, at start-up and in the background.
 //!
-//! Every node scrubs its own files, with or without a leader. The engine reports a damaged table to its listener.
+//! Every node scrubs its own files, with or without a leader. The engine reports a damaged table to its
+//! listener.
 
 use std::{
     sync::Arc,
@@ -17,7 +18,7 @@ const STEP_BYTES: usize = 1 << 20;
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 const BRIEF_VERIFICATION: Duration = Duration::from_millis(250);
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Verifies the database before the node serves. Blocks.
 pub(crate) fn verify_at_start(engine: &Engine, verification: Verification) -> Result<(), EngineError> {
@@ -54,7 +55,7 @@ impl Scrubber {
         }
     }
 
-    async fn verify_tables(&self, cursor: &mut VerifyCursor, bytes_max: u64) -> Result<(), Failure> {
+    async fn verify_tables(&self, cursor: &mut VerifyCursor, bytes_max: u64) -> Result<(), BoxError> {
         for _step in 0..bytes_max.div_ceil(STEP_BYTES as u64) {
             let engine = self.engine.clone();
             let start = std::mem::take(cursor);
@@ -65,10 +66,10 @@ impl Scrubber {
         Ok(())
     }
 
-    async fn verify_log(&self, turn: usize) -> Result<(), Failure> {
+    async fn verify_log(&self, turn: usize) -> Result<(), BoxError> {
         let raft = self.raft.clone();
         let quarantine = Arc::clone(&self.quarantine);
-        let verify = move || -> Result<(), Failure> {
+        let verify = move || -> Result<(), BoxError> {
             if let Some(description) = raft.find_log_damage(turn)? {
                 quarantine.report_damage(&description);
             }

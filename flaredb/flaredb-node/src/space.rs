@@ -1,14 +1,17 @@
-//! Room on the disk: writes are refused before it is used up, and go on by themselves when there is some again.
+//! Disk space monitoring: rejects writes before the disk fills, and resumes them automatically when space
+//! returns.
 //!
-//! A node looks at its disk a few times a second. Below `storage.space_low_bytes` it is *short of space*: as a leader
-//! it hands over to a voter that is not, and where no quorum has room it refuses what would need some. So in normal
-//! operation neither the log nor RocksDB ever meets a full disk. When somebody else fills it, the [`ballast`] gives way,
-//! so that what was taken in by then can be written. If even that is used up, the log waits, and no flush is begun,
-//! because RocksDB stands still after one that found no room: a write that found the disk full has changed nothing and
-//! may be repeated, unlike one whose sync failed. Nothing is acknowledged meanwhile, and reads go on.
+//! A node polls its disk several times a second. Below `storage.space_low_bytes` it is *short of space*. A
+//! leader then transfers leadership to a voter with free space, and rejects writes that need space if no
+//! quorum has any. In normal operation, therefore, neither the log nor RocksDB hits a full disk.
 //!
-//! Who deletes something on a full disk gets the room back: a node that is short of space has the database merge the files that
-//! hold it ([`Merging`]), which takes room itself for a moment.
+//! If another process fills the disk, the node releases its [`ballast`] so that it can store the writes it
+//! has already admitted. If that space runs out too, the log waits and no flush is started, because RocksDB
+//! stalls after a flush that fails for lack of space. A write that hit a full disk has changed nothing and
+//! can be retried, unlike one whose sync failed. Meanwhile no writes are acknowledged, and reads continue.
+//!
+//! Deleting data on a full disk reclaims space: a node that is short of space compacts the files that hold
+//! the deleted data ([`Compactor`]). The compaction temporarily needs some space itself.
 
 mod ballast;
 mod decision;
@@ -29,288 +32,295 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-pub use self::free_space::{Closed, FreeSpace};
+pub use self::free_space::{FreeSpace, SpaceError};
 use self::{
     ballast::Ballast,
     decision::{Decision, decide},
 };
 use crate::metrics::Metrics;
 
-/// How often the disk is looked at.
-const EVERY: Duration = Duration::from_millis(200);
-/// Looks between two attempts to hand leadership over.
-const LOOKS_PER_ATTEMPT: u32 = 10;
-/// Attempts after which callers are told that there is no room, instead of to look for another leader.
-const ATTEMPTS_MAX: u32 = 3;
-/// How long the database's files are left alone after a merge, at least.
-const MERGE_REST: Duration = Duration::from_secs(5);
-/// The same, in the times that the merge took: each may write all data anew, and on a follower that is short of space, something
-/// is deleted all the time.
-const RESTS_PER_MERGE: u32 = 3;
-/// What a flush needs beside the bytes that it writes, with what others write meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Polls between two attempts to transfer leadership.
+const POLLS_PER_TRANSFER_ATTEMPT: u32 = 10;
+/// After this many attempts, clients get an out-of-space error instead of being sent to another leader.
+const TRANSFER_ATTEMPTS_MAX: u32 = 3;
+/// The minimum pause between compactions.
+const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// The pause after a compaction, as a multiple of its duration. Each compaction may rewrite all data, and a
+/// follower that is short of space receives deletes continuously.
+const COMPACTION_PAUSE_FACTOR: u32 = 3;
+/// The headroom that a flush needs beyond its own bytes, including concurrent writes.
 const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
-/// The ballast takes no more of a disk than one in so many bytes.
-const BALLAST_PART: u64 = 6;
-/// On smaller disks, files are merged in small steps, and also when the disk is short of space. On larger ones small steps would cost
-/// more work than they save room, and a large one could fill the disk; there it is left to RocksDB when files are merged.
-const SMALL_BYTES: u64 = 2 << 30;
+/// The ballast takes at most a sixth of the disk.
+const BALLAST_DISK_DIVISOR: u64 = 6;
+/// Disks below this size are compacted in small steps, and additionally when they are short of space. On
+/// larger disks RocksDB alone schedules compactions: small steps would cost more than they save, and a large
+/// step could fill the disk.
+const SMALL_DISK_BYTES: u64 = 2 << 30;
 
-/// What a look at the disk found.
+/// The free and total space of a disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Free {
-    /// Bytes that are free for this process.
+pub struct DiskUsage {
+    /// The bytes available to this process.
     pub free_bytes: u64,
-    /// Bytes of the whole disk.
+    /// The size of the disk.
     pub total_bytes: u64,
 }
 
-/// The disk of a data folder.
+/// The disk that holds a data directory.
 #[derive(Debug)]
 pub struct Disk {
-    folder: PathBuf,
+    dir: PathBuf,
     low_bytes: u64,
 }
 
 impl Disk {
-    /// The disk that holds `folder`, of which `low_bytes` are to stay free.
-    pub fn new(folder: PathBuf, low_bytes: u64) -> Self {
-        Self { folder, low_bytes }
+    /// Describes the disk that holds `dir`, on which `low_bytes` should stay free.
+    pub fn new(dir: PathBuf, low_bytes: u64) -> Self {
+        Self { dir, low_bytes }
     }
 
-    /// Looks how much is free.
+    /// Queries the disk's free and total space.
     ///
     /// # Errors
-    /// When the file system does not say.
-    pub fn look(&self) -> io::Result<Free> {
-        let found = nix::sys::statvfs::statvfs(&self.folder)?;
-        let block_bytes = found.fragment_size();
+    /// Fails if `statvfs` does.
+    pub fn usage(&self) -> io::Result<DiskUsage> {
+        let stats = nix::sys::statvfs::statvfs(&self.dir)?;
+        let block_bytes = stats.fragment_size();
         let bytes = |blocks: u64| blocks.saturating_mul(block_bytes);
-        Ok(Free { free_bytes: bytes(found.blocks_available()), total_bytes: bytes(found.blocks()) })
+        Ok(DiskUsage { free_bytes: bytes(stats.blocks_available()), total_bytes: bytes(stats.blocks()) })
     }
 
-    /// Where the data is.
+    /// Returns the data directory.
     pub fn folder(&self) -> &Path {
-        &self.folder
+        &self.dir
     }
 
-    /// Below so many free bytes, nothing new is written.
+    /// Returns the free space below which new writes are rejected.
     pub fn low_bytes(&self) -> u64 {
         self.low_bytes
     }
 
-    /// What is held in reserve: as much as is to stay free, but beside it a small disk must have room for data.
+    /// Returns the size of the ballast: `low_bytes`, capped so that a small disk still has space for data.
     fn ballast_bytes(&self) -> u64 {
-        self.look().map_or(self.low_bytes, |found| self.low_bytes.min(found.total_bytes / BALLAST_PART))
+        self.usage()
+            .map_or(self.low_bytes, |usage| self.low_bytes.min(usage.total_bytes / BALLAST_DISK_DIVISOR))
     }
 
-    /// Whether files are to be merged in small steps, which need little room.
+    /// Whether to compact in small steps, which need little temporary space.
     pub(crate) fn is_small(&self) -> bool {
-        self.look().is_ok_and(|found| found.total_bytes < SMALL_BYTES)
+        self.usage().is_ok_and(|usage| usage.total_bytes < SMALL_DISK_BYTES)
     }
 
-    /// Whether not even a flush of so many bytes has room. The ballast makes more room than the largest one needs.
+    /// Whether the disk lacks space even for a flush of `flush_bytes`. Releasing the ballast frees more than
+    /// the largest flush needs.
     fn is_full(&self, flush_bytes: u64) -> bool {
         let needed = flush_bytes.saturating_add(FLUSH_MARGIN_BYTES).min(self.low_bytes / 2);
-        self.look().is_ok_and(|free| free.free_bytes < needed)
+        self.usage().is_ok_and(|usage| usage.free_bytes < needed)
     }
 
-    /// Whether the disk is too full. Once it is, a quarter more must be free before it is not any more.
+    /// Whether the disk is short of space. Recovery requires 25% more free space (hysteresis).
     fn is_short(&self, free_bytes: u64, was_short: bool) -> bool {
-        free_bytes < if was_short { self.enough_bytes() } else { self.low_bytes }
+        free_bytes < if was_short { self.recovery_bytes() } else { self.low_bytes }
     }
 
-    /// So many bytes must be free before a disk that was too full is not any more.
-    fn enough_bytes(&self) -> u64 {
+    /// Returns the free space at which a disk that was short recovers.
+    fn recovery_bytes(&self) -> u64 {
         self.low_bytes.saturating_add(self.low_bytes / 4)
     }
 }
 
-/// Watches over the room of one node.
-pub(crate) struct Watcher {
-    /// The node's disk.
+/// Monitors one node's disk space.
+pub(crate) struct SpaceMonitor {
     pub(crate) disk: Arc<Disk>,
-    /// Where writes find what this found.
-    pub(crate) room: Arc<FreeSpace>,
-    /// Where the Raft host finds it.
+    /// Publishes the result to the write path.
+    pub(crate) free_space: Arc<FreeSpace>,
+    /// Publishes the result to the Raft host.
     pub(crate) space: Space,
-    /// The region whose writes are let in or not.
+    /// The region whose writes are gated.
     pub(crate) group: Group,
-    /// This node's replica of it.
+    /// This node's replica of the region.
     pub(crate) state: Region,
-    /// Where the amounts are shown.
     pub(crate) metrics: Metrics,
-    /// Whether the node is ready, as far as its room goes.
+    /// The readiness condition for disk space.
     pub(crate) ready: Condition,
 }
 
-impl Watcher {
-    /// Looks, decides and acts for as long as it is polled.
+impl SpaceMonitor {
+    /// Polls the disk and reacts to shortages. Never returns.
     pub(crate) async fn watch(self) {
-        let mut tick = interval(EVERY);
+        let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut short, mut handing_over) = (false, HandingOver::default());
-        let mut ballast = Ballast::new(&self.disk.folder, self.disk.ballast_bytes());
-        let mut merging = Merging::default();
+        let mut is_short = false;
+        let mut transfer = LeaderTransfer::default();
+        let mut ballast = Ballast::new(&self.disk.dir, self.disk.ballast_bytes());
+        let mut compactor = Compactor::default();
         loop {
             tick.tick().await;
-            let held = ballast.is_held();
-            ballast = self.weigh(ballast).await;
-            // What the ballast has given back is not for new writes.
-            short |= held && !ballast.is_held();
-            let own = self.look(short);
-            short = own.is_some();
-            self.space.set_short(short);
-            if short && !self.waits() && self.disk.is_small() {
-                merging.next(&self.room, &self.state).await;
+            let was_held = ballast.is_held();
+            ballast = self.adjust_ballast(ballast).await;
+            // Space released from the ballast must not be used for new writes.
+            is_short |= was_held && !ballast.is_held();
+            let shortage = self.shortage_reason(is_short);
+            is_short = shortage.is_some();
+            self.space.set_short(is_short);
+            if is_short && !self.is_blocked() && self.disk.is_small() {
+                compactor.tick(&self.free_space, &self.state).await;
             }
-            self.metrics.short_of_space(short || self.space.log_waits());
+            self.metrics.short_of_space(is_short || self.space.log_waits());
             let status = self.group.status();
-            let decision = decide(own.as_deref(), status.role == Role::Leader, &status.members);
-            self.report(own.as_deref(), &decision);
-            let closed = match decision {
-                Decision::Open => handing_over.reset(),
-                Decision::Refuse(why) => Some(Closed::NoRoom(why)),
-                Decision::HandOver { to, why } => handing_over.next(&self.group, to, why).await,
+            let decision = decide(shortage.as_deref(), status.role == Role::Leader, &status.members);
+            self.report_readiness(shortage.as_deref(), &decision);
+            let rejection = match decision {
+                Decision::Admit => transfer.reset(),
+                Decision::Refuse(reason) => Some(SpaceError::NoRoom(reason)),
+                Decision::HandOver { to, reason } => transfer.tick(&self.group, to, reason).await,
             };
-            self.room.close(closed);
+            self.free_space.set_rejection(rejection);
         }
     }
 
-    /// Takes the ballast in where there is room for it, and gives it up where there is none.
-    async fn weigh(&self, mut ballast: Ballast) -> Ballast {
-        let Ok(Free { free_bytes, .. }) = self.disk.look() else { return ballast };
-        if ballast.is_held() && (free_bytes < self.disk.low_bytes / 4 || self.waits()) {
+    /// Allocates the ballast when there is enough space, and releases it when the disk is nearly full.
+    async fn adjust_ballast(&self, mut ballast: Ballast) -> Ballast {
+        let Ok(DiskUsage { free_bytes, .. }) = self.disk.usage() else { return ballast };
+        if ballast.is_held() && (free_bytes < self.disk.low_bytes / 4 || self.is_blocked()) {
             tracing::warn!(free_bytes, "the disk is full; releasing the reserved space");
             if let Err(error) = ballast.release() {
                 tracing::warn!(%error, "could not release the reserved space");
             }
             return ballast;
         }
-        let wanted = ballast.bytes().saturating_add(self.disk.enough_bytes());
-        if ballast.is_held() || ballast.bytes() == 0 || free_bytes < wanted {
+        let required_bytes = ballast.bytes().saturating_add(self.disk.recovery_bytes());
+        if ballast.is_held() || ballast.bytes() == 0 || free_bytes < required_bytes {
             return ballast;
         }
-        let (folder, bytes) = (self.disk.folder.clone(), ballast.bytes());
-        let taken = spawn_blocking(move || {
-            if let Err(error) = ballast.take() {
+        let dir = self.disk.dir.clone();
+        let bytes = ballast.bytes();
+        let allocation = spawn_blocking(move || {
+            if let Err(error) = ballast.allocate() {
                 tracing::warn!(%error, "could not reserve space");
             }
             ballast
         });
-        taken.await.unwrap_or_else(|_ending| Ballast::new(&folder, bytes))
+        allocation.await.unwrap_or_else(|_join_error| Ballast::new(&dir, bytes))
     }
 
-    /// Whether something waits for room already.
-    fn waits(&self) -> bool {
-        self.space.log_waits() || self.room.state_waits()
+    /// Whether the log or the database is already blocked on a full disk.
+    fn is_blocked(&self) -> bool {
+        self.space.log_waits() || self.free_space.is_state_blocked()
     }
 
-    /// Why this node is short of space, if it is.
-    fn look(&self, was_short: bool) -> Option<String> {
+    /// Returns why this node is short of space, or `None` if it is not.
+    fn shortage_reason(&self, was_short: bool) -> Option<String> {
         if self.space.log_waits() {
             return Some("the disk of the Raft log is full".to_owned());
         }
-        if self.room.state_waits() {
+        if self.free_space.is_state_blocked() {
             return Some("the disk of the database is full".to_owned());
         }
-        match self.disk.look() {
-            Ok(free) => {
-                self.metrics.disk(free);
-                self.disk.is_short(free.free_bytes, was_short).then(|| self.words(free.free_bytes))
+        match self.disk.usage() {
+            Ok(usage) => {
+                self.metrics.disk(usage);
+                self.disk
+                    .is_short(usage.free_bytes, was_short)
+                    .then(|| self.shortage_message(usage.free_bytes))
             }
             Err(error) => {
-                tracing::warn!(folder = %self.disk.folder.display(), %error, "cannot determine the free disk space");
+                tracing::warn!(folder = %self.disk.dir.display(), %error, "cannot determine the free disk space");
                 None
             }
         }
     }
 
-    fn words(&self, free_bytes: u64) -> String {
-        let (free, enough) = (Mib(free_bytes), Mib(self.disk.enough_bytes()));
-        let folder = self.disk.folder.display();
-        format!("{free} are free in {folder}, writes need {enough}: delete something, or enlarge the disk")
+    fn shortage_message(&self, free_bytes: u64) -> String {
+        let free = Mib(free_bytes);
+        let enough = Mib(self.disk.recovery_bytes());
+        let dir = self.disk.dir.display();
+        format!("{free} are free in {dir}, writes need {enough}: delete something, or enlarge the disk")
     }
 
-    fn report(&self, own: Option<&str>, decision: &Decision) {
-        match (own, decision) {
-            (_, Decision::Refuse(why)) => {
-                self.ready.not_ready(format!("writes are refused, reads continue: {why}"))
+    fn report_readiness(&self, shortage: Option<&str>, decision: &Decision) {
+        match (shortage, decision) {
+            (_, Decision::Refuse(reason)) => {
+                self.ready.not_ready(format!("writes are refused, reads continue: {reason}"))
             }
-            (Some(why), _) => self.ready.not_ready(format!("short of space: {why}")),
+            (Some(reason), _) => self.ready.not_ready(format!("short of space: {reason}")),
             (None, _) => self.ready.ok(),
         }
     }
 }
 
-/// Merging of the database's files, while a node is short of space: RocksDB by itself leaves alone what it thinks is little. Not
-/// on a large disk, where a step may need 1 GiB of room: after one that found too little, RocksDB merges nothing until there is
-/// as much.
+/// Compacts the database while the node is short of space, because RocksDB ignores what it considers small
+/// amounts of garbage. Not used on large disks, where a step may need 1 GiB: after a step fails for lack of
+/// space, RocksDB stops compacting until that much is free.
 #[derive(Default)]
-struct Merging {
-    /// Says when the next one may begin.
-    under_way: Option<JoinHandle<Instant>>,
-    /// When that is, after one that has ended.
+struct Compactor {
+    /// The running compaction, which returns the earliest start of the next one.
+    running: Option<JoinHandle<Instant>>,
+    /// The earliest start of the next compaction.
     due: Option<Instant>,
 }
 
-impl Merging {
-    /// Merges at once and then now and then, if there is something to merge.
-    async fn next(&mut self, room: &Arc<FreeSpace>, state: &Region) {
-        if self.under_way.as_ref().is_some_and(|merge| !merge.is_finished()) {
+impl Compactor {
+    /// Starts a compaction unless one is running or the pause after the last one has not elapsed.
+    async fn tick(&mut self, free_space: &Arc<FreeSpace>, state: &Region) {
+        if self.running.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
-        if let Some(ended) = self.under_way.take() {
-            self.due = Some(ended.await.unwrap_or_else(|_ending| Instant::now() + MERGE_REST));
+        if let Some(task) = self.running.take() {
+            self.due = Some(task.await.unwrap_or_else(|_join_error| Instant::now() + COMPACTION_PAUSE_MIN));
         }
         if self.due.is_some_and(|due| Instant::now() < due) {
             return;
         }
-        let (room, state) = (Arc::clone(room), state.clone());
-        self.under_way = Some(spawn_blocking(move || {
-            let begun = Instant::now();
-            match room.merge(&state) {
+        let free_space = Arc::clone(free_space);
+        let state = state.clone();
+        self.running = Some(spawn_blocking(move || {
+            let start = Instant::now();
+            match free_space.compact(&state) {
                 Ok(true) => tracing::info!("short of space: the database has merged its files"),
                 Ok(false) => {}
                 Err(error) => tracing::debug!(%error, "files are merged later"),
             }
-            next_merge(begun, Instant::now())
+            next_compaction_at(start, Instant::now())
         }));
     }
 }
 
-/// When files may be merged again after a merge from `begun` to `ended`.
-fn next_merge(begun: Instant, ended: Instant) -> Instant {
-    let took = ended.saturating_duration_since(begun);
-    ended + took.saturating_mul(RESTS_PER_MERGE).max(MERGE_REST)
+/// Returns the earliest start of the next compaction after one that ran from `start` to `end`.
+fn next_compaction_at(start: Instant, end: Instant) -> Instant {
+    let duration = end.saturating_duration_since(start);
+    end + duration.saturating_mul(COMPACTION_PAUSE_FACTOR).max(COMPACTION_PAUSE_MIN)
 }
 
-/// Leadership that is to go to a node with room.
+/// Tracks attempts to transfer leadership to a node with free space.
 #[derive(Default)]
-struct HandingOver {
-    looks: u32,
+struct LeaderTransfer {
+    polls: u32,
 }
 
-impl HandingOver {
-    fn reset(&mut self) -> Option<Closed> {
-        self.looks = 0;
+impl LeaderTransfer {
+    fn reset(&mut self) -> Option<SpaceError> {
+        self.polls = 0;
         None
     }
 
-    /// Tries at once and then now and then; what writers are told meanwhile.
-    async fn next(&mut self, group: &Group, to: u64, why: String) -> Option<Closed> {
-        let due = self.looks.is_multiple_of(LOOKS_PER_ATTEMPT);
-        self.looks = self.looks.saturating_add(1);
+    /// Attempts the transfer on the first poll and periodically afterwards. Returns the error that writes get
+    /// in the meantime.
+    async fn tick(&mut self, group: &Group, to: u64, reason: String) -> Option<SpaceError> {
+        let due = self.polls.is_multiple_of(POLLS_PER_TRANSFER_ATTEMPT);
+        self.polls = self.polls.saturating_add(1);
         if due && let Err(error) = group.transfer_leader(Some(to)).await {
             tracing::warn!(to, %error, "short of space, but leadership was not handed over");
         }
-        Some(match self.looks > LOOKS_PER_ATTEMPT * ATTEMPTS_MAX {
-            true => Closed::NoRoom(why),
-            false => Closed::HandingOver,
+        Some(match self.polls > POLLS_PER_TRANSFER_ATTEMPT * TRANSFER_ATTEMPTS_MAX {
+            true => SpaceError::NoRoom(reason),
+            false => SpaceError::HandingOver,
         })
     }
 }
 
-/// Bytes for people.
+/// Displays a byte count in MiB.
 #[derive(Debug, Clone, Copy)]
 pub struct Mib(pub u64);
 
@@ -325,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disk_that_was_short_needs_a_quarter_more() {
+    fn recovery_from_shortage_needs_25_percent_more() {
         let disk = Disk::new(PathBuf::from("/"), 1_000);
         assert!(!disk.is_short(1_000, false) && disk.is_short(999, false));
         assert!(disk.is_short(1_249, true) && !disk.is_short(1_250, true));
@@ -333,10 +343,11 @@ mod tests {
     }
 
     #[test]
-    fn merges_take_a_quarter_of_the_time_at_most() {
-        let begun = Instant::now();
-        let rest = |took| next_merge(begun, begun + took).duration_since(begun + took);
-        assert_eq!(rest(Duration::from_millis(20)), MERGE_REST);
-        assert_eq!(rest(Duration::from_secs(20)), Duration::from_secs(60));
+    fn compaction_uses_at_most_a_quarter_of_the_time() {
+        let start = Instant::now();
+        let pause_after =
+            |duration| next_compaction_at(start, start + duration).duration_since(start + duration);
+        assert_eq!(pause_after(Duration::from_millis(20)), COMPACTION_PAUSE_MIN);
+        assert_eq!(pause_after(Duration::from_secs(20)), Duration::from_secs(60));
     }
 }

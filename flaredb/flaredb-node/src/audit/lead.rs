@@ -1,4 +1,4 @@
-//! The leader's side of the audits: asks for them, collects what the replicas found, and passes the verdict.
+//! The leader's side of the audits: proposes them, collects the replicas' hashes and proposes the verdict.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,17 +18,18 @@ use crate::{
     proposals::{NotProposed, Proposals},
 };
 
-/// How often audits are, and how much each covers.
+/// The frequency and size of audits.
 #[derive(Debug, Clone, Copy)]
 pub struct Schedule {
     /// Time between two audits.
     pub every: Duration,
-    /// Bytes of rows in one.
+    /// The maximum bytes of rows covered by one audit.
     pub bytes_max: u64,
 }
 
-/// Lets the leader of a region audit its replicas, for as long as it is polled. `dial` reaches the other nodes.
-pub(crate) async fn lead<D>(hosted: Arc<Hosted>, dial: D, schedule: Schedule)
+/// Audits the region's replicas whenever this node is the leader. `dial` builds endpoints for peers. Never
+/// returns.
+pub(crate) async fn run_audits<D>(hosted: Arc<Hosted>, dial: D, schedule: Schedule)
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
 {
@@ -48,7 +49,7 @@ where
     }
 }
 
-/// One audit; returns where the next one starts.
+/// Runs one audit and returns the cursor for the next.
 async fn audit<D>(hosted: &Hosted, dial: &D, cursor: &[u8], bytes_max: u64) -> Result<Vec<u8>, NotProposed>
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync,
@@ -57,19 +58,20 @@ where
     let Some(index) = propose(&hosted.proposals, Command::AuditState(command)).await? else {
         return Ok(cursor.to_vec());
     };
-    let (auditor, metrics) = (&hosted.auditor, &hosted.metrics);
+    let auditor = &hosted.auditor;
+    let metrics = &hosted.metrics;
     let members = hosted.group.status().members;
-    let found =
+    let requests =
         join_all(members.iter().map(async |member| match member.id == hosted.group.status().node_id {
             true => auditor.finding(index).await.map(|finding| finding.hash.to_vec()),
-            false => peers::ask(dial, &member.endpoint, hosted.id, index).await,
+            false => peers::fetch_hash(dial, &member.endpoint, hosted.id, index).await,
         }));
-    let found: Vec<Option<Vec<u8>>> = found.await;
-    match judge(&members, &found) {
+    let hashes: Vec<Option<Vec<u8>>> = requests.await;
+    match compare_hashes(&members, &hashes) {
         Verdict::Equal => {}
-        Verdict::Unknown(words) => {
+        Verdict::NoMajority(details) => {
             metrics.audit_differed();
-            tracing::error!(index, "replicas differ, and no majority says which is right: {words}");
+            tracing::error!(index, "replicas differ, and no majority says which is right: {details}");
         }
         Verdict::Majority { hash, differing } => {
             metrics.audit_differed();
@@ -81,12 +83,12 @@ where
     Ok(auditor.finding(index).await.and_then(|finding| finding.next).unwrap_or_default())
 }
 
-/// Puts an audit or a verdict into the log; where it stands there.
+/// Proposes an audit or a verdict and returns its log index.
 async fn propose(proposals: &Proposals, command: Command) -> Result<Option<u64>, NotProposed> {
     let request = FlareRequest { command: Some(command) };
-    let answer =
+    let response =
         proposals.propose(false, request.encoded_len(), || Bytes::from(request.encode_to_vec())).await?;
-    match FlareResponse::decode(answer).map(|answer| answer.outcome) {
+    match FlareResponse::decode(response).map(|response| response.outcome) {
         Ok(Some(Outcome::Done(index))) => Ok(Some(index)),
         _ => Ok(None),
     }
@@ -94,36 +96,37 @@ async fn propose(proposals: &Proposals, command: Command) -> Result<Option<u64>,
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// All that answered found the same.
+    /// All members that responded reported the same hash.
     Equal,
-    /// They did not, and most voters found this.
+    /// The hashes differ, and a majority of voters reported `hash`.
     Majority { hash: Vec<u8>, differing: Vec<u64> },
-    /// They did not, and nobody can say who is right.
-    Unknown(String),
+    /// The hashes differ, and none has a majority.
+    NoMajority(String),
 }
 
-/// Judges what the members found (`None`: nothing was heard). Pure.
-fn judge(members: &[MemberStatus], found: &[Option<Vec<u8>>]) -> Verdict {
-    let heard: Vec<(&MemberStatus, &Vec<u8>)> =
-        members.iter().zip(found).filter_map(|(member, hash)| Some((member, hash.as_ref()?))).collect();
-    let Some((_, first)) = heard.first() else { return Verdict::Equal };
-    if heard.iter().all(|(_, hash)| hash == first) {
+/// Compares the members' hashes. `None` stands for a member that did not respond.
+fn compare_hashes(members: &[MemberStatus], hashes: &[Option<Vec<u8>>]) -> Verdict {
+    let responses: Vec<(&MemberStatus, &Vec<u8>)> =
+        members.iter().zip(hashes).filter_map(|(member, hash)| Some((member, hash.as_ref()?))).collect();
+    let Some((_, first)) = responses.first() else { return Verdict::Equal };
+    if responses.iter().all(|(_, hash)| hash == first) {
         return Verdict::Equal;
     }
     let mut votes: BTreeMap<&Vec<u8>, usize> = BTreeMap::new();
-    for (_, hash) in heard.iter().filter(|(member, _)| member.voter) {
+    for (_, hash) in responses.iter().filter(|(member, _)| member.voter) {
         *votes.entry(hash).or_default() += 1;
     }
     let voters = members.iter().filter(|member| member.voter).count();
     match votes.into_iter().find(|(_, count)| *count > voters / 2) {
         Some((hash, _)) => {
-            let differing = heard.iter().filter(|(_, other)| *other != hash).map(|(member, _)| member.id);
+            let differing = responses.iter().filter(|(_, other)| *other != hash).map(|(member, _)| member.id);
             Verdict::Majority { hash: hash.clone(), differing: differing.collect() }
         }
         None => {
-            let words =
-                heard.iter().map(|(member, hash)| format!("node {}: {}…", member.id, super::hex(hash)));
-            Verdict::Unknown(words.collect::<Vec<_>>().join(", "))
+            let details = responses
+                .iter()
+                .map(|(member, hash)| format!("node {}: {}…", member.id, super::short_hex(hash)));
+            Verdict::NoMajority(details.collect::<Vec<_>>().join(", "))
         }
     }
 }
@@ -132,8 +135,9 @@ fn judge(members: &[MemberStatus], found: &[Option<Vec<u8>>]) -> Verdict {
 mod tests {
     use super::*;
 
-    /// Members `1..`; a negative hash is of a learner, 0 was not heard.
-    fn judged(hashes: &[i8]) -> Verdict {
+    /// Returns the verdict for members `1..`. A negative hash marks a learner, and 0 a member that did not
+    /// respond.
+    fn verdict_for(hashes: &[i8]) -> Verdict {
         let member = |(id, hash): (u64, &i8)| MemberStatus {
             id,
             endpoint: String::new(),
@@ -143,8 +147,8 @@ mod tests {
             silent: false,
         };
         let members: Vec<MemberStatus> = (1..).zip(hashes).map(member).collect();
-        let heard = |hash: &i8| (*hash != 0).then(|| vec![hash.unsigned_abs(); 32]);
-        judge(&members, &hashes.iter().map(heard).collect::<Vec<_>>())
+        let to_response = |hash: &i8| (*hash != 0).then(|| vec![hash.unsigned_abs(); 32]);
+        compare_hashes(&members, &hashes.iter().map(to_response).collect::<Vec<_>>())
     }
 
     fn majority(hash: u8, differing: &[u64]) -> Verdict {
@@ -152,25 +156,25 @@ mod tests {
     }
 
     #[test]
-    fn replica_that_differs_from_most_voters_is_named_whoever_leads() {
-        assert_eq!(judged(&[1, 1, 2]), majority(1, &[3]));
-        assert_eq!(judged(&[2, 1, 1]), majority(1, &[1]));
-        assert_eq!(judged(&[1, 1, -2]), majority(1, &[3]));
-        assert_eq!(judged(&[1, 2, 1, 3, 1]), majority(1, &[2, 4]));
+    fn replicas_differing_from_majority_are_reported() {
+        assert_eq!(verdict_for(&[1, 1, 2]), majority(1, &[3]));
+        assert_eq!(verdict_for(&[2, 1, 1]), majority(1, &[1]));
+        assert_eq!(verdict_for(&[1, 1, -2]), majority(1, &[3]));
+        assert_eq!(verdict_for(&[1, 2, 1, 3, 1]), majority(1, &[2, 4]));
     }
 
     #[test]
-    fn nobody_is_condemned_without_a_majority_of_all_voters() {
-        assert!(matches!(judged(&[1, 2]), Verdict::Unknown(_)));
-        assert!(matches!(judged(&[1, 2, 0]), Verdict::Unknown(_)));
-        assert!(matches!(judged(&[1, 2, 3]), Verdict::Unknown(_)));
-        assert!(matches!(judged(&[1, -2, -2]), Verdict::Majority { .. }), "learners have no say");
+    fn verdict_requires_majority_of_all_voters() {
+        assert!(matches!(verdict_for(&[1, 2]), Verdict::NoMajority(_)));
+        assert!(matches!(verdict_for(&[1, 2, 0]), Verdict::NoMajority(_)));
+        assert!(matches!(verdict_for(&[1, 2, 3]), Verdict::NoMajority(_)));
+        assert!(matches!(verdict_for(&[1, -2, -2]), Verdict::Majority { .. }), "learners do not vote");
     }
 
     #[test]
     fn equal_replicas_need_no_verdict() {
         for hashes in [&[1, 1, 1][..], &[1, 0, 0], &[0, 0, 0], &[1, -1], &[]] {
-            assert_eq!(judged(hashes), Verdict::Equal, "{hashes:?}");
+            assert_eq!(verdict_for(hashes), Verdict::Equal, "{hashes:?}");
         }
     }
 }

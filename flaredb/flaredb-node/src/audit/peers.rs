@@ -18,44 +18,45 @@ use crate::{
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The service by which other nodes are told; put it behind [`crate::peers_only`].
-pub type AuditsService = AuditsServer<Answers>;
+/// The gRPC service that reports audit results to peers. Guard it with [`crate::peers_only`].
+pub type AuditsService = AuditsServer<AuditsHandler>;
 
-/// Asks the node at `endpoint` what its replica of a region found; `None` if it does not say.
-pub(super) async fn ask<D>(dial: &D, endpoint: &str, region_id: u64, index: u64) -> Option<Vec<u8>>
+/// Fetches the hash that the node at `endpoint` computed for an audit. Returns `None` on error or timeout.
+pub(super) async fn fetch_hash<D>(dial: &D, endpoint: &str, region_id: u64, index: u64) -> Option<Vec<u8>>
 where
     D: Fn(&str) -> Result<Endpoint, tonic::transport::Error>,
 {
-    let asked = async {
+    let call = async {
         let channel = dial(endpoint)?.connect_timeout(CONNECT_TIMEOUT).connect().await?;
         let mut request = Request::new(GetFindingRequest { region_id, index });
         request.set_timeout(TIMEOUT);
-        let answer = AuditsClient::new(channel).get_finding(request).await?;
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(answer.into_inner())
+        let response = AuditsClient::new(channel).get_finding(request).await?;
+        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(response.into_inner())
     };
-    match timeout(TIMEOUT, asked).await {
-        Ok(Ok(answer)) => Some(answer.sha256.into()),
+    match timeout(TIMEOUT, call).await {
+        Ok(Ok(response)) => Some(response.sha256.into()),
         Ok(Err(error)) => {
             tracing::debug!(endpoint, index, %error, "a node has nothing to say to an audit");
             None
         }
-        Err(_late) => None,
+        Err(_elapsed) => None,
     }
 }
 
-/// Answers for the regions of this node. One under quarantine answers as well: it is there to be compared.
+/// Serves audit results for this node's regions, including quarantined ones so that they can still be
+/// compared.
 #[derive(Debug)]
-pub struct Answers(Vec<Arc<Hosted>>);
+pub struct AuditsHandler(Vec<Arc<Hosted>>);
 
-impl Answers {
-    /// The service of a node with these regions.
+impl AuditsHandler {
+    /// Creates the gRPC service for `regions`.
     pub fn service(regions: impl IntoIterator<Item = Arc<Hosted>>) -> AuditsService {
         AuditsServer::new(Self(regions.into_iter().collect()))
     }
 }
 
 #[tonic::async_trait]
-impl Audits for Answers {
+impl Audits for AuditsHandler {
     async fn get_finding(
         &self,
         request: Request<GetFindingRequest>,
@@ -64,10 +65,10 @@ impl Audits for Answers {
         let region = self.0.iter().find(|region| region.id == region_id);
         let region =
             region.ok_or_else(|| Status::not_found(format!("region {region_id} is not on this node")))?;
-        let found = region.auditor.finding(index).await;
-        let found =
-            found.ok_or_else(|| Status::unavailable(format!("nothing was found here at audit {index}")))?;
-        Ok(Response::new(GetFindingResponse { sha256: found.hash.to_vec().into() }))
+        let finding = region.auditor.finding(index).await;
+        let finding =
+            finding.ok_or_else(|| Status::unavailable(format!("nothing was found here at audit {index}")))?;
+        Ok(Response::new(GetFindingResponse { sha256: finding.hash.to_vec().into() }))
     }
 
     async fn get_format(

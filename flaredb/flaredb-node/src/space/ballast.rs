@@ -1,7 +1,7 @@
-//! Room that nobody else can take: a file that only keeps blocks allocated, and goes when they are needed.
+//! Reserved disk space: a preallocated file that is deleted when its blocks are needed.
 //!
-//! Refusing new writes early does not help against another process that fills the disk. What this node has taken in by
-//! then must still be flushed, and its votes be written; the ballast's blocks are for that.
+//! Rejecting writes early does not help if another process fills the disk. The node must still flush the
+//! writes it has admitted and persist its votes, and it uses the ballast's blocks for that.
 
 use std::{
     fs::{self, File},
@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The ballast of one data folder.
+/// The ballast of one data directory.
 #[derive(Debug)]
 pub(super) struct Ballast {
     file: PathBuf,
@@ -18,12 +18,13 @@ pub(super) struct Ballast {
 }
 
 impl Ballast {
-    /// The ballast in `folder`, of `bytes`; 0: none at all. One that was made before is found; if its size is another one, it goes.
-    pub(super) fn new(folder: &Path, bytes: u64) -> Self {
-        let file = folder.join("ballast");
-        let found = fs::metadata(&file).map(|found| found.len());
-        let held = found.as_ref().is_ok_and(|found| *found == bytes);
-        if found.is_ok()
+    /// Describes a ballast of `bytes` in `dir`; 0 disables it. Adopts an existing file of that size, and
+    /// deletes one of any other size.
+    pub(super) fn new(dir: &Path, bytes: u64) -> Self {
+        let file = dir.join("ballast");
+        let size = fs::metadata(&file).map(|metadata| metadata.len());
+        let held = size.as_ref().is_ok_and(|size| *size == bytes);
+        if size.is_ok()
             && !held
             && let Err(error) = fs::remove_file(&file)
         {
@@ -32,35 +33,35 @@ impl Ballast {
         Self { file, bytes, held }
     }
 
-    /// Whether it is there.
+    /// Whether the file is allocated.
     pub(super) fn is_held(&self) -> bool {
         self.held
     }
 
-    /// Its size.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes the blocks. Blocks for long where the file system cannot reserve without writing.
-    pub(super) fn take(&mut self) -> io::Result<()> {
+    /// Allocates the file. This can block for a long time if the file system cannot reserve space without
+    /// writing.
+    pub(super) fn allocate(&mut self) -> io::Result<()> {
         let Ok(length) = i64::try_from(self.bytes) else { return Ok(()) };
         if self.held || length == 0 {
             return Ok(());
         }
-        let taken = File::create(&self.file).and_then(|file| {
+        let result = File::create(&self.file).and_then(|file| {
             nix::fcntl::posix_fallocate(&file, 0, length)?;
             Ok(())
         });
-        if taken.is_err() {
-            // What it has got of them is not kept; that it could not be given back as well is the smaller news.
+        if result.is_err() {
+            // Free any partial allocation. A cleanup failure matters less than the original error.
             drop(fs::remove_file(&self.file));
         }
-        self.held = taken.is_ok();
-        taken
+        self.held = result.is_ok();
+        result
     }
 
-    /// Gives the blocks back to the node.
+    /// Deletes the file to free its blocks.
     pub(super) fn release(&mut self) -> io::Result<()> {
         if !self.held {
             return Ok(());
@@ -78,25 +79,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ballast_holds_blocks_until_it_is_released_and_is_found_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut ballast = Ballast::new(folder.path(), 1 << 20);
+    fn ballast_allocates_blocks_and_is_adopted_on_reopen() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut ballast = Ballast::new(dir.path(), 1 << 20);
         assert!(!ballast.is_held());
-        ballast.take().unwrap();
-        assert!(fs::metadata(folder.path().join("ballast")).unwrap().blocks() * 512 >= 1 << 20);
-        let mut found = Ballast::new(folder.path(), 1 << 20);
-        assert!(found.is_held());
-        found.release().unwrap();
+        ballast.allocate().unwrap();
+        assert!(fs::metadata(dir.path().join("ballast")).unwrap().blocks() * 512 >= 1 << 20);
+        let mut reopened = Ballast::new(dir.path(), 1 << 20);
+        assert!(reopened.is_held());
+        reopened.release().unwrap();
         ballast.held = false;
-        ballast.take().unwrap();
-        assert!(!Ballast::new(folder.path(), 2 << 20).is_held());
-        assert!(!folder.path().join("ballast").exists());
+        ballast.allocate().unwrap();
+        assert!(!Ballast::new(dir.path(), 2 << 20).is_held());
+        assert!(!dir.path().join("ballast").exists());
     }
 
     #[test]
-    fn no_ballast_is_no_file() {
-        let folder = tempfile::tempdir().unwrap();
-        Ballast::new(folder.path(), 0).take().unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    fn zero_size_ballast_creates_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        Ballast::new(dir.path(), 0).allocate().unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

@@ -2,38 +2,40 @@
 
 use flaredb_raft::MemberStatus;
 
-/// What follows from the room of a node and of its peers.
+/// The action to take, given the free space of a node and its peers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Writes are let in.
-    Open,
-    /// Writes are refused.
+    /// Admit writes.
+    Admit,
+    /// Reject writes with this reason.
     Refuse(String),
-    /// Another node should lead.
+    /// Transfer leadership.
     HandOver {
-        /// The most up-to-date voter with room.
+        /// The most up-to-date voter with free space.
         to: u64,
-        /// Why this node should not.
-        why: String,
+        /// Why this node is short of space.
+        reason: String,
     },
 }
 
-/// What a node does about its own room and its peers'. Pure.
-pub(super) fn decide(own: Option<&str>, leads: bool, members: &[MemberStatus]) -> Decision {
+/// Chooses the action. `shortage` is the reason why this node is short of space, if it is.
+pub(super) fn decide(shortage: Option<&str>, is_leader: bool, members: &[MemberStatus]) -> Decision {
     let voters: Vec<&MemberStatus> = members.iter().filter(|member| member.voter).collect();
-    if !leads {
-        return Decision::Open;
+    if !is_leader {
+        return Decision::Admit;
     }
-    let short: Vec<u64> = voters.iter().filter(|voter| voter.short_of_space).map(|voter| voter.id).collect();
-    let roomy = voters.iter().filter(|voter| !voter.short_of_space).max_by_key(|voter| voter.matched_index);
-    match (own, roomy) {
-        (None, _) if short.is_empty() => Decision::Open,
-        (Some(why), None) => Decision::Refuse(why.to_owned()),
-        _ if voters.len() - short.len() <= voters.len() / 2 => {
-            Decision::Refuse(format!("no quorum has free space, voters {short:?} are short of space"))
+    let short_voters: Vec<u64> =
+        voters.iter().filter(|voter| voter.short_of_space).map(|voter| voter.id).collect();
+    let candidate =
+        voters.iter().filter(|voter| !voter.short_of_space).max_by_key(|voter| voter.matched_index);
+    match (shortage, candidate) {
+        (None, _) if short_voters.is_empty() => Decision::Admit,
+        (Some(reason), None) => Decision::Refuse(reason.to_owned()),
+        _ if voters.len() - short_voters.len() <= voters.len() / 2 => {
+            Decision::Refuse(format!("no quorum has free space, voters {short_voters:?} are short of space"))
         }
-        (Some(why), Some(voter)) => Decision::HandOver { to: voter.id, why: why.to_owned() },
-        (None, _) => Decision::Open,
+        (Some(reason), Some(voter)) => Decision::HandOver { to: voter.id, reason: reason.to_owned() },
+        (None, _) => Decision::Admit,
     }
 }
 
@@ -54,26 +56,28 @@ mod tests {
     }
 
     #[test]
-    fn short_leader_hands_over_to_a_voter_with_room_and_refuses_when_there_is_none() {
-        let why = || "why".to_owned();
-        let own = Some("why");
-        let decided = |short: &[bool]| decide(own, true, &members(short));
-        assert_eq!(decided(&[true, false, false]), Decision::HandOver { to: 3, why: why() });
-        assert_eq!(decided(&[true, true, true]), Decision::Refuse(why()));
-        assert_eq!(decided(&[true]), Decision::Refuse(why()));
-        assert!(matches!(decided(&[true, true, false]), Decision::Refuse(_)));
+    fn leader_short_of_space_transfers_if_possible_or_rejects() {
+        let reason = || "why".to_owned();
+        let shortage = Some("why");
+        let decision_for = |short: &[bool]| decide(shortage, true, &members(short));
+        assert_eq!(decision_for(&[true, false, false]), Decision::HandOver { to: 3, reason: reason() });
+        assert_eq!(decision_for(&[true, true, true]), Decision::Refuse(reason()));
+        assert_eq!(decision_for(&[true]), Decision::Refuse(reason()));
+        assert!(matches!(decision_for(&[true, true, false]), Decision::Refuse(_)));
     }
 
     #[test]
-    fn leader_with_room_writes_while_a_quorum_has_room() {
-        let decided = |short: &[bool]| decide(None, true, &members(short));
-        assert_eq!(decided(&[false, false, false]), Decision::Open);
-        assert_eq!(decided(&[false, true, false]), Decision::Open);
-        assert!(matches!(decided(&[false, true, true]), Decision::Refuse(why) if why.contains("[2, 3]")));
+    fn leader_admits_writes_while_quorum_has_space() {
+        let decision_for = |short: &[bool]| decide(None, true, &members(short));
+        assert_eq!(decision_for(&[false, false, false]), Decision::Admit);
+        assert_eq!(decision_for(&[false, true, false]), Decision::Admit);
+        assert!(
+            matches!(decision_for(&[false, true, true]), Decision::Refuse(reason) if reason.contains("[2, 3]"))
+        );
     }
 
     #[test]
-    fn follower_refuses_nothing_by_itself() {
-        assert_eq!(decide(Some("why"), false, &members(&[true, true, true])), Decision::Open);
+    fn follower_never_rejects_writes() {
+        assert_eq!(decide(Some("why"), false, &members(&[true, true, true])), Decision::Admit);
     }
 }

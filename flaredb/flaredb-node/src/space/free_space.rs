@@ -1,4 +1,4 @@
-//! A node's free space, as writes, applies and flushes see it.
+//! Gates writes, applies and flushes on a node's free disk space.
 
 use std::{
     error::Error,
@@ -14,26 +14,26 @@ use flaredb_engine::{EngineError, Region};
 
 use super::Disk;
 
-/// How often an apply that found the disk full is tried again.
+/// The delay before retrying an apply that hit a full disk.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long no flush is asked for after one that found the disk full. RocksDB gets over that by itself, but not while a
-/// flush is under way, and one that fails is under way for a second.
-const FLUSH_REST: Duration = Duration::from_secs(3);
+/// The backoff after a flush that hit a full disk. RocksDB recovers automatically, but not while a flush is
+/// running, and a failing flush runs for a second.
+const FLUSH_BACKOFF: Duration = Duration::from_secs(3);
 
-/// Why writes are refused at the moment.
+/// Why a shortage of disk space currently prevents writes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Closed {
-    /// There is no room where it would be needed.
+pub enum SpaceError {
+    /// The leader or a quorum of voters lacks disk space.
     #[error("the disk is full, nothing was written: {0}")]
     NoRoom(String),
-    /// Another node is to lead, which has room.
+    /// Leadership is being transferred to a node with free space.
     #[error("leadership is moving to a node with free disk space")]
     HandingOver,
 }
 
-/// An error that can say that the disk was full, so that nothing has changed.
+/// An error that may indicate a full disk, in which case the operation changed nothing.
 pub(crate) trait MayBeFull: Error + Send + Sync + 'static {
-    /// Whether it was.
+    /// Whether a full disk caused the error.
     fn is_full(&self) -> bool;
 }
 
@@ -49,120 +49,122 @@ impl MayBeFull for io::Error {
     }
 }
 
-/// The room of this node, as writes, applies and flushes see it.
+/// The disk space state shared by this node's writes, applies and flushes.
 #[derive(Debug)]
 pub struct FreeSpace {
-    closed: RwLock<Option<Closed>>,
-    /// Whether there is a reason: looked at by every write.
-    is_closed: AtomicBool,
-    /// The database found the disk full and has not written since.
-    state_waits: AtomicBool,
-    /// Where flushes look for room.
+    rejection: RwLock<Option<SpaceError>>,
+    /// Mirrors `rejection.is_some()`, because every write checks it.
+    is_rejecting: AtomicBool,
+    /// The database hit a full disk and has had no successful write since.
+    is_state_blocked: AtomicBool,
+    /// Checked for free space before each flush.
     disk: Arc<Disk>,
-    /// When the latest flush found the disk full, if none succeeded since.
-    flush_failed: Mutex<Option<Instant>>,
-    ending: AtomicBool,
+    /// When the latest flush hit a full disk, unless one has succeeded since.
+    flush_failed_at: Mutex<Option<Instant>>,
+    is_shutting_down: AtomicBool,
 }
 
 impl FreeSpace {
-    /// The room on this disk.
+    /// Creates the state for `disk`, initially admitting writes.
     pub fn on(disk: Arc<Disk>) -> Self {
         Self {
-            closed: RwLock::default(),
-            is_closed: AtomicBool::default(),
-            state_waits: AtomicBool::default(),
+            rejection: RwLock::default(),
+            is_rejecting: AtomicBool::default(),
+            is_state_blocked: AtomicBool::default(),
             disk,
-            flush_failed: Mutex::default(),
-            ending: AtomicBool::default(),
+            flush_failed_at: Mutex::default(),
+            is_shutting_down: AtomicBool::default(),
         }
     }
 
-    /// Lets a command in, unless it would need room that is not there. Nothing of it was written when it is refused.
-    /// One that is small and lets something be forgotten `makes_room`: it is how an operator gets room back.
+    /// Admits a command unless disk space is short. Small commands that delete data set `frees_space` and are
+    /// always admitted, because they are how an operator reclaims space.
     ///
     /// # Errors
-    /// [`Closed`], which says whether a node with room takes over.
-    pub fn admit(&self, makes_room: bool) -> Result<(), Closed> {
-        if !self.is_closed.load(Ordering::Relaxed) || makes_room {
+    /// [`SpaceError`], which indicates whether a node with free space is taking over. Nothing was written.
+    pub fn admit(&self, frees_space: bool) -> Result<(), SpaceError> {
+        if !self.is_rejecting.load(Ordering::Relaxed) || frees_space {
             return Ok(());
         }
-        match &*self.closed.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.rejection.read().unwrap_or_else(PoisonError::into_inner) {
             None => Ok(()),
-            Some(closed) => Err(closed.clone()),
+            Some(rejection) => Err(rejection.clone()),
         }
     }
 
-    /// Lets writes in from now on, or not.
-    pub(super) fn close(&self, why: Option<Closed>) {
-        let is_closed = why.is_some();
-        *self.closed.write().unwrap_or_else(PoisonError::into_inner) = why;
-        self.is_closed.store(is_closed, Ordering::Relaxed);
+    /// Sets the error with which writes are rejected. `None` admits them again.
+    pub(super) fn set_rejection(&self, rejection: Option<SpaceError>) {
+        let is_rejecting = rejection.is_some();
+        *self.rejection.write().unwrap_or_else(PoisonError::into_inner) = rejection;
+        self.is_rejecting.store(is_rejecting, Ordering::Relaxed);
     }
 
-    /// Whether the database found the disk full and has not written since.
-    pub(super) fn state_waits(&self) -> bool {
-        self.state_waits.load(Ordering::Relaxed)
+    /// Whether the database hit a full disk and has had no successful write since.
+    pub(super) fn is_state_blocked(&self) -> bool {
+        self.is_state_blocked.load(Ordering::Relaxed)
     }
 
-    /// Repeats `work` for as long as it finds the disk full. Blocks.
-    pub(crate) fn patiently<T, E: MayBeFull>(&self, mut work: impl FnMut() -> Result<T, E>) -> io::Result<T> {
+    /// Retries `work` while it fails with a full disk. Blocks.
+    pub(crate) fn retry_while_full<T, E: MayBeFull>(
+        &self,
+        mut work: impl FnMut() -> Result<T, E>,
+    ) -> io::Result<T> {
         loop {
             match work() {
                 Err(error) if error.is_full() => {
-                    if !self.state_waits.swap(true, Ordering::Relaxed) {
+                    if !self.is_state_blocked.swap(true, Ordering::Relaxed) {
                         tracing::warn!(
                             "the disk of the database is full; waiting for space to apply entries"
                         );
                     }
-                    if self.ending.load(Ordering::Relaxed) {
-                        return Err(full(error));
+                    if self.is_shutting_down.load(Ordering::Relaxed) {
+                        return Err(storage_full(error));
                     }
                     std::thread::sleep(RETRY_DELAY);
                 }
-                done => {
-                    if self.state_waits.load(Ordering::Relaxed) && done.is_ok() {
-                        self.state_waits.store(false, Ordering::Relaxed);
+                result => {
+                    if self.is_state_blocked.load(Ordering::Relaxed) && result.is_ok() {
+                        self.is_state_blocked.store(false, Ordering::Relaxed);
                         tracing::info!("the database is written again");
                     }
-                    return done.map_err(io::Error::other);
+                    return result.map_err(io::Error::other);
                 }
             }
         }
     }
 
-    /// Flushes, unless the disk is full or was so only a moment ago. Blocks.
+    /// Flushes, unless the disk is full or was full very recently. Blocks.
     ///
-    /// A flush that meets a full disk stops RocksDB: nothing can be applied any more, and with that no read is answered
-    /// that has to wait for writes before it. Entries that are applied and not flushed need no room.
+    /// A flush that hits a full disk stalls RocksDB. No entries can then be applied, which also blocks reads
+    /// that wait for earlier writes. Applied but unflushed entries need no disk space.
     pub fn flush<T>(&self, flush: impl FnOnce() -> Result<T, EngineError>) -> io::Result<T> {
         self.flush_up_to(u64::MAX, flush)
     }
 
-    /// As [`FreeSpace::flush`], where no more than `bytes` are to be written.
+    /// Like [`FreeSpace::flush`], for a flush of at most `bytes`.
     fn flush_up_to<T>(&self, bytes: u64, flush: impl FnOnce() -> Result<T, EngineError>) -> io::Result<T> {
-        let mut failed = self.flush_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed_at = self.flush_failed_at.lock().unwrap_or_else(PoisonError::into_inner);
         if self.disk.is_full(bytes) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a flush"));
         }
-        if failed.is_some_and(|at| rests(at, Instant::now())) {
+        if failed_at.is_some_and(|at| is_in_backoff(at, Instant::now())) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk was full a moment ago"));
         }
-        let flushed = flush();
-        *failed = flushed.as_ref().is_err_and(EngineError::is_full).then(Instant::now);
-        flushed.map_err(|error| if error.is_full() { full(error) } else { io::Error::other(error) })
+        let result = flush();
+        *failed_at = result.as_ref().is_err_and(EngineError::is_full).then(Instant::now);
+        result.map_err(|error| if error.is_full() { storage_full(error) } else { io::Error::other(error) })
     }
 
-    /// Has the database merge its files, if something was deleted that they still hold; whether that was so. Blocks.
-    ///
-    /// # Errors
-    /// When there is no room for a flush, or the database fails.
-    pub(super) fn merge(&self, state: &Region) -> io::Result<bool> {
+    /// Compacts the database if its files still hold deleted data, and returns whether they did. Fails if
+    /// there is no space for a flush. Blocks.
+    pub(super) fn compact(&self, state: &Region) -> io::Result<bool> {
         if !state.has_to_merge().map_err(io::Error::other)? {
             return Ok(false);
         }
-        // Where merging finds no room, each flush would only add a file, until RocksDB takes no more writes.
-        if !state.is_behind().map_err(io::Error::other)? {
-            // What deletes something is little. It must not wait for the room of a large flush, which only it can make.
+        // While compaction lacks space, each flush would only add a file, until RocksDB stops accepting
+        // writes.
+        if !state.is_compaction_lagging().map_err(io::Error::other)? {
+            // Deletes are small. Do not require the space for a large flush, which only they can free.
             let bytes = state.unflushed_bytes().map_err(io::Error::other)?;
             self.flush_up_to(bytes, || state.flush())?;
         }
@@ -170,19 +172,19 @@ impl FreeSpace {
         Ok(true)
     }
 
-    /// Lets what waits for room fail, so that the process can end.
+    /// Fails operations that are waiting for space, so that the process can exit.
     pub fn end(&self) {
-        self.ending.store(true, Ordering::Relaxed);
+        self.is_shutting_down.store(true, Ordering::Relaxed);
     }
 }
 
-/// Whether a flush that failed at `failed` is too young for the next one.
-fn rests(failed: Instant, now: Instant) -> bool {
-    now.saturating_duration_since(failed) < FLUSH_REST
+/// Whether the backoff after a failed flush is still in effect.
+fn is_in_backoff(failed_at: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(failed_at) < FLUSH_BACKOFF
 }
 
-/// The error that tells the Raft host that nothing has changed.
-fn full(error: impl MayBeFull) -> io::Error {
+/// Wraps `error` as `StorageFull`, which the Raft host takes to mean that nothing changed.
+fn storage_full(error: impl MayBeFull) -> io::Error {
     io::Error::new(io::ErrorKind::StorageFull, error)
 }
 
@@ -197,47 +199,52 @@ mod tests {
 
     use super::*;
 
-    fn room(low_bytes: u64) -> (FreeSpace, tempfile::TempDir) {
-        let folder = tempfile::tempdir().unwrap();
-        (FreeSpace::on(Arc::new(Disk::new(folder.path().to_owned(), low_bytes))), folder)
+    fn new_free_space(low_bytes: u64) -> (FreeSpace, tempfile::TempDir) {
+        let dir = tempfile::tempdir().unwrap();
+        (FreeSpace::on(Arc::new(Disk::new(dir.path().to_owned(), low_bytes))), dir)
     }
 
     #[test]
-    fn after_a_flush_that_found_the_disk_full_none_is_asked_for_while_a_failed_one_may_be_under_way() {
-        let ((room, _folder), failed) = (room(0), Instant::now());
-        assert!(rests(failed, failed + Duration::from_secs(2)), "one that fails is under way for a second");
-        assert!(!rests(failed, failed + FLUSH_REST));
-        assert_eq!(room.flush(|| Ok(7)).unwrap(), 7);
-        *room.flush_failed.lock().unwrap() = Some(Instant::now());
-        let refused = room.flush(|| -> Result<u64, EngineError> { panic!("RocksDB was asked") });
-        assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        *room.flush_failed.lock().unwrap() = failed.checked_sub(FLUSH_REST);
-        assert_eq!(room.flush(|| Ok(8)).unwrap(), 8);
+    fn flush_backs_off_after_full_disk() {
+        let (free_space, _dir) = new_free_space(0);
+        let failed_at = Instant::now();
+        assert!(
+            is_in_backoff(failed_at, failed_at + Duration::from_secs(2)),
+            "a failing flush runs for a second"
+        );
+        assert!(!is_in_backoff(failed_at, failed_at + FLUSH_BACKOFF));
+        assert_eq!(free_space.flush(|| Ok(7)).unwrap(), 7);
+        *free_space.flush_failed_at.lock().unwrap() = Some(Instant::now());
+        let result = free_space.flush(|| -> Result<u64, EngineError> { panic!("unexpected flush") });
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        *free_space.flush_failed_at.lock().unwrap() = failed_at.checked_sub(FLUSH_BACKOFF);
+        assert_eq!(free_space.flush(|| Ok(8)).unwrap(), 8);
     }
 
     #[test]
-    fn a_disk_without_room_for_a_flush_is_not_shown_to_rocksdb() {
-        let (full, _folder) = room(u64::MAX);
-        let refused = full.flush(|| -> Result<u64, EngineError> { panic!("RocksDB was asked") });
-        assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        let (roomy, _folder) = room(0);
-        assert_eq!(roomy.flush(|| Ok(7)).unwrap(), 7);
+    fn flush_is_not_attempted_on_full_disk() {
+        let (full, _dir) = new_free_space(u64::MAX);
+        let result = full.flush(|| -> Result<u64, EngineError> { panic!("unexpected flush") });
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        let (with_space, _dir) = new_free_space(0);
+        assert_eq!(with_space.flush(|| Ok(7)).unwrap(), 7);
     }
 
-    /// A region in which something was deleted and not flushed yet.
-    fn deleted(engine: &Engine) -> Region {
+    /// Creates a region with unflushed deletes.
+    fn region_with_deletes(engine: &Engine) -> Region {
         let region = engine.region(RegionId(1)).unwrap();
         region.take_newest_format().unwrap();
         let mode = NamespaceMode::Strong.into();
         let create =
             CreateNamespaceRequest { name: "n".to_owned(), mode, ..CreateNamespaceRequest::default() };
         let put = |expected_version| {
-            let (key, value) = ("k".into(), "v".into());
+            let key = "k".into();
+            let value = "v".into();
             Command::CasPut(CasPut { namespace_id: 1, key, value, expected_version, ..CasPut::default() })
         };
-        let forget = CompactHistory { namespace_id: 1, revision: 2, ids_revision: Some(3) };
+        let compact = CompactHistory { namespace_id: 1, revision: 2, ids_revision: Some(3) };
         let commands =
-            [Command::CreateNamespace(create), put(0), put(1), put(2), Command::CompactHistory(forget)];
+            [Command::CreateNamespace(create), put(0), put(1), put(2), Command::CompactHistory(compact)];
         for (index, command) in (region.applied().index + 1..).zip(commands) {
             let command = FlareRequest { command: Some(command) }.encode_to_vec().into();
             let applied = Applied { index, host: Bytes::from_static(b"host") };
@@ -247,24 +254,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_is_merged_where_a_large_flush_has_no_room() {
-        let folder = tempfile::tempdir().unwrap();
-        let free = Disk::new(folder.path().to_owned(), 0).look().unwrap();
-        let (room, _folder) = room(free.free_bytes.saturating_mul(3));
-        let refused = room.flush(|| -> Result<u64, EngineError> { panic!("RocksDB was asked") });
-        assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        let region = deleted(&Engine::open(folder.path(), Options::default()).unwrap());
-        assert!(room.merge(&region).unwrap(), "nothing was deleted");
-        assert!(!room.merge(&region).unwrap(), "something is left to merge");
+    fn deletes_are_compacted_without_space_for_large_flush() {
+        let dir = tempfile::tempdir().unwrap();
+        let free = Disk::new(dir.path().to_owned(), 0).usage().unwrap();
+        let (free_space, _dir) = new_free_space(free.free_bytes.saturating_mul(3));
+        let result = free_space.flush(|| -> Result<u64, EngineError> { panic!("unexpected flush") });
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        let region = region_with_deletes(&Engine::open(dir.path(), Options::default()).unwrap());
+        assert!(free_space.compact(&region).unwrap(), "nothing was deleted");
+        assert!(!free_space.compact(&region).unwrap(), "data remains to be compacted");
     }
 
     #[test]
-    fn what_makes_room_is_let_in_when_there_is_none() {
-        let (room, _folder) = room(0);
-        room.close(Some(Closed::NoRoom("full".to_owned())));
-        room.admit(true).unwrap();
-        assert_eq!(room.admit(false), Err(Closed::NoRoom("full".to_owned())));
-        room.close(None);
-        room.admit(false).unwrap();
+    fn space_freeing_command_is_admitted_on_full_disk() {
+        let (free_space, _dir) = new_free_space(0);
+        free_space.set_rejection(Some(SpaceError::NoRoom("full".to_owned())));
+        free_space.admit(true).unwrap();
+        assert_eq!(free_space.admit(false), Err(SpaceError::NoRoom("full".to_owned())));
+        free_space.set_rejection(None);
+        free_space.admit(false).unwrap();
     }
 }
