@@ -1,5 +1,5 @@
-//! FlareDB's wire contract: the code generated from `proto/`, and the few rules that client, server and embedded
-//! store must agree on to the byte ([`limits`], [`validate`], [`prefix_end`]).
+//! FlareDB's wire contract: the code generated from `proto/`, and the few rules that client, server and
+//! embedded store must agree on to the byte ([`limits`], [`validate`], [`prefix_end`]).
 //!
 //! Start from the protobuf files; their comments are the documentation.
 
@@ -12,8 +12,8 @@ pub use prefix::prefix_end;
 /// The namespace that every cluster has.
 pub const DEFAULT_NAMESPACE: &str = "default";
 
-/// The request metadata of a client that follows `NotLeader` redirects and accepts responses of 64 MiB. Followers do not
-/// forward its writes. The value is ignored.
+/// The request metadata of a client that follows `NotLeader` redirects and accepts responses of 64 MiB.
+/// Followers do not forward its writes. The value is ignored.
 pub const CLIENT_HEADER: &str = "flaredb-client";
 
 /// Returns the namespace that a data call addresses: [`DEFAULT_NAMESPACE`] if the name is empty.

@@ -1,7 +1,8 @@
-//! Validates requests against the [limits](crate::limits): in clients before sending, in the server before proposing, and in the
-//! embedded store.
+//! Validates requests against the [limits](crate::limits): in clients before sending, in the server before
+//! proposing, and in the embedded store. Each function reports the first invalid field.
 //!
-//! What needs the state to be judged (does the namespace exist, is the key inside its prefix) is not decided here.
+//! Checks that depend on the state, such as whether the namespace exists or a key has its prefix, are made
+//! elsewhere.
 
 use crate::{
     limits::{
@@ -16,25 +17,25 @@ use crate::{
     },
 };
 
-/// A field that is not accepted.
+/// An invalid request field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {found} is not accepted; accepted: {accepted}")]
 pub struct InvalidField {
-    /// The request's field.
+    /// The field's name.
     pub field: &'static str,
-    /// What it held.
+    /// A description of the rejected value.
     pub found: String,
-    /// What it may hold.
+    /// A description of the accepted values.
     pub accepted: String,
 }
 
-type Checked = Result<(), InvalidField>;
+type ValidationResult = Result<(), InvalidField>;
 
-fn invalid(field: &'static str, found: impl Into<String>, accepted: impl Into<String>) -> Checked {
+fn invalid(field: &'static str, found: impl Into<String>, accepted: impl Into<String>) -> ValidationResult {
     Err(InvalidField { field, found: found.into(), accepted: accepted.into() })
 }
 
-fn bytes_max(field: &'static str, bytes: usize, max: usize) -> Checked {
+fn check_size(field: &'static str, bytes: usize, max: usize) -> ValidationResult {
     if bytes > max {
         invalid(field, format!("{bytes} bytes"), format!("at most {max} bytes"))
     } else {
@@ -42,67 +43,54 @@ fn bytes_max(field: &'static str, bytes: usize, max: usize) -> Checked {
     }
 }
 
-/// A key: 1 to 4,096 bytes.
-///
-/// # Errors
-/// When it is empty or too long.
-pub fn key(key: &[u8]) -> Checked {
+/// Checks that a key has 1 to 4,096 bytes.
+pub fn key(key: &[u8]) -> ValidationResult {
     if key.is_empty() {
         return invalid("key", "an empty key", format!("1 to {KEY_BYTES_MAX} bytes"));
     }
-    bytes_max("key", key.len(), KEY_BYTES_MAX)
+    check_size("key", key.len(), KEY_BYTES_MAX)
 }
 
-/// A value: at most 1 MiB.
-///
-/// # Errors
-/// When it is too large.
-pub fn value(value: &[u8]) -> Checked {
-    bytes_max("value", value.len(), VALUE_BYTES_MAX)
+/// Checks that a value is at most 1 MiB.
+pub fn value(value: &[u8]) -> ValidationResult {
+    check_size("value", value.len(), VALUE_BYTES_MAX)
 }
 
-/// An idempotency id: at most 64 bytes.
-///
-/// # Errors
-/// When it is too long.
-pub fn idempotency_id(id: &[u8]) -> Checked {
-    bytes_max("idempotency_id", id.len(), IDEMPOTENCY_ID_BYTES_MAX)
+/// Checks that an idempotency ID has at most 64 bytes.
+pub fn idempotency_id(id: &[u8]) -> ValidationResult {
+    check_size("idempotency_id", id.len(), IDEMPOTENCY_ID_BYTES_MAX)
 }
 
-/// A bound of a key range, which may be empty and one byte longer than a key.
-fn range_bound(field: &'static str, bound: &[u8]) -> Checked {
-    bytes_max(field, bound.len(), KEY_BYTES_MAX + 1)
+/// Validates a range bound, which may be empty or one byte longer than a key.
+fn range_bound(field: &'static str, bound: &[u8]) -> ValidationResult {
+    check_size(field, bound.len(), KEY_BYTES_MAX + 1)
 }
 
-/// The name of a namespace: lower-case letters, digits, `-` and `_`, at most 63 bytes.
-///
-/// # Errors
-/// When it is anything else.
-pub fn namespace(name: &str) -> Checked {
-    let accepted = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
-    if !name.is_empty() && name.len() <= NAMESPACE_BYTES_MAX && name.bytes().all(accepted) {
+/// Validates a namespace name: 1 to 63 lower-case letters, digits, `-` and `_`.
+pub fn namespace(name: &str) -> ValidationResult {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    if !name.is_empty() && name.len() <= NAMESPACE_BYTES_MAX && name.bytes().all(is_allowed) {
         return Ok(());
     }
-    let shown: String = name.chars().take(NAMESPACE_BYTES_MAX).collect();
-    invalid("namespace", format!("{shown:?}"), format!("1 to {NAMESPACE_BYTES_MAX} of a-z, 0-9, '-' and '_'"))
+    let truncated_name: String = name.chars().take(NAMESPACE_BYTES_MAX).collect();
+    invalid(
+        "namespace",
+        format!("{truncated_name:?}"),
+        format!("1 to {NAMESPACE_BYTES_MAX} of a-z, 0-9, '-' and '_'"),
+    )
 }
 
-/// A compare-and-swap.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn cas(request: &CasRequest) -> Checked {
+/// Validates a compare-and-swap request.
+pub fn cas(request: &CasRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)?;
     idempotency_id(&request.idempotency_id)
 }
 
-/// A compare-and-delete; its expected version is never 0, since what is absent cannot be deleted.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn cas_delete(request: &CasDeleteRequest) -> Checked {
+/// Validates a compare-and-delete request. The expected version must not be 0, because an absent record
+/// cannot be deleted.
+pub fn cas_delete(request: &CasDeleteRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     if request.expected_version == 0 {
@@ -111,48 +99,36 @@ pub fn cas_delete(request: &CasDeleteRequest) -> Checked {
     idempotency_id(&request.idempotency_id)
 }
 
-/// A linearizable read.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn get(request: &GetRequest) -> Checked {
+/// Validates a linearizable read.
+pub fn get(request: &GetRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
-/// Linearizable reads: 1 to 256 keys.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn get_many(request: &GetManyRequest) -> Checked {
+/// Validates a linearizable read of 1 to 256 keys.
+pub fn get_many(request: &GetManyRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     let keys = request.keys.len();
     if !(1..=GET_KEYS_MAX).contains(&keys) {
         return invalid("keys", format!("{keys} keys"), format!("1 to {GET_KEYS_MAX}"));
     }
-    request.keys.iter().try_for_each(|asked| key(asked))
+    request.keys.iter().try_for_each(|requested_key| key(requested_key))
 }
 
-/// A page of a scan.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn scan(request: &ScanRequest) -> Checked {
+/// Validates a scan request.
+pub fn scan(request: &ScanRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)?;
     match &request.fold {
         Some(fold) if fold.delimiter.is_empty() => invalid("fold.delimiter", "nothing", "at least one byte"),
-        Some(fold) => bytes_max("fold.delimiter", fold.delimiter.len(), KEY_BYTES_MAX),
+        Some(fold) => check_size("fold.delimiter", fold.delimiter.len(), KEY_BYTES_MAX),
         None => Ok(()),
     }
 }
 
-/// A batch: at most 1,024 operations and 8 MiB, each key written once.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn commit(request: &CommitRequest) -> Checked {
+/// Validates a batch: at most 1,024 operations and 8 MiB, with no key written twice.
+pub fn commit(request: &CommitRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     idempotency_id(&request.idempotency_id)?;
     let operations = request.compares.len() + request.writes.len();
@@ -161,24 +137,24 @@ pub fn commit(request: &CommitRequest) -> Checked {
     }
     request.compares.iter().try_for_each(compare)?;
     request.writes.iter().try_for_each(write)?;
-    let compared = |compare: &Compare| compare.key.len() + compare.nothing_under.len();
-    let compared: usize = request.compares.iter().map(compared).sum();
-    let written: usize = request.writes.iter().map(write_bytes).sum();
-    bytes_max("writes", compared + written, BATCH_BYTES_MAX)?;
-    written_once(&request.writes)
+    let compare_size = |compare: &Compare| compare.key.len() + compare.nothing_under.len();
+    let compares_bytes: usize = request.compares.iter().map(compare_size).sum();
+    let writes_bytes: usize = request.writes.iter().map(write_bytes).sum();
+    check_size("writes", compares_bytes + writes_bytes, BATCH_BYTES_MAX)?;
+    check_unique_keys(&request.writes)
 }
 
-fn compare(compare: &Compare) -> Checked {
+fn compare(compare: &Compare) -> ValidationResult {
     if compare.nothing_under.is_empty() {
         return key(&compare.key);
     }
     if !compare.key.is_empty() || compare.version != 0 {
         return invalid("compares", "a record and a beginning of keys", "one of the two in each compare");
     }
-    bytes_max("compares.nothing_under", compare.nothing_under.len(), KEY_BYTES_MAX)
+    check_size("compares.nothing_under", compare.nothing_under.len(), KEY_BYTES_MAX)
 }
 
-fn write(write: &Write) -> Checked {
+fn write(write: &Write) -> ValidationResult {
     key(&write.key)?;
     match &write.op {
         Some(Op::Put(put)) => value(put),
@@ -191,73 +167,55 @@ fn write_bytes(write: &Write) -> usize {
     write.key.len() + if let Some(Op::Put(value)) = &write.op { value.len() } else { 0 }
 }
 
-fn written_once(writes: &[Write]) -> Checked {
+fn check_unique_keys(writes: &[Write]) -> ValidationResult {
     let mut keys: Vec<&[u8]> = writes.iter().map(|write| &write.key[..]).collect();
     keys.sort_unstable();
     match keys.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(twice) => invalid(
+        Some(duplicate) => invalid(
             "writes.key",
-            format!("{:?} twice", String::from_utf8_lossy(twice[0])),
+            format!("{:?} twice", String::from_utf8_lossy(duplicate[0])),
             "each key once in a batch",
         ),
         None => Ok(()),
     }
 }
 
-/// A watch.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn watch(request: &WatchRequest) -> Checked {
+/// Validates a watch request.
+pub fn watch(request: &WatchRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
-    bytes_max("prefix", request.prefix.len(), KEY_BYTES_MAX)
+    check_size("prefix", request.prefix.len(), KEY_BYTES_MAX)
 }
 
-/// An eventual write.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn raw_put(request: &RawPutRequest) -> Checked {
+/// Validates an eventual write.
+pub fn raw_put(request: &RawPutRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)
 }
 
-/// An eventual read.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn raw_get(request: &RawGetRequest) -> Checked {
+/// Validates an eventual read.
+pub fn raw_get(request: &RawGetRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
-/// A page of an eventual scan.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn raw_scan(request: &RawScanRequest) -> Checked {
+/// Validates an eventual scan request.
+pub fn raw_scan(request: &RawScanRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)
 }
 
-/// An eventual delete.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn raw_delete(request: &RawDeleteRequest) -> Checked {
+/// Validates an eventual delete.
+pub fn raw_delete(request: &RawDeleteRequest) -> ValidationResult {
     namespace(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
-/// A new namespace.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn create_namespace(request: &CreateNamespaceRequest) -> Checked {
+/// Validates a request to create a namespace.
+pub fn create_namespace(request: &CreateNamespaceRequest) -> ValidationResult {
     namespace(&request.name)?;
-    bytes_max("key_prefix", request.key_prefix.len(), KEY_BYTES_MAX)?;
+    check_size("key_prefix", request.key_prefix.len(), KEY_BYTES_MAX)?;
     match request.mode() {
         NamespaceMode::Unspecified => {
             invalid("mode", request.mode.to_string(), "NAMESPACE_MODE_STRONG or NAMESPACE_MODE_EVENTUAL")
@@ -266,34 +224,28 @@ pub fn create_namespace(request: &CreateNamespaceRequest) -> Checked {
     }
 }
 
-/// A namespace whose records come from elsewhere.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn begin_import(request: &BeginImportRequest) -> Checked {
+/// Validates a request to start importing a namespace.
+pub fn begin_import(request: &BeginImportRequest) -> ValidationResult {
     namespace(&request.namespace)?;
-    bytes_max("key_prefix", request.key_prefix.len(), KEY_BYTES_MAX)
+    check_size("key_prefix", request.key_prefix.len(), KEY_BYTES_MAX)
 }
 
-/// Records or revisions that come from elsewhere.
-///
-/// # Errors
-/// The first field that is not accepted.
-pub fn import(request: &ImportRequest) -> Checked {
+/// Validates imported records and revisions, which must be sorted and unique.
+pub fn import(request: &ImportRequest) -> ValidationResult {
     namespace(&request.namespace)?;
     for record in &request.records {
         key(&record.key)?;
         value(&record.value)?;
     }
-    if !request.records.is_sorted_by(|one, two| one.key < two.key) {
+    if !request.records.is_sorted_by(|left, right| left.key < right.key) {
         return invalid("records", "keys out of order", "each key once, in order");
     }
-    if !request.revisions.is_sorted_by(|one, two| one.revision < two.revision) {
+    if !request.revisions.is_sorted_by(|left, right| left.revision < right.revision) {
         return invalid("revisions", "numbers out of order", "each revision once, in order");
     }
     let writes = || request.revisions.iter().flat_map(|revision| &revision.writes);
     writes().try_for_each(write)?;
-    request.revisions.iter().try_for_each(|revision| written_once(&revision.writes))
+    request.revisions.iter().try_for_each(|revision| check_unique_keys(&revision.writes))
 }
 
 #[cfg(test)]
@@ -301,12 +253,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_key_and_value_are_accepted_and_one_byte_more_is_not() {
+    fn key_and_value_limits_are_inclusive() {
         assert_eq!(key(&[1; KEY_BYTES_MAX]), Ok(()));
         assert_eq!(value(&vec![1; VALUE_BYTES_MAX]), Ok(()));
-        let refused = value(&vec![1; VALUE_BYTES_MAX + 1]).unwrap_err();
+        let error = value(&vec![1; VALUE_BYTES_MAX + 1]).unwrap_err();
         assert_eq!(
-            refused.to_string(),
+            error.to_string(),
             "value: 1048577 bytes is not accepted; accepted: at most 1048576 bytes"
         );
         assert!(key(&[1; KEY_BYTES_MAX + 1]).is_err() && key(&[]).is_err());
@@ -324,15 +276,15 @@ mod tests {
     }
 
     #[test]
-    fn compare_is_of_a_record_or_of_a_beginning() {
-        let checked = |key: &'static [u8], version, nothing_under: &'static [u8]| {
+    fn compare_takes_either_key_or_prefix() {
+        let validate = |key: &'static [u8], version, nothing_under: &'static [u8]| {
             let compares = vec![Compare { key: key.into(), version, nothing_under: nothing_under.into() }];
             commit(&CommitRequest { namespace: "n".to_owned(), compares, ..Default::default() })
         };
-        assert_eq!(checked(b"a", 3, b""), Ok(()));
-        assert_eq!(checked(b"", 0, b"a/"), Ok(()));
-        for (key, version, under) in [(&b""[..], 0, &b""[..]), (b"a", 0, b"a/"), (b"", 3, b"a/")] {
-            assert!(checked(key, version, under).is_err(), "{key:?} {version} {under:?}");
+        assert_eq!(validate(b"a", 3, b""), Ok(()));
+        assert_eq!(validate(b"", 0, b"a/"), Ok(()));
+        for (key, version, prefix) in [(&b""[..], 0, &b""[..]), (b"a", 0, b"a/"), (b"", 3, b"a/")] {
+            assert!(validate(key, version, prefix).is_err(), "{key:?} {version} {prefix:?}");
         }
     }
 
