@@ -1,7 +1,7 @@
-//! Between openraft's values and the messages that name them on the wire and on disk.
+//! Conversions between openraft's types and their protobuf encodings on the wire and on disk.
 //!
-//! Decoding refuses what it cannot represent instead of guessing; a missing message field is an absent value,
-//! never a zero.
+//! Decoding rejects values that it cannot represent. A missing message field decodes as an absent value,
+//! never as zero.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,8 +18,8 @@ use crate::{
     types::{CommittedLeaderId, LogId, Membership, StoredMembership, Vote, position},
 };
 
-pub(crate) fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(crate) fn invalid(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 impl From<&LogId> for v1::LogId {
@@ -74,7 +74,7 @@ impl TryFrom<v1::Membership> for Membership {
     }
 }
 
-/// The host's part of an applied state.
+/// The Raft metadata stored with a state machine's applied position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostState {
     pub(crate) last_applied: Option<LogId>,
@@ -82,13 +82,13 @@ pub(crate) struct HostState {
 }
 
 impl HostState {
-    /// The position that a state machine stores with its data.
+    /// Encodes the position that a state machine stores with its data.
     pub(crate) fn to_applied(&self) -> Applied {
         let host = v1::HostState::from(self).encode_to_vec();
         Applied { index: position(self.last_applied.as_ref()), host: Bytes::from(host) }
     }
 
-    /// Reads the host's part back; a state machine that never applied anything has an empty one.
+    /// Decodes the Raft metadata, which is empty if the state machine has never applied an entry.
     pub(crate) fn from_applied(applied: &Applied) -> io::Result<Self> {
         let message = v1::HostState::decode(applied.host.clone()).map_err(io::Error::other)?;
         let state = Self::try_from(message)?;
@@ -100,11 +100,13 @@ impl HostState {
 }
 
 impl Applied {
-    /// The position of a state that a region begins with, in place of an empty one. It stands for so many entries, at
-    /// least one, that nobody has, and for the first members (id and endpoint). All of them must begin with the same.
+    /// Returns the applied position for a region that starts from existing data instead of an empty state.
+    ///
+    /// The position represents `entries` log entries (at least one) that exist in no log, and the initial
+    /// `members` (ID and endpoint). All members must start from the same position.
     ///
     /// # Errors
-    /// When they are no membership, because there are none.
+    /// Fails if `members` is empty.
     pub fn beginning(entries: u64, members: impl IntoIterator<Item = (u64, String)>) -> io::Result<Self> {
         let nodes: BTreeMap<u64, BasicNode> =
             members.into_iter().map(|(id, endpoint)| (id, BasicNode::new(endpoint))).collect();
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn host_state_of_another_position_is_refused() {
+    fn host_state_with_mismatched_index_is_rejected() {
         let last_applied = Some(LogId::new(CommittedLeaderId { term: 2, node_id: 1 }, 6));
         let state = HostState { last_applied, membership: StoredMembership::default() };
         let applied = state.to_applied();

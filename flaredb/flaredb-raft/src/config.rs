@@ -1,6 +1,6 @@
 //! Node configuration: identity, log location, peer transport and timing.
 //!
-//! Only what differs between deployments is here; what has one right value is a constant where it is used.
+//! Only settings that differ between deployments belong here. Fixed values are constants next to their use.
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,30 +15,32 @@ use crate::{
 /// Everything that one process needs to host regions.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Names the cluster. Nodes with another one are refused.
+    /// The cluster's ID. Peers with a different ID are rejected.
     pub cluster_id: String,
-    /// This node's id, unique in the cluster for ever (a replaced machine gets a new one).
+    /// This node's ID. It is never reused within the cluster: a replacement node gets a new one.
     pub id: u64,
-    /// Where the log and half-received snapshots live; created if missing, locked while open.
+    /// The directory for the log and partially received snapshots. It is created if missing and locked while
+    /// open.
     pub dir: PathBuf,
-    /// How peers are reached; their addresses come from the membership.
+    /// Connects to peers, whose addresses come from the membership.
     pub connector: Connector,
     /// Election and request timing.
     pub timing: Timing,
-    /// Sizes of the log.
+    /// Log size limits.
     pub log: LogConfig,
-    /// When state machines are made durable and the log before them is purged.
+    /// When state machines are flushed and the log is purged.
     pub checkpoint: CheckpointConfig,
-    /// What to do when the disk has failed. The default ends the process at once.
+    /// Called after a disk failure. The default aborts the process.
     pub fatal: FatalHook,
-    /// Counters; register them once.
+    /// The node's metrics. Register them once.
     pub metrics: Metrics,
-    /// The disk of a simulated node; `None`: a real one.
+    /// The disk of a simulated node, or `None` to use the real disk.
     pub simulated: Option<Arc<dyn SimulatedDisk>>,
 }
 
 impl NodeConfig {
-    /// A node with default timing and sizes, plain HTTP to its peers, and an end to the process on disk errors.
+    /// Creates a configuration with default timing and sizes, which uses plain HTTP to peers and aborts on
+    /// disk errors.
     pub fn new(cluster_id: impl Into<String>, id: u64, dir: impl Into<PathBuf>) -> Self {
         Self {
             cluster_id: cluster_id.into(),
@@ -57,30 +59,32 @@ impl NodeConfig {
 
 /// Timing of elections and requests.
 ///
-/// A follower stands for election between `election_max + election_min` and twice `election_max` after the last
-/// word of its leader: openraft lets a leader's lease (`election_max`) run out before it starts the random wait.
-/// The defaults therefore fail over in 0.6 to 0.8 seconds, and four heartbeats in a row must be lost before anybody
-/// doubts a leader that lives.
+/// A follower stands for election between `election_max + election_min` and twice `election_max` after its
+/// leader's last message, because openraft waits for the leader's lease (`election_max`) to expire before it
+/// starts the random delay. The defaults therefore fail over in 0.6 to 0.8 seconds, and a live leader is
+/// suspected only after four consecutive heartbeats are lost.
 ///
-/// Slow disks need no other values: the deadlines of votes, appends and transfers grow with the measured sync latency.
+/// Slow disks need no tuning: the deadlines of votes, appends and transfers grow with the measured sync
+/// latency.
 #[derive(Clone, Debug)]
 pub struct Timing {
     /// Time between two heartbeats.
     pub heartbeat: Duration,
-    /// Shortest random wait before an election, and the longest wait for a peer to take a connection.
+    /// The minimum random delay before an election, and the timeout for connecting to a peer.
     pub election_min: Duration,
-    /// Longest random wait, and the length of a leader's lease.
+    /// The maximum random delay before an election, and the duration of a leader's lease.
     pub election_max: Duration,
-    /// A proposal without an answer after this long is reported as indeterminate.
+    /// A proposal without a response after this long is reported as indeterminate.
     pub propose_timeout: Duration,
     /// A read that found no leader or quorum for this long is reported as unavailable.
     pub read_timeout: Duration,
-    /// An append stream whose peer has not answered for this long is broken off.
+    /// An append stream is closed if the peer has not responded for this long.
     pub append_stall_timeout: Duration,
-    /// Deadline of one snapshot chunk. A peer that catches up and takes nothing for twice as long is no longer waited for.
+    /// The timeout for one snapshot chunk. The leader stops retaining the log for a catching-up peer that
+    /// makes no progress for twice this long.
     pub snapshot_chunk_timeout: Duration,
-    /// How long a peer of the first version may take to install a snapshot, of which it says nothing meanwhile. All others take
-    /// as long as they need.
+    /// The snapshot installation timeout for peers of the first version, which report no progress. Newer
+    /// peers have no time limit.
     pub snapshot_install_timeout: Duration,
 }
 
@@ -99,23 +103,24 @@ impl Default for Timing {
     }
 }
 
-/// Sizes of the node's log.
+/// Size limits of the node's log.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// Bytes of one log file.
+    /// The size of one log file.
     pub segment_bytes: u64,
-    /// Log files of this many bytes in total are kept for reuse; beyond it old ones are collected, and regions asked to purge.
-    /// More than a purge leaves, or they would be asked all the time.
+    /// The total size of the log files kept for reuse. Beyond it, old files are collected and regions are
+    /// asked to purge. It must exceed the size left after a purge, or purges would be requested continuously.
     pub retained_bytes: u64,
-    /// Bytes of log files written ahead at the first start: a sync of a recycled file costs half of one that
-    /// grows. 0 writes nothing ahead.
+    /// The size of the log files preallocated at the first start; 0 disables this. Syncing a recycled file
+    /// costs half as much as syncing a growing one.
     pub prefill_bytes: u64,
     /// Bytes of recent entries of one region kept in memory for replication and apply.
     pub cache_bytes_max: usize,
-    /// Bytes of entries that a purge leaves, if they are not too many: see [`CheckpointConfig::entries_kept`].
+    /// The maximum size of the entries retained after a purge. [`CheckpointConfig::entries_kept`] limits
+    /// their number.
     pub kept_bytes: u64,
-    /// Files that the log may have open. It comes near them only while it is kept for a peer that catches up: such a peer is
-    /// given up, and gets another snapshot, when half of them are full.
+    /// The maximum number of open log files. The log approaches it only while it is retained for a peer that
+    /// is catching up. At half the limit, the leader stops retaining it and sends that peer another snapshot.
     pub files_max: u64,
 }
 
@@ -135,12 +140,12 @@ impl Default for LogConfig {
 /// When a region's state is flushed and its log purged.
 #[derive(Clone, Debug)]
 pub struct CheckpointConfig {
-    /// At the latest after this many bytes of log.
+    /// The amount of new log that triggers a checkpoint.
     pub log_bytes: u64,
-    /// At the latest after this long, if anything was applied.
+    /// The maximum time between checkpoints, if any entry was applied.
     pub interval: Duration,
-    /// Entries kept after a purge, so that a follower that was away for a moment needs no snapshot. Large ones are kept up to
-    /// [`LogConfig::kept_bytes`].
+    /// The number of entries retained after a purge, so that a briefly offline follower needs no snapshot.
+    /// [`LogConfig::kept_bytes`] limits their total size.
     pub entries_kept: u64,
 }
 
@@ -154,7 +159,7 @@ type MakeEndpoint = dyn Fn(&str) -> Result<Endpoint, tonic::transport::Error> + 
 
 type MakeLink = dyn Fn(&str) -> Arc<dyn Link> + Send + Sync;
 
-/// Turns a member's endpoint string into a gRPC endpoint; this is where TLS comes in.
+/// Turns a member's endpoint string into a gRPC endpoint, optionally with TLS.
 #[derive(Clone)]
 pub struct Connector(Kind);
 
@@ -164,26 +169,26 @@ enum Kind {
     Links(Arc<MakeLink>),
 }
 
-/// What a connector makes of a member's endpoint string.
-pub(crate) enum Way {
+/// The gRPC endpoint or simulated link that a member's endpoint string resolves to.
+pub(crate) enum PeerTarget {
     Endpoint(Box<Endpoint>),
     Link(Arc<dyn Link>),
 }
 
 impl Connector {
-    /// A connector of one's own, for example with TLS.
+    /// Creates a connector with a custom endpoint factory, for example to use TLS.
     pub fn new(
-        make: impl Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync + 'static,
+        factory: impl Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync + 'static,
     ) -> Self {
-        Self(Kind::Endpoints(Arc::new(make)))
+        Self(Kind::Endpoints(Arc::new(factory)))
     }
 
-    /// A connector that reaches peers in a way of its own, as a simulation does.
-    pub fn links(make: impl Fn(&str) -> Arc<dyn Link> + Send + Sync + 'static) -> Self {
-        Self(Kind::Links(Arc::new(make)))
+    /// Creates a connector with a custom transport, as simulations use.
+    pub fn links(factory: impl Fn(&str) -> Arc<dyn Link> + Send + Sync + 'static) -> Self {
+        Self(Kind::Links(Arc::new(factory)))
     }
 
-    /// Plain HTTP; `host:port` and `http://host:port` are both understood.
+    /// Creates a plain HTTP connector that accepts both `host:port` and `http://host:port`.
     pub fn plain() -> Self {
         Self::new(|address| match address.contains("://") {
             true => Endpoint::new(address, None),
@@ -191,10 +196,12 @@ impl Connector {
         })
     }
 
-    pub(crate) fn way(&self, address: &str) -> Result<Way, tonic::transport::Error> {
+    pub(crate) fn resolve(&self, address: &str) -> Result<PeerTarget, tonic::transport::Error> {
         match &self.0 {
-            Kind::Endpoints(make) => make(address).map(|endpoint| Way::Endpoint(Box::new(endpoint))),
-            Kind::Links(make) => Ok(Way::Link(make(address))),
+            Kind::Endpoints(factory) => {
+                factory(address).map(|endpoint| PeerTarget::Endpoint(Box::new(endpoint)))
+            }
+            Kind::Links(factory) => Ok(PeerTarget::Link(factory(address))),
         }
     }
 }

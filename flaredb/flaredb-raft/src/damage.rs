@@ -1,6 +1,6 @@
 //! Damage to a node's files, and the marker files that decide how the node recovers from it.
 //!
-//! A marker counts by its existence alone, so a bad sector inside it changes nothing.
+//! Only a marker's existence matters, so a bad sector inside it has no effect.
 
 use std::{
     fmt,
@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{error::OpenError, log::sync_folder, recovery::FORCE_FILE};
+use crate::{error::OpenError, log::sync_dir, recovery::FORCE_FILE};
 
 /// Starts the message of every damage error. [`OpenError::Region`] carries only a message.
 const PREFIX: &str = "damaged: ";
@@ -19,7 +19,7 @@ const HAS_PEERS: &str = "has-peers";
 pub(crate) const UNVERIFIED_TAIL: &str = "unverified-tail";
 /// In the log directory, followed by a term: a bad final batch that no peer could replace.
 const DISCARDED: &str = "discarded-";
-/// In the log directory: the operator allows the next start to cut the log at its damage.
+/// In the log directory: the operator allows the next start to truncate the log at the damage.
 pub(crate) const ACCEPT_LOSS: &str = "accept-data-loss";
 
 /// An error that reports damaged or missing data.
@@ -27,13 +27,13 @@ pub(crate) fn damaged(description: impl fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{PREFIX}{description}"))
 }
 
-/// The description in an error that [`damaged`] made.
+/// Extracts the description from an error created by [`damaged`].
 pub(crate) fn description(error: &impl ToString) -> Option<String> {
     error.to_string().strip_prefix(PREFIX).map(str::to_owned)
 }
 
-/// Reclassifies an error of decoding stored data as damage.
-pub(crate) fn if_undecodable(error: io::Error) -> io::Error {
+/// Reclassifies a failure to decode stored data as damage.
+pub(crate) fn decode_error_as_damage(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(error),
         _ => error,
@@ -43,7 +43,7 @@ pub(crate) fn if_undecodable(error: io::Error) -> io::Error {
 /// Removes a file, if it exists, and syncs its directory.
 pub(crate) fn remove_durably(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
-        Ok(()) => path.parent().map_or(Ok(()), sync_folder),
+        Ok(()) => path.parent().map_or(Ok(()), sync_dir),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     }
@@ -113,21 +113,21 @@ impl RaftDir {
             return remove_durably(&marker);
         }
         File::create(marker)?;
-        sync_folder(&self.0)
+        sync_dir(&self.0)
     }
 
     pub(crate) fn has_unverified_tail(&self) -> bool {
         self.log().join(UNVERIFIED_TAIL).exists()
     }
 
-    /// Records that the end of the log is lost, where there are no bytes to save.
+    /// Records that the end of the log is lost, when there are no bytes to save.
     pub(crate) fn mark_tail_unverified(&self) -> io::Result<()> {
         File::options().create(true).append(true).open(self.log().join(UNVERIFIED_TAIL))?;
-        sync_folder(&self.log())
+        sync_dir(&self.log())
     }
 
     /// Deletes the saved tail, once the log has everything that the tail could have held.
-    pub(crate) fn forget_tail(&self) -> io::Result<()> {
+    pub(crate) fn delete_saved_tail(&self) -> io::Result<()> {
         remove_durably(&self.log().join(UNVERIFIED_TAIL))
     }
 
@@ -135,7 +135,7 @@ impl RaftDir {
     pub(crate) fn archive_tail(&self, term: u64) -> io::Result<PathBuf> {
         let archived = self.log().join(format!("{DISCARDED}{term}"));
         fs::rename(self.log().join(UNVERIFIED_TAIL), &archived)?;
-        sync_folder(&self.log())?;
+        sync_dir(&self.log())?;
         Ok(archived)
     }
 
@@ -146,7 +146,7 @@ impl RaftDir {
         discarded.map(|entry| entry.path()).collect()
     }
 
-    /// Allows the next start to cut the log at its first damage, although acknowledged entries follow.
+    /// Allows the next start to truncate the log at the first damage, even if acknowledged entries follow.
     pub fn accept_data_loss(&self) -> io::Result<()> {
         fs::create_dir_all(self.log())?;
         File::create(self.log().join(ACCEPT_LOSS)).map(drop)
@@ -166,7 +166,7 @@ impl RaftDir {
                 fs::rename(source, destination.join(name))?;
             }
         }
-        sync_folder(destination)?;
-        sync_folder(&self.0)
+        sync_dir(destination)?;
+        sync_dir(&self.0)
     }
 }

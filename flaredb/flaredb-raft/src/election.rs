@@ -1,14 +1,17 @@
 //! Gives a running election time to finish before the next one starts.
 //!
-//! An election takes two consecutive syncs: the candidate's vote and a voter's. openraft's election timer keeps running
-//! during both, so on slow disks each election would be interrupted by the next. Every timed election starts with a
-//! pre-vote, and this module withholds those:
+//! An election takes two consecutive syncs: the candidate's vote and a voter's. openraft's election timer
+//! keeps running during both, so on slow disks each election would be interrupted by the next. Every timed
+//! election starts with a pre-vote, and this module withholds those:
 //!
-//! - After it saves a vote or hears of a leadership transfer, a replica neither requests nor grants pre-votes for a
-//!   while. The pause grows with the sync latency, and doubles with each term that ends without a leader.
-//! - A candidate requests no pre-vote from a peer whose vote it still awaits. A dead peer delays none of the others.
+//! - After it saves a vote or hears of a leadership transfer, a replica neither requests nor grants pre-votes
+//!   for a while. The pause grows with the sync latency, and doubles with each term that ends without a
+//!   leader.
+//! - A candidate requests no pre-vote from a peer whose vote it still awaits. A dead peer delays none of the
+//!   others.
 //!
-//! To Raft these are lost messages, which are always safe. The first election after a leader fails is not delayed.
+//! To Raft these are lost messages, which are always safe. The first election after a leader fails is not
+//! delayed.
 
 use std::{
     collections::BTreeMap,
@@ -20,13 +23,14 @@ use tokio::time::Instant;
 
 use crate::{config::Timing, types::Vote};
 
-/// How often the pause and the vote timeout double.
+/// The maximum number of times that the pause and the vote timeout double.
 const DOUBLINGS_MAX: u32 = 3;
 /// The longest pause, however slow the disk is.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The first vote timeout, in maximum election timeouts.
+/// The initial vote timeout, as a multiple of the maximum election timeout.
 const VOTE_TIMEOUT_FACTOR: u32 = 4;
-/// Syncs until the target of a transfer requests votes: a running one, its last entries, its vote, and one to spare.
+/// Syncs until the target of a transfer requests votes: a running one, its last entries, its vote, and one to
+/// spare.
 const TRANSFER_SYNCS: u32 = 4;
 
 /// The election back-off of one replica.
@@ -41,7 +45,7 @@ struct State {
     paused_at: Option<Instant>,
     /// The part of the pause that allows for syncs.
     sync_allowance: Duration,
-    /// By peer. Each unanswered vote request holds a clone.
+    /// Keyed by peer ID. Each outstanding vote request holds a clone.
     pending_votes: BTreeMap<u64, Arc<()>>,
 }
 
@@ -131,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn pause_grows_with_the_sync_up_to_a_limit() {
+    fn pause_grows_with_sync_latency_up_to_a_limit() {
         let backoff = ElectionBackoff::default();
         assert_eq!(pause_ms_after(&backoff, Vote::new(1, 1), 500), 700);
         assert_eq!(pause_ms_after(&backoff, Vote::new(1, 2), 60_000), 5_000);
     }
 
     #[test]
-    fn pending_vote_concerns_one_peer_until_it_is_answered() {
+    fn pending_vote_is_tracked_per_peer_until_dropped() {
         let backoff = ElectionBackoff::default();
         let pending = backoff.vote_requested(2);
         assert!(backoff.awaits_vote(2));

@@ -1,9 +1,9 @@
 //! Log entries that are encoded once.
 //!
-//! An entry is its record: 8 bytes index, 8 bytes term, 8 bytes leader (big-endian), one byte kind, the body. The
-//! caller's task makes the record with room for the header, the Raft core fills the header in, and from then on
-//! the same bytes go to the disk, to the peers and into the cache. The index comes first because the log engine
-//! reads it from there.
+//! An entry is held in its encoded form, the record: index, term and leader (8 bytes each, big-endian), a
+//! kind byte and the body. The caller's task builds the record with an empty header, and the Raft core fills
+//! the header in. The same bytes then go to the disk, the peers and the cache. The index comes first because
+//! the log engine reads it from there.
 
 use std::{fmt, io};
 
@@ -16,9 +16,9 @@ use crate::{
     types::{CommittedLeaderId, LogId, Membership},
 };
 
-/// Bytes of an entry before its body.
 pub(crate) const HEADER_BYTES: usize = 25;
-/// Largest accepted command: a batch of the largest writes fits, and a message to a peer holds any two.
+/// The largest accepted command. It fits the largest write batch, and any two commands fit in one peer
+/// message.
 pub(crate) const COMMAND_BYTES_MAX: usize = 16 << 20;
 
 const KIND_OFFSET: usize = 24;
@@ -36,11 +36,11 @@ pub(crate) struct Command(BytesMut);
 
 impl Command {
     pub(crate) fn new(body: &[u8]) -> Self {
-        Self(record(Kind::Command, body))
+        Self(new_record(Kind::Command, body))
     }
 }
 
-fn record(kind: Kind, body: &[u8]) -> BytesMut {
+fn new_record(kind: Kind, body: &[u8]) -> BytesMut {
     let mut record = BytesMut::with_capacity(HEADER_BYTES + body.len());
     record.put_bytes(0, KIND_OFFSET);
     record.put_u8(kind as u8);
@@ -60,7 +60,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// What will become an entry once the Raft core gives it a log id.
+/// An entry before the Raft core assigns its log ID.
 #[derive(Debug)]
 pub(crate) struct Payload {
     record: BytesMut,
@@ -78,7 +78,7 @@ impl RaftPayload for Payload {
     type Membership = Membership;
 
     fn blank() -> Self {
-        Self { record: record(Kind::Blank, &[]), membership: None }
+        Self { record: new_record(Kind::Blank, &[]), membership: None }
     }
 
     fn with_normal(self, data: Command) -> Self {
@@ -87,7 +87,7 @@ impl RaftPayload for Payload {
 
     fn with_membership(self, membership: Membership) -> Self {
         let body = v1::Membership::from(&membership).encode_to_vec();
-        Self { record: record(Kind::Membership, &body), membership: Some(membership) }
+        Self { record: new_record(Kind::Membership, &body), membership: Some(membership) }
     }
 
     fn get_membership(&self) -> Option<Membership> {
@@ -103,13 +103,13 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Reads an entry from its record; refuses what this version does not know.
+    /// Decodes a record. Rejects entry kinds that this version does not support.
     pub(crate) fn decode(record: Bytes) -> io::Result<Self> {
         if record.len() < HEADER_BYTES || record[KIND_OFFSET] > Kind::Membership as u8 {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a log entry has no valid header"));
         }
-        let leader = CommittedLeaderId { term: word(&record, 8), node_id: word(&record, 16) };
-        let entry = Self { log_id: LogId::new(leader, word(&record, 0)), record };
+        let leader = CommittedLeaderId { term: read_u64_be(&record, 8), node_id: read_u64_be(&record, 16) };
+        let entry = Self { log_id: LogId::new(leader, read_u64_be(&record, 0)), record };
         entry.decode_membership()?;
         Ok(entry)
     }
@@ -119,7 +119,7 @@ impl Entry {
         &self.record
     }
 
-    /// The proposed bytes; empty for the host's own entries.
+    /// Returns the proposed bytes, which are empty for blank and membership entries.
     pub(crate) fn command(&self) -> Bytes {
         match self.record[KIND_OFFSET] == Kind::Command as u8 {
             true => self.record.slice(HEADER_BYTES..),
@@ -136,8 +136,8 @@ impl Entry {
     }
 }
 
-fn word(record: &[u8], at: usize) -> u64 {
-    record[at..at + 8].iter().fold(0, |word, byte| word << 8 | u64::from(*byte))
+fn read_u64_be(record: &[u8], offset: usize) -> u64 {
+    record[offset..offset + 8].iter().fold(0, |value, byte| value << 8 | u64::from(*byte))
 }
 
 fn fill_header(record: &mut [u8], log_id: &LogId) {
@@ -160,7 +160,7 @@ impl RaftEntry for Entry {
     }
 
     fn get_membership(&self) -> Option<Membership> {
-        // `decode` has read it once, and `new` made it from a membership.
+        // Cannot fail: the record was either validated by `decode` or encoded from a membership.
         self.decode_membership().ok().flatten()
     }
 }
@@ -192,31 +192,31 @@ mod tests {
 
     proptest! {
         #[test]
-        fn record_of_a_command_reads_back_as_the_same_entry(
+        fn command_record_round_trips(
             term: u64, node: u64, index: u64, body in prop::collection::vec(any::<u8>(), 0..300)
         ) {
             let entry = Entry::new(log_id(term, node, index), Payload::normal(Command::new(&body)));
-            let read = Entry::decode(entry.record().clone()).unwrap();
-            prop_assert_eq!(&read, &entry);
-            prop_assert_eq!(read.command(), body);
-            prop_assert_eq!(read.get_membership(), None);
+            let decoded = Entry::decode(entry.record().clone()).unwrap();
+            prop_assert_eq!(&decoded, &entry);
+            prop_assert_eq!(decoded.command(), body);
+            prop_assert_eq!(decoded.get_membership(), None);
         }
 
         #[test]
         fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
-            let _either = Entry::decode(Bytes::from(bytes));
+            let _result = Entry::decode(Bytes::from(bytes));
         }
     }
 
     #[test]
-    fn membership_survives_its_record() {
+    fn membership_record_round_trips() {
         let nodes: BTreeMap<u64, BasicNode> =
             (1..=4).map(|id| (id, BasicNode::new(format!("n{id}:1")))).collect();
         let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let membership = Membership::new(configs, nodes).unwrap();
         let entry = Entry::new(log_id(3, 1, 9), Payload::membership(membership.clone()));
-        let read = Entry::decode(entry.record().clone()).unwrap();
-        assert_eq!(read.get_membership(), Some(membership));
-        assert!(read.command().is_empty());
+        let decoded = Entry::decode(entry.record().clone()).unwrap();
+        assert_eq!(decoded.get_membership(), Some(membership));
+        assert!(decoded.command().is_empty());
     }
 }

@@ -1,24 +1,26 @@
 //! Error types of nodes and groups, one per family of operations.
 //!
-//! What a caller must tell apart is in the type: it did not happen and another node can do it (`NotLeader`), it
-//! did not happen (`Unavailable`), it may have happened (`Indeterminate`), and this replica is at its end
-//! (`Stopped`).
+//! The variants distinguish the cases that callers must handle differently:
+//! - `NotLeader`: the operation had no effect and can be retried on another node.
+//! - `Unavailable`: the operation had no effect.
+//! - `Indeterminate`: the operation may have taken effect.
+//! - `Stopped`: this replica has shut down.
 
 use std::io;
 
-/// Why a node could not be opened or a region not be started.
+/// An error from opening a node or starting a region.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The log's folder or files could not be opened, or another process has them open.
+    /// The log's directory or files could not be opened, or another process has them open.
     #[error("cannot open the Raft log in {dir}")]
     Log {
-        /// The folder.
+        /// The log directory.
         dir: String,
-        /// What the log said.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// A timing or size makes no sense.
+    /// A timing or size setting is invalid.
     #[error("the Raft configuration is not usable: {0}")]
     Config(String),
     /// The region's log or state machine could not be read.
@@ -26,7 +28,7 @@ pub enum OpenError {
     Region {
         /// The region.
         region_id: u64,
-        /// What was wrong.
+        /// A description of the failure.
         reason: String,
     },
     /// The region is already hosted by this node.
@@ -40,7 +42,7 @@ pub enum OpenError {
 /// Why a proposal has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// It did not happen; ask the leader, if one is named.
+    /// The command had no effect. Retry on the leader, if it is known.
     #[error("this node does not lead the region")]
     NotLeader {
         /// The leader's id, if known.
@@ -48,21 +50,21 @@ pub enum ProposeError {
         /// The leader's endpoint, if known.
         endpoint: Option<String>,
     },
-    /// It may have happened or may still happen.
+    /// The command may have been committed, or may still be.
     #[error("the outcome of the proposal is not known")]
     Indeterminate,
-    /// It did not happen; there is no leader now.
+    /// The region currently has no leader. The command had no effect.
     #[error("the region has no leader")]
     Unavailable,
-    /// It did not happen: the command is larger than a log entry may be.
+    /// The command exceeds the maximum entry size and was not proposed.
     #[error("the command has {bytes} bytes, at most {bytes_max} are accepted")]
     TooLarge {
-        /// Bytes of the command.
+        /// The size of the command.
         bytes: usize,
         /// The limit.
         bytes_max: usize,
     },
-    /// It did not happen: the log waits for room on this node's disk.
+    /// The log is blocked on a full disk. The command was not proposed.
     #[error("the disk of the Raft log is full")]
     NoSpace,
     /// This replica has stopped; the outcome is not known.
@@ -73,7 +75,7 @@ pub enum ProposeError {
 /// Why a linearizable read cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader, or no quorum behind it, before the deadline.
+    /// No leader confirmed a quorum before the deadline.
     #[error("no leader with a quorum answered in time")]
     Unavailable,
     /// This replica has stopped.
@@ -98,7 +100,7 @@ pub enum InitializeError {
 /// Why a membership change or a transfer of leadership did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// It did not happen; ask the leader, if one is named.
+    /// The change had no effect. Retry on the leader, if it is known.
     #[error("this node does not lead the region")]
     NotLeader {
         /// The leader's id, if known.
@@ -119,18 +121,18 @@ pub enum ChangeError {
     Lagging {
         /// The learner.
         id: u64,
-        /// Entries that it lacks.
+        /// The number of entries that the learner is missing.
         behind: u64,
         /// The limit.
         behind_max: u64,
     },
-    /// Another change is under way, or this one is not allowed now.
+    /// Another change is in progress, or this one is not currently allowed.
     #[error("the change is not allowed now: {reason}")]
     Refused {
         /// openraft's reason.
         reason: String,
     },
-    /// It may have happened or may still happen.
+    /// The change may have taken effect, or may still do so.
     #[error("the outcome of the change is not known")]
     Indeterminate,
     /// This replica has stopped; the outcome is not known.

@@ -1,8 +1,8 @@
-//! The end of a node whose disk has failed.
+//! Stops a node whose disk has failed.
 //!
-//! After a failed write or sync nobody knows what is on the disk, and the kernel may report the next sync as a
-//! success although the data is gone. So nothing is retried and nothing is acknowledged any more: the hook is
-//! called once for each error and is expected to end the process.
+//! After a failed write or sync the disk contents are unknown, and the kernel may report the next sync as
+//! successful although the data is lost. The node therefore neither retries nor acknowledges anything
+//! further. The hook is called once per error and is expected to terminate the process.
 
 use std::{fmt, sync::Arc};
 
@@ -17,31 +17,31 @@ pub enum FatalError {
     StateMachine {
         /// The region whose replica failed.
         region_id: u64,
-        /// What it said.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
-    /// A replica ended by itself: its log could not be read, or it found its own state to be impossible.
+    /// A replica stopped unexpectedly because its log was unreadable or its state violated an invariant.
     #[error("the replica of region {region_id} ended: {reason}")]
     Replica {
         /// The region.
         region_id: u64,
-        /// What openraft said.
+        /// openraft's error message.
         reason: String,
     },
 }
 
-/// What a node does when it must stop.
+/// The callback that handles a [`FatalError`].
 #[derive(Clone)]
 pub struct FatalHook(Arc<dyn Fn(&FatalError) + Send + Sync>);
 
 impl FatalHook {
-    /// Ends the process without running destructors.
+    /// Aborts the process without running destructors.
     pub fn abort() -> Self {
         Self::new(|_| std::process::abort())
     }
 
-    /// Calls `hook`, which must bring the process to its end.
+    /// Wraps `hook`, which must terminate the process.
     pub fn new(hook: impl Fn(&FatalError) + Send + Sync + 'static) -> Self {
         Self(Arc::new(hook))
     }

@@ -1,6 +1,6 @@
-//! This node's replica of one region: propose, read, change the membership, watch.
+//! This node's replica of one region: proposals, reads, membership changes and watches.
 //!
-//! A [`Group`] is a cheap handle; the replica lives until it is shut down. What happens here happens on the
+//! A [`Group`] is a cheap handle; the replica runs until it is shut down. Operations must be called on the
 //! leader, except for reads, which any replica can serve.
 
 mod bootstrap;
@@ -49,7 +49,7 @@ use crate::{
     types::{Raft, RaftMetrics, TypeConfig},
 };
 
-/// Everything of one region on this node.
+/// The state of one region on this node.
 pub(crate) struct Replica {
     pub(crate) region_id: u64,
     pub(crate) node_id: u64,
@@ -57,31 +57,31 @@ pub(crate) struct Replica {
     pub(crate) machine: Arc<machine::Shared>,
     pub(crate) network: Network,
     pub(crate) incoming: Incoming,
-    /// Keeps the replica out until it may take part.
-    pub(crate) newcomer: EmptyReplica,
+    /// Keeps a replica that started empty from participating until that is safe.
+    pub(crate) empty_replica: EmptyReplica,
     pub(crate) candidacy: Candidacy,
     /// Signalled when a heartbeat shows that the log has lost acknowledged entries.
     pub(crate) log_reverted: tokio::sync::Notify,
     pub(crate) dir: RaftDir,
     pub(crate) log: LogStore,
     pub(crate) region_log: Arc<RegionLog>,
-    /// Entries that a purge leaves.
+    /// The number of entries retained after a purge.
     pub(crate) entries_kept: u64,
-    /// Held during a checkpoint: openraft forgets that it was asked for a snapshot while it makes one.
-    pub(crate) checkpointing: tokio::sync::Mutex<()>,
-    pub(crate) reads: read::Waiting,
-    pub(crate) proposals: propose::Waiting,
-    pub(crate) forwards: forward::Forwards,
+    /// Serializes checkpoints, because openraft ignores snapshot requests while it is building one.
+    pub(crate) checkpoint_lock: tokio::sync::Mutex<()>,
+    pub(crate) reads: read::QueueSender,
+    pub(crate) proposals: propose::QueueSender,
+    pub(crate) forwards: forward::Forwarder,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) metrics: Metrics,
     pub(crate) fatal: FatalHook,
-    /// Tasks of this replica, and the word that ends them.
+    /// This replica's background tasks, which `stop` cancels.
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
     pub(crate) regions: Arc<Regions>,
     pub(crate) started: Instant,
-    /// Milliseconds from `started` to the last word of a leader.
-    pub(crate) leader_heard_ms: AtomicU64,
+    /// Milliseconds from `started` to the last message from a leader.
+    pub(crate) leader_contact_ms: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {
@@ -91,11 +91,11 @@ impl std::fmt::Debug for Replica {
 }
 
 impl Replica {
-    pub(crate) fn heard_from_leader(&self) {
-        self.leader_heard_ms.store(millis(self.started.elapsed()), Ordering::Relaxed);
+    pub(crate) fn record_leader_contact(&self) {
+        self.leader_contact_ms.store(millis(self.started.elapsed()), Ordering::Relaxed);
     }
 
-    /// Starts what runs beside the Raft core.
+    /// Starts the background tasks that run alongside the Raft core.
     pub(crate) fn spawn_tasks(
         self: &Arc<Self>,
         reads: read::Queue,
@@ -115,16 +115,16 @@ impl Replica {
         &self.network.timing
     }
 
-    /// Stops the replica and writes what its log still had in mind.
+    /// Stops the replica and flushes its log's pending writes.
     pub(crate) async fn shutdown(&self) {
         self.stop.cancel();
-        self.machine.end_waits();
+        self.machine.cancel_space_waits();
         if let Err(error) = self.raft.try_shutdown().await {
             tracing::warn!(region_id = self.region_id, %error, "the Raft core did not shut down cleanly");
         }
         self.tasks.close();
         self.tasks.wait().await;
-        if let Err(error) = self.log.settle().await {
+        if let Err(error) = self.log.flush_metadata().await {
             tracing::debug!(region_id = self.region_id, %error, "the log had stopped before the replica");
         }
         self.region_log.close();
@@ -132,8 +132,8 @@ impl Replica {
     }
 }
 
-/// The present metrics, cloned out of their lock.
-pub(crate) fn metrics_of(raft: &Raft) -> RaftMetrics {
+/// Returns a copy of the current Raft metrics.
+pub(crate) fn current_metrics(raft: &Raft) -> RaftMetrics {
     raft.metrics().borrow_watched().clone()
 }
 
@@ -141,9 +141,9 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-type Leader = (Option<u64>, Option<String>);
+type LeaderHint = (Option<u64>, Option<String>);
 
-fn leader_of(forward: ForwardToLeader<TypeConfig>) -> Leader {
+fn leader_hint(forward: ForwardToLeader<TypeConfig>) -> LeaderHint {
     (forward.leader_id, forward.leader_node.map(|node| node.addr))
 }
 
@@ -152,16 +152,16 @@ fn leader_of(forward: ForwardToLeader<TypeConfig>) -> Leader {
 pub struct Group(pub(crate) Arc<Replica>);
 
 impl Group {
-    /// The region.
+    /// Returns the region's ID.
     pub fn region_id(&self) -> u64 {
         self.0.region_id
     }
 
-    /// Replicates a command and returns what the state machine answered. Leader only.
+    /// Replicates a command and returns the state machine's response. Leader only.
     ///
     /// # Errors
-    /// [`ProposeError::Indeterminate`] leaves open whether the command takes effect; all others say that it did
-    /// not, except [`ProposeError::Stopped`].
+    /// After [`ProposeError::Indeterminate`] or [`ProposeError::Stopped`] the command may take effect. After
+    /// any other error it does not.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
@@ -171,13 +171,13 @@ impl Group {
         }
         self.0.metrics.proposals.inc();
         if planted::has(Bug::RetryProposal) {
-            return self.propose_again_and_again(&command).await;
+            return self.propose_with_unsafe_retry(&command).await;
         }
         self.0.propose(&command).await
     }
 
-    /// The planted bug.
-    async fn propose_again_and_again(&self, command: &Bytes) -> Result<Bytes, ProposeError> {
+    /// Implements the injected bug [`Bug::RetryProposal`], which can apply a command twice.
+    async fn propose_with_unsafe_retry(&self, command: &Bytes) -> Result<Bytes, ProposeError> {
         loop {
             let outcome = tokio::time::timeout(self.0.timing().heartbeat, self.0.propose(command)).await;
             if let Ok(outcome) = outcome {
@@ -186,8 +186,8 @@ impl Group {
         }
     }
 
-    /// Waits until this replica may serve a read that sees everything acknowledged before the call; returns the
-    /// index that it sees. Any replica.
+    /// Waits until a local read would see every write acknowledged before this call, and returns the read
+    /// index. Works on any replica.
     ///
     /// # Errors
     /// [`ReadError::Unavailable`] if no leader with a quorum is found in time.
@@ -195,46 +195,46 @@ impl Group {
         self.0.read_index().await
     }
 
-    /// Waits until this replica has caught up with the cluster after a start: with everything that it may have
-    /// served before. Reads that are not linearizable should wait for it once.
+    /// Waits until this replica has reapplied everything that it may have served before it restarted.
+    /// Non-linearizable reads should wait for this once.
     ///
     /// # Errors
     /// [`ReadError::Unavailable`] if the cluster has no quorum within `timeout`.
     pub async fn recovered(&self, timeout: Duration) -> Result<(), ReadError> {
-        let recovered = self.0.raft.wait_for_recovery(Some(timeout)).await;
-        recovered.map(drop).map_err(|error| match error {
+        let result = self.0.raft.wait_for_recovery(Some(timeout)).await;
+        result.map(drop).map_err(|error| match error {
             openraft::metrics::WaitError::Timeout(..) => ReadError::Unavailable,
             openraft::metrics::WaitError::ShuttingDown => ReadError::Stopped,
         })
     }
 
-    /// Follows the index that this replica has applied.
+    /// Subscribes to this replica's applied index.
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.0.machine.watch_applied()
     }
 
-    /// Whether this replica leads the region, as far as it knows.
+    /// Whether this replica believes that it is the leader.
     pub fn leads(&self) -> bool {
         self.0.leadership.borrow().role == Role::Leader
     }
 
-    /// Whether this node has heard that it was removed from the region while it was away. One that was there when it was
-    /// removed, or does not vote, may never hear so.
+    /// Whether this node has learned that it was removed from the region while it was offline. A learner, or
+    /// a node that was online at its removal, may never learn this.
     pub fn was_removed(&self) -> bool {
-        self.0.network.addresses.was_removed()
+        self.0.network.peers.was_removed()
     }
 
-    /// Whether another node could lead the region.
+    /// Whether the region has more than one voter.
     pub fn has_followers(&self) -> bool {
         self.status().members.iter().filter(|member| member.voter).count() > 1
     }
 
-    /// Follows who leads the region.
+    /// Subscribes to leadership changes.
     pub fn watch_leadership(&self) -> watch::Receiver<Leadership> {
         self.0.leadership.clone()
     }
 
-    /// Makes the state durable now and lets the log before it be purged, unless somebody still needs it.
+    /// Flushes the state now and purges the log before it, unless a peer still needs those entries.
     ///
     /// # Errors
     /// [`ReadError::Stopped`] if this replica has stopped.
@@ -243,7 +243,7 @@ impl Group {
         self.0.checkpoint(applied).await.map(drop)
     }
 
-    /// Stops this replica; it goes on from its log when the region is opened again.
+    /// Stops this replica. It resumes from its log when the region is reopened.
     pub async fn shutdown(&self) {
         self.0.shutdown().await;
     }

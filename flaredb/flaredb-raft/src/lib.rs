@@ -1,21 +1,23 @@
-//! openraft made into a host for replicated state machines.
+//! A host for replicated state machines, built on openraft.
 //!
-//! A [`Node`] is what a process has once: one log on disk, written by one thread for all regions so that they
-//! share syncs, and one gRPC service that its peers call. A [`Group`] is this node's replica of one region: a
-//! [`StateMachine`] that applies the same commands in the same order as every other replica.
+//! Each process has one [`Node`]. It owns the gRPC service that peers call and one on-disk log, which a
+//! single thread writes for all regions so that they share syncs. A [`Group`] is this node's replica of one
+//! region: a [`StateMachine`] that applies the same commands in the same order as every other replica.
 //!
 //! ```text
 //!  propose ─▶ Raft core ─┬▶ log (memory) ─▶ writer thread ─▶ one write, one sync for all regions
 //!                        └▶ append streams to the peers          │ flushed
 //!                                     commit ◀───────────────────┘
-//!                                       └▶ apply, in batches, beside the next append ─▶ answers
+//!                                       └▶ apply, in batches, during the next append ─▶ responses
 //! ```
 //!
-//! Invariants: nothing is acknowledged before a quorum has it on disk; the position is stored with the data in
-//! one atomic write; the log is purged only up to what the state machine has flushed; after a disk error nothing
-//! is acknowledged any more.
+//! # Invariants
+//! - A write is acknowledged only after a quorum has it on disk.
+//! - The applied position is stored atomically with the data.
+//! - The log is purged only up to the index that the state machine has flushed.
+//! - Nothing is acknowledged after a disk error.
 //!
-//! This is the only crate that names openraft, and it knows nothing of any particular state machine.
+//! This is the only crate that uses openraft directly, and it is independent of any particular state machine.
 
 #[cfg(test)]
 extern crate self as flaredb_raft;

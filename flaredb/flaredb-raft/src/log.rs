@@ -1,8 +1,8 @@
 //! The node's log on disk, shared by all regions.
 //!
-//! One thread writes for all regions ([`writer`]), so that everything that waits shares one sync. Each region
-//! keeps its recent entries in memory ([`region`]), readable before they are on disk; older ones are read back
-//! from the engine. [`store`] is the view that openraft has of one region.
+//! One thread writes for all regions ([`writer`]), so that all pending writes share one sync. Each region
+//! keeps its recent entries in memory ([`region`]), where they are readable before they reach the disk. Older
+//! entries are read from the engine. [`store`] implements openraft's storage interface for one region.
 
 mod engine;
 mod files;
@@ -37,17 +37,18 @@ use crate::{config::LogConfig, damage::LogLock, simulation::SimulatedDisk};
 /// Verifies and opens the log; see [`verify`].
 pub(crate) fn open(dir: &Path, config: &LogConfig) -> io::Result<Arc<Engine>> {
     let engine = open_in(files::Files::real(), dir, config)?;
-    // The engine syncs the names of later files, but not that of the first one, and nobody those of the folders.
-    dir.ancestors().take(3).try_for_each(sync_folder)?;
+    // The engine syncs the directory entries of later files, but not those of the first file or of the
+    // directories.
+    dir.ancestors().take(3).try_for_each(sync_dir)?;
     Ok(engine)
 }
 
-pub(crate) fn sync_folder(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     match File::open(dir) {
-        // Whose folder this is not allowed to read made it, and is not ours to make last.
+        // This process did not create a directory that it cannot read, so it need not sync it.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        folder => folder?.sync_all(),
+        handle => handle?.sync_all(),
     }
 }
 
@@ -78,15 +79,16 @@ fn open_in(files: files::Files, dir: &Path, config: &LogConfig) -> io::Result<Ar
     std::fs::create_dir_all(dir)?;
     let files = recover(Arc::new(files), dir)?;
     let dir = dir.to_str().ok_or_else(|| io::Error::other("the path of the log is not UTF-8"))?;
-    // The other half is for files that wait to be used again, and for entries that the engine has copied.
-    let held_bytes = (config.files_max / 2).saturating_mul(config.segment_bytes);
-    let retained_bytes = config.retained_bytes.min(held_bytes);
-    let bounds = Bounds { kept_bytes: config.kept_bytes.min(held_bytes / 2), held_bytes };
+    // The other half is for files awaiting reuse, and for entries that the engine has rewritten.
+    let catch_up_bytes = (config.files_max / 2).saturating_mul(config.segment_bytes);
+    let retained_bytes = config.retained_bytes.min(catch_up_bytes);
+    let bounds = Bounds { kept_bytes: config.kept_bytes.min(catch_up_bytes / 2), catch_up_bytes };
     let config = Config {
         dir: dir.to_owned(),
-        // The tail is already cut, but the stricter mode rejects a file that is still empty.
+        // The tail is already truncated, but the stricter mode rejects a file that is still empty.
         recovery_mode: RecoveryMode::TolerateTailCorruption,
-        // Values are opaque and often compressed already; the writer thread has better things to do.
+        // Values are opaque and often already compressed, so compression would waste the writer thread's
+        // time.
         batch_compression_threshold: ReadableSize(0),
         target_file_size: ReadableSize(config.segment_bytes),
         purge_threshold: ReadableSize(retained_bytes),

@@ -1,8 +1,8 @@
-//! Puts a [`StateMachine`] under openraft.
+//! Adapts a [`StateMachine`] to openraft.
 //!
-//! Committed entries are applied in batches, whatever is ready, on a thread that may block, while the Raft core
-//! goes on appending. A snapshot is a handle on a consistent view and never a copy; it is handed out only after
-//! everything that it shows has been flushed, because openraft purges the log up to it.
+//! Committed entries are applied in batches on a thread that may block, while the Raft core continues to
+//! append. A snapshot is a handle to a consistent view, not a copy. It is returned only after its contents
+//! have been flushed, because openraft purges the log up to it.
 
 mod applier;
 pub(crate) mod spool;
@@ -41,16 +41,16 @@ use crate::{
     types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 
-/// Bytes of entries applied in one batch, unless a single entry is larger.
+/// A batch is closed once its entries reach this size.
 const APPLY_BYTES_MAX: usize = 1 << 20;
-/// Entries applied in one batch.
+/// Maximum number of entries applied in one batch.
 const APPLY_ENTRIES_MAX: usize = 1024;
-/// How often a flush that found the disk full is tried again, where something waits for it.
+/// Delay before retrying a flush that hit a full disk.
 const FLUSH_RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Bytes asked of the state machine for one piece of a snapshot.
+/// Size of the snapshot chunks requested from the state machine.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// What travels through openraft in the name of a snapshot.
+/// The snapshot handle that is passed through openraft.
 #[derive(Debug)]
 pub(crate) enum SnapshotData {
     /// A view of this node's state machine.
@@ -59,7 +59,7 @@ pub(crate) enum SnapshotData {
     Received(Spool),
 }
 
-/// A state machine with what the host keeps beside it.
+/// A state machine and its Raft bookkeeping, shared by all clones of a [`StateMachineAdapter`].
 #[derive(Debug)]
 pub(crate) struct Shared {
     region_id: u64,
@@ -71,28 +71,28 @@ pub(crate) struct Shared {
     unflushed_bytes: AtomicU64,
     checkpoint_bytes: u64,
     pub(crate) checkpoint_due: Notify,
-    ending: AtomicBool,
+    shutting_down: AtomicBool,
     fatal: FatalHook,
     metrics: Metrics,
 }
 
 /// The state machine of one region as openraft sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Machine(pub(crate) Arc<Shared>);
+pub(crate) struct StateMachineAdapter(pub(crate) Arc<Shared>);
 
-/// Finishes what a process that ended was installing. Blocks.
+/// Completes a snapshot installation that a previous process left unfinished. Blocks.
 pub(crate) fn finish_installation(spools: &Path, region_id: u64, inner: &dyn StateMachine) -> io::Result<()> {
     let Some(sealed) = Sealed::find(spools, region_id)? else { return Ok(()) };
     if sealed.is_ahead_of(inner.applied()?.index) && !planted::has(Bug::ForgetInstallation) {
         tracing::info!(region_id, "the installation of a snapshot goes on");
         sealed.install(inner)?;
     }
-    sealed.forget();
+    sealed.delete();
     Ok(())
 }
 
-impl Machine {
-    /// Reads the position of a state machine. Blocks.
+impl StateMachineAdapter {
+    /// Wraps a state machine and reads its applied position. Blocks.
     pub(crate) fn open(
         region_id: u64,
         inner: Arc<dyn StateMachine>,
@@ -111,7 +111,7 @@ impl Machine {
             unflushed_bytes: AtomicU64::new(0),
             checkpoint_bytes,
             checkpoint_due: Notify::new(),
-            ending: AtomicBool::new(false),
+            shutting_down: AtomicBool::new(false),
             fatal,
             metrics,
         })))
@@ -123,7 +123,7 @@ impl Shared {
         self.applied.subscribe()
     }
 
-    /// Whether the state machine lets a forwarded command in.
+    /// Runs the state machine's admission check on a forwarded command.
     pub(crate) fn admit(&self, command: &[u8]) -> Result<(), ProposeError> {
         self.inner.admit(command)
     }
@@ -136,13 +136,12 @@ impl Shared {
         self.inner.flushed_index()
     }
 
-    /// The last entry that the state holds.
     pub(crate) fn last_applied(&self) -> Option<LogId> {
         self.state().last_applied
     }
 
-    /// The last entry that the state holds, if by then the region has this node and no other, not even a learner.
-    pub(crate) fn last_applied_alone(&self, node: u64) -> Option<LogId> {
+    /// The last applied log ID, if `node` is the only member (learners included) as of that entry.
+    pub(crate) fn last_applied_if_sole_member(&self, node: u64) -> Option<LogId> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.last_applied.filter(|_| state.membership.nodes().map(|(id, _)| *id).eq([node]))
     }
@@ -151,7 +150,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether a node whose log ends there was removed after that, by a change that is committed.
+    /// Whether a committed membership that is newer than `log_end`, the node's last log ID, excludes `node`.
     pub(crate) fn has_removed(&self, node: u64, log_end: Option<LogId>) -> bool {
         let membership = self.state().membership;
         *membership.log_id() > log_end && membership.get_node(&node).is_none()
@@ -163,31 +162,31 @@ impl Shared {
         self.applied.send_replace(index);
     }
 
-    /// Lets flushes that wait for room on the disk fail.
-    pub(crate) fn end_waits(&self) {
-        self.ending.store(true, Ordering::Relaxed);
+    /// Fails the flushes that are waiting for disk space.
+    pub(crate) fn cancel_space_waits(&self) {
+        self.shutting_down.store(true, Ordering::Relaxed);
     }
 
-    /// A view of the state machine all of which is on disk, as soon as there is room for it.
-    pub(crate) async fn flushed(self: &Arc<Self>) -> io::Result<Snapshot> {
-        let mut told = false;
+    /// Returns a fully flushed snapshot, retrying while the disk is full.
+    pub(crate) async fn flushed_snapshot(self: &Arc<Self>) -> io::Result<Snapshot> {
+        let mut warned = false;
         loop {
-            if let Some(view) = self.blocking(|shared| when_there_is_room(shared.flushed_view())).await? {
+            if let Some(view) = self.blocking(|shared| none_if_disk_full(shared.flushed_view())).await? {
                 return Ok(view);
             }
-            if self.ending.load(Ordering::Relaxed) {
+            if self.shutting_down.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            if !std::mem::replace(&mut told, true) {
+            if !std::mem::replace(&mut warned, true) {
                 tracing::warn!(region_id = self.region_id, "the disk is full; the state is flushed later");
             }
             tokio::time::sleep(FLUSH_RETRY_DELAY).await;
         }
     }
 
-    /// Reports an error of the state machine: the replica is at its end.
+    /// Reports a state machine error to the fatal hook, unless it is a full disk during shutdown.
     fn fail(&self, error: io::Error) -> io::Error {
-        if error.kind() == io::ErrorKind::StorageFull && self.ending.load(Ordering::Relaxed) {
+        if error.kind() == io::ErrorKind::StorageFull && self.shutting_down.load(Ordering::Relaxed) {
             return error;
         }
         let copy = io::Error::new(error.kind(), error.to_string());
@@ -202,10 +201,10 @@ impl Shared {
     ) -> io::Result<T> {
         let shared = Arc::clone(self);
         match simulation::blocking(move || call(&shared)).await {
-            Ok(called) => called.map_err(|error| self.fail(error)),
-            // The runtime is going down and took the call with it.
-            Err(ended) if ended.is_cancelled() => Err(io::Error::other(ended)),
-            Err(panicked) => Err(self.fail(io::Error::other(panicked))),
+            Ok(result) => result.map_err(|error| self.fail(error)),
+            // The runtime is shutting down and cancelled the call.
+            Err(error) if error.is_cancelled() => Err(io::Error::other(error)),
+            Err(error) => Err(self.fail(io::Error::other(error))),
         }
     }
 
@@ -214,9 +213,9 @@ impl Shared {
         let count = commands.len();
         let applied = state.to_applied();
         let shared = Arc::clone(self);
-        let applying = self.applier.run(move || shared.inner.apply(commands, applied));
+        let apply_future = self.applier.run(move || shared.inner.apply(commands, applied));
         let responses =
-            applying.await.map_err(io::Error::other).flatten().map_err(|error| self.fail(error))?;
+            apply_future.await.map_err(io::Error::other).flatten().map_err(|error| self.fail(error))?;
         if responses.len() != count {
             return Err(self.fail(invalid("the state machine has not answered every entry")));
         }
@@ -228,24 +227,25 @@ impl Shared {
                 responder.send(response);
             }
         }
-        self.count_bytes(bytes as u64);
+        self.add_unflushed_bytes(bytes as u64);
         Ok(())
     }
 
-    fn count_bytes(&self, bytes: u64) {
+    fn add_unflushed_bytes(&self, bytes: u64) {
         let before = self.unflushed_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before < self.checkpoint_bytes && before + bytes >= self.checkpoint_bytes {
             self.checkpoint_due.notify_one();
         }
     }
 
-    /// A view of the state machine all of which is on disk. Blocks.
+    /// Takes a snapshot and ensures that its contents are flushed. Blocks.
     fn flushed_view(&self) -> io::Result<Snapshot> {
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         let view = self.inner.snapshot()?;
         let applied = view.applied();
-        let flushes = !planted::has(Bug::PurgeBeforeFlush);
-        if flushes && self.inner.flushed_index() < applied.index && self.inner.flush()? < applied.index {
+        let flush_enabled = !planted::has(Bug::PurgeBeforeFlush);
+        if flush_enabled && self.inner.flushed_index() < applied.index && self.inner.flush()? < applied.index
+        {
             return Err(invalid("a flush has not covered what was applied before it"));
         }
         let state = HostState::from_applied(&applied)?;
@@ -264,30 +264,31 @@ impl Shared {
             SnapshotData::Received(spool) => {
                 let sealed = self.seal(spool, state)?;
                 sealed.install(&*self.inner)?;
-                sealed.forget();
+                sealed.delete();
                 Ok(())
             }
         }
     }
 
-    /// Makes a snapshot last until it is installed, as soon as there is room for the few bytes that this takes.
+    /// Makes a received snapshot durable until it is installed, retrying while the disk is full.
     fn seal(&self, mut spool: Spool, state: &HostState) -> io::Result<Sealed> {
         loop {
             match spool.seal(self.region_id, state) {
                 Err(error)
-                    if error.kind() == io::ErrorKind::StorageFull && !self.ending.load(Ordering::Relaxed) =>
+                    if error.kind() == io::ErrorKind::StorageFull
+                        && !self.shutting_down.load(Ordering::Relaxed) =>
                 {
                     std::thread::sleep(FLUSH_RETRY_DELAY);
                 }
-                sealed => return sealed,
+                result => return result,
             }
         }
     }
 }
 
-/// What a flush brought, or nothing if it found the disk full; that changes nothing and may be repeated.
-fn when_there_is_room<T>(flushed: io::Result<T>) -> io::Result<Option<T>> {
-    match flushed {
+/// Maps a disk-full error to `None`. Such a flush has no effect and can be retried.
+fn none_if_disk_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(None),
         other => other.map(Some),
     }
@@ -295,8 +296,8 @@ fn when_there_is_room<T>(flushed: io::Result<T>) -> io::Result<Option<T>> {
 
 fn copy_view(view: &dyn SnapshotReader, writer: &mut dyn SnapshotWriter) -> io::Result<()> {
     let mut cursor = Some(Vec::new());
-    while let Some(at) = cursor {
-        let chunk = view.read(&at, SNAPSHOT_CHUNK_BYTES)?;
+    while let Some(chunk_cursor) = cursor {
+        let chunk = view.read(&chunk_cursor, SNAPSHOT_CHUNK_BYTES)?;
         writer.write(chunk.data)?;
         cursor = chunk.next;
     }
@@ -313,7 +314,7 @@ struct Batch {
 }
 
 impl Batch {
-    fn after(state: HostState) -> Self {
+    fn new(state: HostState) -> Self {
         Self { state, commands: Vec::new(), responders: Vec::new(), bytes: 0 }
     }
 
@@ -328,7 +329,7 @@ impl Batch {
         self.responders.push(responder);
     }
 
-    fn is_ended(&self, machine: &dyn StateMachine) -> bool {
+    fn is_at_boundary(&self, machine: &dyn StateMachine) -> bool {
         self.commands.last().is_some_and(|last| machine.ends_batch(&last.command))
     }
 
@@ -337,7 +338,7 @@ impl Batch {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Self;
 
@@ -352,10 +353,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut entries = entries.fuse();
         while let Some(first) = entries.next().await {
-            let mut batch = Batch::after(self.0.state());
+            let mut batch = Batch::new(self.0.state());
             let (entry, responder) = first?;
             batch.push(&entry, responder);
-            while !batch.is_full() && !batch.is_ended(&*self.0.inner) {
+            while !batch.is_full() && !batch.is_at_boundary(&*self.0.inner) {
                 let Some(Some(next)) = entries.next().now_or_never() else { break };
                 let (entry, responder) = next?;
                 batch.push(&entry, responder);
@@ -371,24 +372,24 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let state = HostState { last_applied: meta.last_log_id, membership: meta.last_membership.clone() };
-        let installed = state.clone();
-        self.0.blocking(move |shared| shared.install(&installed, snapshot)).await?;
+        let snapshot_state = state.clone();
+        self.0.blocking(move |shared| shared.install(&snapshot_state, snapshot)).await?;
         self.0.metrics.snapshots_installed.inc();
         self.0.advance(state);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let view = self.0.flushed().await?;
+        let view = self.0.flushed_snapshot().await?;
         Ok(view.meta.last_log_id.is_some().then_some(view))
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Machine {
+impl RaftSnapshotBuilder<TypeConfig> for StateMachineAdapter {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        self.0.flushed().await
+        self.0.flushed_snapshot().await
     }
 }
 

@@ -1,6 +1,6 @@
-//! Counters of the write path: what a sync costs, how many entries share it, what is proposed and applied.
+//! Metrics of the write path: sync latency, batch sizes, proposals and applied entries.
 //!
-//! Plain `prometheus_client` values; whoever owns a registry calls [`Metrics::register`] once.
+//! These are plain `prometheus_client` values. The owner of the registry calls [`Metrics::register`] once.
 
 use std::sync::Arc;
 
@@ -14,39 +14,39 @@ use prometheus_client::{
 
 use crate::sync_latency::SyncLatency;
 
-/// Counters of one node. Clones count together.
+/// The Raft metrics of one node. Clones share the same values.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     values: Arc<Values>,
     pub(crate) sync_latency: Arc<SyncLatency>,
 }
 
-/// The values, for those who read them directly.
+/// The individual counters and histograms of [`Metrics`].
 #[derive(Debug)]
 pub struct Values {
-    /// Seconds of one write and sync of the log.
+    /// Duration of one log write, including its sync.
     pub sync_seconds: Histogram,
-    /// Entries that share one sync.
+    /// Entries per log sync.
     pub sync_entries: Histogram,
     /// Bytes of entries written to the log.
     pub log_bytes: Counter,
     /// Entries written to the log.
     pub log_entries: Counter,
-    /// Writes of the log that were synced.
+    /// Synced log writes.
     pub syncs: Counter,
     /// Commands proposed on this node.
     pub proposals: Counter,
     /// Entries applied to state machines.
     pub applied_entries: Counter,
-    /// Calls of `apply`.
+    /// Batches applied to state machines.
     pub apply_batches: Counter,
-    /// Rounds that confirmed leadership for reads; each serves all reads that waited.
+    /// Read index rounds. Each confirms leadership for all pending reads.
     pub read_index_rounds: Counter,
-    /// Snapshots sent to peers, completely.
+    /// Completed snapshot transfers to peers.
     pub snapshots_sent: Counter,
     /// Snapshots received and installed.
     pub snapshots_installed: Counter,
-    /// Attempts to write the log that found the disk full.
+    /// Log write attempts that failed because the disk was full.
     pub log_full: Counter,
 }
 
@@ -79,23 +79,23 @@ impl std::ops::Deref for Metrics {
 }
 
 impl Metrics {
-    /// Registers all values under `raft_…`; give the registry the service's prefix.
+    /// Registers all metrics as `raft_…`. The registry should already have the service's prefix.
     pub fn register(&self, registry: &mut Registry) {
         let mut counter = |name: &str, help: &str, value: &Counter| {
             registry.register(format!("raft_{name}"), help, value.clone());
         };
         counter("log_bytes", "Bytes of entries written to the log", &self.log_bytes);
         counter("log_entries", "Entries written to the log", &self.log_entries);
-        counter("log_syncs", "Writes of the log that were synced", &self.syncs);
+        counter("log_syncs", "Synced log writes", &self.syncs);
         counter("proposals", "Commands proposed on this node", &self.proposals);
         counter("applied_entries", "Entries applied to state machines", &self.applied_entries);
-        counter("apply_batches", "Calls of apply", &self.apply_batches);
+        counter("apply_batches", "Batches applied to state machines", &self.apply_batches);
         counter("read_index_rounds", "Rounds that confirmed leadership", &self.read_index_rounds);
         counter("snapshots_sent", "Snapshots sent to peers", &self.snapshots_sent);
         counter("snapshots_installed", "Snapshots received and installed", &self.snapshots_installed);
-        counter("log_full", "Attempts to write the log that found the disk full", &self.log_full);
-        let help = "Seconds of one write and sync of the log";
+        counter("log_full", "Log write attempts that hit a full disk", &self.log_full);
+        let help = "Duration of one log write, including its sync";
         registry.register("raft_log_sync_seconds", help, self.sync_seconds.clone());
-        registry.register("raft_log_sync_entries", "Entries that share one sync", self.sync_entries.clone());
+        registry.register("raft_log_sync_entries", "Entries per log sync", self.sync_entries.clone());
     }
 }

@@ -21,11 +21,11 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     config::NodeConfig,
-    damage::{self, RaftDir, damaged, if_undecodable},
+    damage::{self, RaftDir, damaged, decode_error_as_damage},
     error::OpenError,
     fatal::{FatalError, FatalHook},
     group::{
-        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwards, lost_tail,
+        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwarder, lost_tail,
         propose, read, status_of,
     },
     log::{
@@ -34,7 +34,7 @@ use crate::{
         store::LogStore,
         writer::{self, WriterHandle},
     },
-    machine::{self, Machine, spool},
+    machine::{self, StateMachineAdapter, spool},
     proto::v1::raft_transport_server::RaftTransportServer,
     recovery, simulation,
     space::Space,
@@ -46,8 +46,8 @@ use crate::{
     types::{LogId, Raft, position},
 };
 
-/// How often log files that nobody needs are looked for.
-const COLLECT_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between garbage collections of obsolete log files.
+const LOG_GC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The gRPC service that a node's peers call; add it to the node's server.
 pub type TransportServer = RaftTransportServer<Service>;
@@ -65,9 +65,9 @@ impl Regions {
         self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&region_id);
     }
 
-    /// Whether a region other than this one takes part in its cluster.
+    /// Whether a replica of any other region already participates in its Raft group.
     pub(crate) fn has_active_besides(&self, region_id: u64) -> bool {
-        self.all().iter().any(|replica| replica.region_id != region_id && !replica.newcomer.is_new())
+        self.all().iter().any(|replica| replica.region_id != region_id && !replica.empty_replica.is_new())
     }
 
     fn insert(&self, replica: Arc<Replica>) {
@@ -79,7 +79,7 @@ impl Regions {
     }
 }
 
-/// A process's part in a cluster. Clones are the same node.
+/// The Raft host of one process. Clones refer to the same node.
 #[derive(Clone, Debug)]
 pub struct Node(Arc<Inner>);
 
@@ -93,7 +93,7 @@ struct Inner {
     engine: Mutex<Option<Arc<Engine>>>,
     regions: Arc<Regions>,
     channels: Arc<Channels>,
-    /// Held while a region is opened, so that none is opened twice.
+    /// Serializes the opening of regions, so that a region cannot be opened twice.
     opening: tokio::sync::Mutex<()>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -107,17 +107,19 @@ fn raft_config(config: &NodeConfig) -> Result<Arc<Config>, OpenError> {
         election_timeout_min: millis(config.timing.election_min),
         election_timeout_max: millis(config.timing.election_max),
         install_snapshot_timeout: millis(config.timing.snapshot_install_timeout),
-        // Checkpoints are ours: by bytes and time, not by entries.
+        // This crate triggers checkpoints itself, by bytes and time instead of entry count.
         snapshot_policy: SnapshotPolicy::Never,
-        // So are purges, which go by bytes as well. openraft's own would take back one that waits for a follower.
+        // It also triggers purges, which consider bytes too. openraft's automatic purge would override a
+        // pending one that is waiting for a follower.
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 1024,
         enable_pre_vote: Some(true),
-        // A restored leader could serve reads from a state machine that a power cut has set back.
+        // A restored leader could serve reads from a state machine that was rolled back by a power loss.
         enable_leader_restore: Some(false),
         // openraft sees only the reversions of replicas that are being rebuilt; see `transport::reversion`.
         allow_log_reversion: Some(true),
-        // A leader that reaches its followers but does not hear them falls silent, so that they may elect.
+        // A leader that can send to its followers but gets no responses stops sending, so that they can elect
+        // a new leader.
         quorum_loss_probe_interval: Some(2 * millis(config.timing.election_max)),
         ..Config::default()
     };
@@ -146,7 +148,9 @@ fn start_writer(
     config: &NodeConfig,
     tasks: &TaskTracker,
 ) -> io::Result<(WriterHandle, Option<JoinHandle<()>>)> {
-    let (engine, fatal, metrics) = (Arc::clone(engine), config.fatal.clone(), config.metrics.clone());
+    let engine = Arc::clone(engine);
+    let fatal = config.fatal.clone();
+    let metrics = config.metrics.clone();
     let Some(disk) = &config.simulated else {
         return writer::spawn(engine, fatal, metrics).map(|(writer, thread)| (writer, Some(thread)));
     };
@@ -156,18 +160,18 @@ fn start_writer(
 }
 
 impl Node {
-    /// Opens the log and starts its writer. Regions are opened one by one after that.
+    /// Opens the log and starts its writer. Open each region afterwards with [`Self::region`].
     ///
     /// # Errors
-    /// [`OpenError`] if the log cannot be opened or the configuration makes no sense.
+    /// [`OpenError`] if the log cannot be opened or the configuration is invalid.
     pub async fn open(config: NodeConfig) -> Result<Self, OpenError> {
         let raft_config = raft_config(&config)?;
-        let opened = config.clone();
-        let engine = simulation::blocking(move || open_files(&opened)).await;
-        let failed = |source| OpenError::Log { dir: config.dir.display().to_string(), source };
-        let engine = engine.map_err(|panic| failed(io::Error::other(panic)))??;
+        let task_config = config.clone();
+        let engine = simulation::blocking(move || open_files(&task_config)).await;
+        let open_error = |source| OpenError::Log { dir: config.dir.display().to_string(), source };
+        let engine = engine.map_err(|panic| open_error(io::Error::other(panic)))??;
         let tasks = TaskTracker::new();
-        let (writer, thread) = start_writer(&engine, &config, &tasks).map_err(failed)?;
+        let (writer, thread) = start_writer(&engine, &config, &tasks).map_err(open_error)?;
         let node = Self(Arc::new(Inner {
             raft_config,
             writer,
@@ -180,9 +184,10 @@ impl Node {
             stop: CancellationToken::new(),
             config,
         }));
-        let (regions, stop) = (Arc::clone(&node.0.regions), node.0.stop.clone());
+        let regions = Arc::clone(&node.0.regions);
+        let stop = node.0.stop.clone();
         let fatal = node.0.config.fatal.clone();
-        node.0.tasks.spawn(collect_files(engine, regions, stop, fatal));
+        node.0.tasks.spawn(run_log_gc(engine, regions, stop, fatal));
         Ok(node)
     }
 
@@ -191,13 +196,13 @@ impl Node {
         self.0.config.id
     }
 
-    /// Whether there is room on the disk; the host tells it what it sees.
+    /// The node's disk space state, to which the embedding server reports low space.
     pub fn space(&self) -> &Space {
         self.0.writer.space()
     }
 
-    /// Verifies the checksums of one file of the log, and describes any damage. Consecutive turns cycle through all
-    /// files. Blocks.
+    /// Verifies the checksums of one log file and describes any damage. Consecutive values of `turn` cycle
+    /// through all files. Blocks.
     pub fn find_log_damage(&self, turn: usize) -> io::Result<Option<String>> {
         let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match engine.map_or(Ok(()), |engine| engine.verify_file(turn)) {
@@ -206,11 +211,11 @@ impl Node {
         }
     }
 
-    /// The service that peers call. It answers for regions as they are opened.
+    /// Returns the gRPC service for peers. It serves each region as soon as the region is opened.
     ///
-    /// The server must set `TCP_NODELAY` on what it accepts, or answers wait 40 ms now and then, and must not put
-    /// its own deadline on `Append`, which is a stream without end, nor on `InstallSnapshot`, whose last answer
-    /// waits until the snapshot is installed.
+    /// The server must set `TCP_NODELAY` on accepted connections, or some responses are delayed by 40 ms. It
+    /// must not set a deadline on `Append`, which is a long-lived stream, or on `InstallSnapshot`, whose last
+    /// response is sent only after the installation.
     pub fn service(&self) -> TransportServer {
         let service = Service {
             cluster_id: self.0.config.cluster_id.clone(),
@@ -222,8 +227,8 @@ impl Node {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Starts this node's replica of a region over its state machine. Returns after everything that was known to
-    /// be committed when the node last stopped has been applied again.
+    /// Starts this node's replica of a region over its state machine. Returns after everything that was known
+    /// to be committed when the node last stopped has been applied again.
     ///
     /// # Errors
     /// [`OpenError`] if the log or the state machine cannot be read, or the region is open already.
@@ -245,67 +250,71 @@ impl Node {
         if self.0.regions.get(id).is_some() {
             return Err(OpenError::AlreadyOpen { region_id: id });
         }
-        let failed = |reason: String| OpenError::Region { region_id: id, reason };
-        let parts = self.open_region(id, state_machine).await.map_err(|error| failed(error.to_string()))?;
-        let group = self.start(id, parts).await.map_err(failed)?;
+        let open_error = |reason: String| OpenError::Region { region_id: id, reason };
+        let storage =
+            self.open_region(id, state_machine).await.map_err(|error| open_error(error.to_string()))?;
+        let group = self.start(id, storage).await.map_err(open_error)?;
         self.0.regions.insert(Arc::clone(&group.0));
         group.0.raft.run();
         Ok(group)
     }
 
-    async fn open_region(&self, id: u64, state_machine: Arc<dyn StateMachine>) -> io::Result<Parts> {
+    async fn open_region(&self, id: u64, state_machine: Arc<dyn StateMachine>) -> io::Result<RegionStorage> {
         let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let engine = engine.ok_or_else(|| io::Error::other("the node has been shut down"))?;
         let config = self.0.config.clone();
         let open = move || {
-            let log = RegionLog::open(engine, id, config.log.cache_bytes_max).map_err(if_undecodable)?;
-            let bytes = config.checkpoint.log_bytes;
-            machine::finish_installation(&spool_dir(&config), id, &*state_machine).map_err(if_undecodable)?;
+            let log =
+                RegionLog::open(engine, id, config.log.cache_bytes_max).map_err(decode_error_as_damage)?;
+            let checkpoint_bytes = config.checkpoint.log_bytes;
+            machine::finish_installation(&spool_dir(&config), id, &*state_machine)
+                .map_err(decode_error_as_damage)?;
             let lost_tail = RaftDir::new(&config.dir).has_unverified_tail();
-            let machine = Machine::open(id, state_machine, bytes, config.fatal, config.metrics)?;
+            let machine =
+                StateMachineAdapter::open(id, state_machine, checkpoint_bytes, config.fatal, config.metrics)?;
             check_continuity(&log, &machine, lost_tail)?;
-            Ok(Parts { log: Arc::new(log), machine })
+            Ok(RegionStorage { log: Arc::new(log), machine })
         };
         simulation::blocking(open).await.map_err(io::Error::other)?
     }
 
-    async fn start(&self, id: u64, parts: Parts) -> Result<Group, String> {
+    async fn start(&self, id: u64, storage: RegionStorage) -> Result<Group, String> {
         let Inner { config, raft_config, writer, channels, regions, stop, .. } = &*self.0;
         let network = Network {
             cluster_id: config.cluster_id.clone(),
             region_id: id,
             node_id: config.id,
             channels: Arc::clone(channels),
-            addresses: Arc::default(),
+            peers: Arc::default(),
             catch_ups: CatchUps::default(),
-            log: Arc::clone(&parts.log),
+            log: Arc::clone(&storage.log),
             timing: config.timing.clone(),
             metrics: config.metrics.clone(),
         };
-        let mut log = LogStore::new(Arc::clone(&parts.log), writer.clone());
-        let machine = Arc::clone(&parts.machine.0);
+        let mut log = LogStore::new(Arc::clone(&storage.log), writer.clone());
+        let machine = Arc::clone(&storage.machine.0);
         let applied = machine.last_applied();
-        drop_detached(&mut log, &parts.log, applied).await.map_err(|error| error.to_string())?;
-        recovery::force_if_requested(config, &mut log, &parts.log)
+        discard_detached_log(&mut log, &storage.log, applied).await.map_err(|error| error.to_string())?;
+        recovery::force_if_requested(config, &mut log, &storage.log)
             .await
             .map_err(|error| error.to_string())?;
         let blank = applied.is_none() && is_blank(&mut log).await.map_err(|error| error.to_string())?;
         let dir = RaftDir::new(&config.dir);
         if dir.has_unverified_tail() {
-            let prepared = match blank {
-                true => dir.forget_tail(),
+            let result = match blank {
+                true => dir.delete_saved_tail(),
                 false => {
-                    lost_tail::prepare(config.id, &dir, &mut log, &parts.log, parts.machine.clone()).await
+                    lost_tail::prepare(config.id, &dir, &mut log, &storage.log, storage.machine.clone()).await
                 }
             };
-            prepared.map_err(|error| error.to_string())?;
+            result.map_err(|error| error.to_string())?;
         }
         log.protect_applied(machine.watch_applied());
         let raft =
-            Raft::build(config.id, Arc::clone(raft_config), network.clone(), log.clone(), parts.machine);
+            Raft::build(config.id, Arc::clone(raft_config), network.clone(), log.clone(), storage.machine);
         let raft = raft.await.map_err(|fatal| fatal.to_string())?;
-        let (reads, waiting_reads) = read::queue();
-        let (proposals, waiting_proposals) = propose::queue();
+        let (reads, read_receiver) = read::queue();
+        let (proposals, proposal_receiver) = propose::queue();
         let (changes, leadership) = watch::channel(status_of(&raft.metrics().borrow_watched()));
         let replica = Arc::new(Replica {
             region_id: id,
@@ -314,17 +323,17 @@ impl Node {
             machine,
             network,
             incoming: Incoming::new(spool_dir(config), id),
-            newcomer: EmptyReplica::new(blank),
+            empty_replica: EmptyReplica::new(blank),
             candidacy: Candidacy::default(),
             log_reverted: tokio::sync::Notify::new(),
             dir,
             log,
-            region_log: parts.log,
+            region_log: storage.log,
             entries_kept: config.checkpoint.entries_kept,
-            checkpointing: tokio::sync::Mutex::default(),
+            checkpoint_lock: tokio::sync::Mutex::default(),
             reads,
             proposals,
-            forwards: Forwards::default(),
+            forwards: Forwarder::default(),
             leadership,
             metrics: config.metrics.clone(),
             fatal: config.fatal.clone(),
@@ -332,18 +341,18 @@ impl Node {
             stop: stop.child_token(),
             regions: Arc::clone(regions),
             started: Instant::now(),
-            leader_heard_ms: AtomicU64::new(0),
+            leader_contact_ms: AtomicU64::new(0),
         });
-        replica.review_candidacy();
-        replica.spawn_tasks(waiting_reads, waiting_proposals, changes, config.checkpoint.interval);
+        replica.update_candidacy();
+        replica.spawn_tasks(read_receiver, proposal_receiver, changes, config.checkpoint.interval);
         Ok(Group(replica))
     }
 
     /// Stops all regions, finishes the log's last write and releases its files.
     pub async fn shutdown(&self) {
         self.0.stop.cancel();
-        // A core that waits for a full disk cannot end.
-        self.0.writer.space().end();
+        // A Raft core that is blocked on a full disk could not shut down.
+        self.0.writer.space().cancel_waits();
         for replica in self.0.regions.all() {
             replica.shutdown().await;
         }
@@ -353,41 +362,43 @@ impl Node {
         let thread = self.0.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         drop(self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).take());
         let Some(thread) = thread else { return };
-        let joined = tokio::task::spawn_blocking(|| thread.join()).await;
-        if !matches!(joined, Ok(Ok(()))) {
+        let join_result = tokio::task::spawn_blocking(|| thread.join()).await;
+        if !matches!(join_result, Ok(Ok(()))) {
             tracing::error!("the log writer panicked");
         }
     }
 }
 
-/// A state machine that lacks entries which the log no longer has can never catch up by itself: it was lost, or
-/// restored from an old copy, and would serve an old state as the present one.
+/// Fails if either the state machine or the log has been lost.
 ///
-/// Where the log was lost instead, so are this node's votes and what it acknowledged last, and the others count on both.
-/// Whoever has applied a leader's entry has voted.
-fn check_continuity(log: &RegionLog, machine: &Machine, lost_tail: bool) -> io::Result<()> {
+/// A state machine that lacks purged entries can never catch up by itself. It was lost or restored from an
+/// old copy, and would serve stale data as current.
+///
+/// If the log was lost, so were this node's vote and its latest acknowledged entries, on which its peers
+/// rely. A node that has applied a leader's entry must have a stored vote.
+fn check_continuity(log: &RegionLog, machine: &StateMachineAdapter, lost_tail: bool) -> io::Result<()> {
     let purged = log.first_index();
     let last = machine.0.last_applied();
     let applied = position(last.as_ref());
-    let gone = if applied < purged {
+    let missing_part = if applied < purged {
         format!("the log before entry {purged} is gone")
     } else if !lost_tail && log.vote().is_none() && last.is_some_and(|last| last.leader_id.term > 0) {
         "the log is gone".to_owned()
     } else {
         return Ok(());
     };
-    Err(damaged(format_args!("the state machine has applied {applied} entries, but {gone}")))
+    Err(damaged(format_args!("the state machine has applied {applied} entries, but {missing_part}")))
 }
 
-/// Whether nothing was ever written to a log.
+/// Whether the log has never been written to.
 async fn is_blank(log: &mut LogStore) -> io::Result<bool> {
     let LogState { last_log_id, .. } = log.get_log_state().await?;
     Ok(last_log_id.is_none() && log.read_vote().await?.is_none())
 }
 
-/// Lets go of a log that does not lead to the state. That is so when the process ended after a snapshot was installed and
-/// before the log was purged.
-async fn drop_detached(
+/// Discards a log that does not connect to the applied state. This happens if the process exited after
+/// installing a snapshot but before purging the log.
+async fn discard_detached_log(
     log: &mut LogStore,
     region: &Arc<RegionLog>,
     applied: Option<LogId>,
@@ -395,44 +406,39 @@ async fn drop_detached(
     let Some(applied) = applied.filter(|applied| region.purged_position() <= applied.index) else {
         return Ok(());
     };
-    let there = region.entries(applied.index..applied.index + 1, usize::MAX).await?;
-    if there.first().is_some_and(|entry| entry.log_id() == applied) {
+    let entries = region.entries(applied.index..applied.index + 1, usize::MAX).await?;
+    if entries.first().is_some_and(|entry| entry.log_id() == applied) {
         return Ok(());
     }
     log.truncate_after(None).await?;
     log.purge(applied).await
 }
 
-/// What a region is made of.
-struct Parts {
+struct RegionStorage {
     log: Arc<RegionLog>,
-    machine: Machine,
+    machine: StateMachineAdapter,
 }
 
-/// Removes log files that nobody needs and asks the regions that hold the oldest ones to make way.
-async fn collect_files(
-    engine: Arc<Engine>,
-    regions: Arc<Regions>,
-    stop: CancellationToken,
-    fatal: FatalHook,
-) {
+/// Periodically removes obsolete log files, and requests checkpoints from the regions that pin the oldest
+/// ones.
+async fn run_log_gc(engine: Arc<Engine>, regions: Arc<Regions>, stop: CancellationToken, fatal: FatalHook) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(COLLECT_INTERVAL) => {}
+            () = tokio::time::sleep(LOG_GC_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         let engine = Arc::clone(&engine);
-        let collected = simulation::blocking(move || engine.collect()).await;
-        match collected {
-            Ok(Ok(holding)) => {
-                for replica in holding.into_iter().filter_map(|id| regions.get(id)) {
+        let result = simulation::blocking(move || engine.collect_garbage()).await;
+        match result {
+            Ok(Ok(region_ids)) => {
+                for replica in region_ids.into_iter().filter_map(|id| regions.get(id)) {
                     replica.machine.checkpoint_due.notify_one();
                 }
             }
             Ok(Err(error)) => tracing::error!(%error, "old log files could not be removed"),
             // raft-engine panics when a sync fails, here as well.
-            Err(panicked) if panicked.is_panic() => fatal.trip(&FatalError::Log(io::Error::other(panicked))),
-            Err(_ending) => return,
+            Err(error) if error.is_panic() => fatal.trip(&FatalError::Log(io::Error::other(error))),
+            Err(_cancelled) => return,
         }
     }
 }

@@ -1,29 +1,30 @@
-//! Bugs that a simulation can switch on, and who starts a server by `PHOTON_PLANTED_BUG`, to prove that they would find
-//! them. Only with the feature `planted`.
+//! Deliberate bugs, used to prove that the tests detect them. Requires the `planted` feature.
+//!
+//! A simulation enables one by calling `plant`; a server process reads `PHOTON_PLANTED_BUG`.
 
-/// A mistake that a host of replicas could make.
+/// A bug that can be injected into the Raft host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// The log is written and not synced.
     SkipFsync,
     /// Entries are acknowledged before they are written.
     AcknowledgeEarly,
-    /// Reads are served without asking whether this replica is up to date.
+    /// Reads are served without checking that this replica is up to date.
     ReadWithoutIndex,
-    /// The log is purged up to what was applied, flushed or not.
+    /// The log is purged up to the applied index, even if the state is not flushed.
     PurgeBeforeFlush,
     /// A proposal whose outcome is not known is proposed again.
     RetryProposal,
-    /// A replica whose disk was replaced takes part as if it remembered everything.
+    /// A replica whose disk was replaced votes as if it had lost no state.
     VoteWithEmptyDisk,
-    /// A snapshot that was being installed when the process ended is thrown away.
+    /// A snapshot installation that was interrupted by a process exit is discarded.
     ForgetInstallation,
 }
 
 #[cfg(feature = "planted")]
 static PLANTED: std::sync::OnceLock<Option<Bug>> = std::sync::OnceLock::new();
 
-/// Switches a bug on, for the rest of the process; one at most.
+/// Enables a bug for the lifetime of the process. At most one bug can be enabled.
 #[cfg(feature = "planted")]
 pub fn plant(bug: Bug) {
     PLANTED.get_or_init(|| Some(bug));
@@ -31,12 +32,11 @@ pub fn plant(bug: Bug) {
 
 #[cfg(feature = "planted")]
 pub(crate) fn has(bug: Bug) -> bool {
-    *PLANTED.get_or_init(named) == Some(bug)
+    *PLANTED.get_or_init(bug_from_env) == Some(bug)
 }
 
-/// The bug that a process of its own was started with.
 #[cfg(feature = "planted")]
-fn named() -> Option<Bug> {
+fn bug_from_env() -> Option<Bug> {
     match std::env::var("PHOTON_PLANTED_BUG").ok()?.as_str() {
         "skip-fsync" => Some(Bug::SkipFsync),
         "acknowledge-early" => Some(Bug::AcknowledgeEarly),
@@ -48,7 +48,7 @@ fn named() -> Option<Bug> {
     }
 }
 
-/// Whether a bug is switched on.
+/// Whether a bug is enabled.
 #[cfg(not(feature = "planted"))]
 pub(crate) const fn has(_bug: Bug) -> bool {
     false

@@ -1,10 +1,11 @@
 //! Hooks by which a simulation replaces a node's log files, threads and peers.
 //!
-//! A simulation runs all nodes of a cluster on one thread whose clock it moves, so that one seed decides everything.
-//! Nothing may then hang on how threads race: calls that block run on the spot, and the log is written by a task, to
-//! files of which the simulation decides what survives. Peers are reached through [`Connector::links`].
+//! A simulation runs all nodes of a cluster on one thread with a virtual clock, so that a seed determines the
+//! whole run. Nothing may depend on thread scheduling: blocking calls run inline, and a task writes the log
+//! to simulated files, for which the simulation decides which data survives a crash. Peers are reached
+//! through [`Connector::links`].
 //!
-//! A node that is not told of a simulation has the real ones.
+//! By default, a node uses real files, threads and connections.
 //!
 //! [`Connector::links`]: crate::Connector::links
 
@@ -27,62 +28,62 @@ pub use tonic::{body::Body, codegen::http};
 
 /// The disk of a simulated node.
 pub trait SimulatedDisk: fmt::Debug + Send + Sync {
-    /// Makes an empty file, in place of one that is there.
+    /// Creates an empty file, replacing any existing one.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn SimulatedFile>>;
 
-    /// Opens a file that is there.
+    /// Opens an existing file.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn SimulatedFile>>;
 
     /// Removes a file.
     fn delete(&self, path: &Path) -> io::Result<()>;
 
-    /// Gives a file another name.
+    /// Renames a file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// How long the log's next write takes.
     fn write_delay(&self) -> Duration;
 }
 
-/// A file of the log. What was written and not synced may be lost.
+/// A simulated log file. Unsynced writes may be lost.
 pub trait SimulatedFile: Send + Sync {
-    /// Reads as much as is there at `offset`; returns how many bytes.
+    /// Reads up to `bytes.len()` bytes at `offset` and returns the number read.
     fn read_at(&self, offset: usize, bytes: &mut [u8]) -> io::Result<usize>;
 
     /// Writes at `offset`, growing the file.
     fn write_at(&self, offset: usize, bytes: &[u8]) -> io::Result<()>;
 
-    /// Cuts the file off.
+    /// Truncates the file to `length` bytes.
     fn truncate(&self, length: usize) -> io::Result<()>;
 
     /// The file's length.
     fn size(&self) -> io::Result<usize>;
 
-    /// Makes what was written so far survive.
+    /// Makes all previous writes durable.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// What is called to reach one peer.
+/// A simulated connection to one peer.
 pub trait Link: Send + Sync {
-    /// Sends one gRPC request; the future ends with the head of the answer.
+    /// Sends one gRPC request. The future resolves when the response headers arrive.
     fn call(
         &self,
         request: http::Request<Body>,
     ) -> BoxFuture<'static, Result<http::Response<Body>, LinkError>>;
 }
 
-/// Why a link brought no answer.
+/// A transport error from a [`Link`].
 pub type LinkError = Box<dyn std::error::Error + Send + Sync>;
 
 thread_local! {
     static INLINE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on, what nodes on this thread would hand to threads of their own runs on the spot.
+/// Configures nodes on this thread to run blocking calls inline instead of on other threads.
 pub fn block_inline() {
     INLINE.set(true);
 }
 
-/// Whether this thread runs everything on the spot.
+/// Whether this thread runs blocking calls inline.
 pub(crate) fn is_inline() -> bool {
     INLINE.get()
 }
@@ -95,7 +96,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         return tokio::task::spawn_blocking(call).await;
     }
     match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(called) => Ok(called),
+        Ok(value) => Ok(value),
         Err(panic) => Err(join_error(panic).await),
     }
 }

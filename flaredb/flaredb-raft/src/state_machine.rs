@@ -1,9 +1,9 @@
 //! The interface of a replicated state machine.
 //!
-//! The host owns order, durability of the log, membership and snapshots' transport; the state machine owns the
-//! data. They meet at one promise: `apply` writes the effects of its entries and the [`Applied`] it was given in
-//! one atomic write, so that after any crash the data and the position agree. `apply` need not be durable when
-//! it returns: the log is kept until [`StateMachine::flush`] says that the data is.
+//! The Raft host is responsible for ordering, log durability, membership and snapshot transfer; the state
+//! machine owns the data. `apply` must store the effects of its entries and the given [`Applied`] in one
+//! atomic write, so that the data and the position agree after any crash. That write need not be durable when
+//! `apply` returns: the log is retained until [`StateMachine::flush`] reports that the data is durable.
 //!
 //! All calls are made on threads that may block.
 
@@ -20,14 +20,14 @@ use crate::error::ProposeError;
 pub struct Applied {
     /// Index of the last applied entry.
     pub index: u64,
-    /// The host's own part (log id and membership), opaque to the state machine.
+    /// The Raft host's metadata (log ID and membership), opaque to the state machine.
     pub host: Bytes,
 }
 
 /// One committed entry to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandEntry {
-    /// Position of the entry, rising by one.
+    /// The entry's index. Indexes are consecutive.
     pub index: u64,
     /// The proposed bytes; empty for the host's own entries (elections, membership).
     pub command: Bytes,
@@ -35,46 +35,45 @@ pub struct CommandEntry {
 
 /// A deterministic state machine. Replicas that apply the same entries hold the same state.
 pub trait StateMachine: Send + Sync + 'static {
-    /// How far the state machine is, from the write that also holds the data.
+    /// Returns the applied position, which is stored atomically with the data.
     fn applied(&self) -> io::Result<Applied>;
 
     /// Applies entries and stores `applied` in one atomic write; returns one response for each entry.
     ///
-    /// An error means that the replica can no longer be trusted; the host stops it. A state machine that finds the
-    /// disk full waits for room instead.
+    /// An error means that the replica can no longer be trusted, and the host stops it. On a full disk, wait
+    /// for space instead of returning an error.
     fn apply(&self, entries: Vec<CommandEntry>, applied: Applied) -> io::Result<Vec<Bytes>>;
 
-    /// Whether a command wants to be the last one of its `apply`: then the state after that call is the state where
-    /// the command stands in the log, the same on every replica.
+    /// Whether a command must be the last of its `apply` batch. The state after that call then corresponds
+    /// exactly to the command's log position, on every replica.
     fn ends_batch(&self, _command: &[u8]) -> bool {
         false
     }
 
-    /// Lets in a command that another node has forwarded to this one, the leader, or says why it is not proposed. What is
-    /// proposed here goes through the gates of this node's own server.
+    /// Runs admission checks on a command that another node forwarded to this leader. Local proposals are
+    /// checked by this node's own server instead.
     ///
     /// # Errors
-    /// One that says that it did not happen.
+    /// The reason for the rejection. It must indicate that the command was definitely not proposed.
     fn admit(&self, _command: &[u8]) -> Result<(), ProposeError> {
         Ok(())
     }
 
-    /// The command that the only voter appends after it has lost the end of its log. The lost entries may have been
-    /// acknowledged, so the command should skip the versions that they could have used.
+    /// The command that the only voter appends after it has lost the end of its log. The lost entries may
+    /// have been acknowledged, so the command should skip the versions that they could have used.
     fn command_after_loss(&self) -> Option<Bytes> {
         None
     }
 
-    /// Makes everything applied so far durable; returns the index up to which it is.
+    /// Makes all applied entries durable and returns the flushed index.
     ///
-    /// An error of the kind `StorageFull` says that there was no room and nothing has changed; the host tries again
-    /// later.
+    /// A `StorageFull` error means that the disk was full and nothing has changed; the host retries later.
     fn flush(&self) -> io::Result<u64>;
 
     /// The index up to which applied entries are durable. The log is never purged beyond it.
     fn flushed_index(&self) -> u64;
 
-    /// A consistent view of the present state, to be read while later entries are applied.
+    /// Returns a consistent view of the current state, which stays readable while later entries are applied.
     fn snapshot(&self) -> io::Result<Box<dyn SnapshotReader>>;
 
     /// Begins to replace the whole state. A crash before [`SnapshotWriter::finish`] must leave an empty state
@@ -84,7 +83,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
 /// A point-in-time view of a state machine, read in chunks.
 pub trait SnapshotReader: Send + Sync {
-    /// The position that the view shows.
+    /// The applied position of this view.
     fn applied(&self) -> Applied;
 
     /// Reads the chunk at `cursor` (empty: the first one) of at most `bytes_max` bytes.
@@ -94,7 +93,7 @@ pub trait SnapshotReader: Send + Sync {
 /// One piece of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// Bytes that only the state machine understands.
+    /// The payload, in the state machine's own format.
     pub data: Bytes,
     /// Where the next chunk starts; `None` after the last one.
     pub next: Option<Vec<u8>>,
@@ -102,7 +101,7 @@ pub struct SnapshotChunk {
 
 /// Receives the chunks of a snapshot in the order in which they were read.
 pub trait SnapshotWriter: Send {
-    /// Takes one chunk.
+    /// Writes the next chunk.
     fn write(&mut self, chunk: Bytes) -> io::Result<()>;
 
     /// Makes the new state durable and visible, at position `applied`.

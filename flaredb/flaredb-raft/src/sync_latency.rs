@@ -15,8 +15,8 @@ const SLOW_SYNC: Duration = Duration::from_millis(150);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Longer syncs count as this long, so that one stall does not suspend all deadlines.
 const LATENCY_MAX: Duration = Duration::from_secs(5);
-/// Consecutive syncs in the longest exchange, a leadership transfer: the target's last entries, its own vote and a
-/// peer's vote, each of which may wait for a running sync.
+/// Consecutive syncs in the longest exchange, a leadership transfer: the target's last entries, its own vote
+/// and a peer's vote, each of which may wait for a running sync.
 const SYNCS_PER_DEADLINE: u32 = 6;
 
 /// The sync latency of a node's log.
@@ -33,7 +33,9 @@ impl SyncLatency {
     pub(crate) fn record(&self, latency: Duration) {
         let mut state = self.state();
         state.latest = latency.min(LATENCY_MAX);
-        if latency < SLOW_SYNC || state.reported_at.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) {
+        if latency < SLOW_SYNC
+            || state.reported_at.is_some_and(|reported_at| reported_at.elapsed() < REPORT_INTERVAL)
+        {
             return;
         }
         state.reported_at = Some(Instant::now());

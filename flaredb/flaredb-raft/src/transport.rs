@@ -1,8 +1,8 @@
 //! The Raft transport between nodes.
 //!
-//! [`client`] is what openraft calls to reach a peer, [`service`] answers the peers. Every message names its
-//! cluster, region and both nodes, and a node refuses what is not meant for it. Each pair of nodes shares a few
-//! connections ([`channels`]) for all regions; appends are pipelined on one stream for each region.
+//! openraft sends through [`client`], and [`service`] handles requests from peers. Every message identifies
+//! its cluster, region, sender and recipient, and a node rejects misaddressed messages. Each pair of nodes
+//! shares a few connections ([`channels`]) for all regions; appends are pipelined on one stream per region.
 
 pub(crate) mod catch_ups;
 pub(crate) mod channels;
@@ -30,8 +30,8 @@ pub(crate) type AppendEntries = openraft::raft::AppendEntriesRequest<TypeConfig>
 pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type AppendError = openraft::raft::AppendError<TypeConfig>;
 
-/// Largest message on the wire: a piece of the log, which is a little more than one largest entry, or a chunk of
-/// a snapshot.
+/// Maximum gRPC message size. It must fit a snapshot chunk or an append, which can slightly exceed the
+/// largest entry.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
 pub(crate) fn encode_append(request: AppendEntries, route: Option<v1::Route>) -> v1::AppendRequest {

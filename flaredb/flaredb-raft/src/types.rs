@@ -1,7 +1,7 @@
-//! The types that openraft is given, named once.
+//! The openraft type configuration and its aliases.
 //!
-//! A log id carries term and leader, so that several elections may succeed in one term without two different
-//! entries ever sharing an id.
+//! A log ID contains both term and leader, so that several elections may succeed in one term without two
+//! different entries ever sharing an ID.
 
 use bytes::Bytes;
 use openraft::{BasicNode, type_config::alias};
@@ -9,7 +9,7 @@ use openraft::{BasicNode, type_config::alias};
 use crate::entry::{Command, Entry, Payload};
 
 openraft::declare_raft_types!(
-    /// openraft with our own entries: encoded once, kept encoded.
+    /// Configures openraft with this crate's entry type, which is encoded once and stays encoded.
     pub(crate) TypeConfig:
         D = Command,
         R = Bytes,
@@ -26,7 +26,7 @@ pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, crate::machine::SnapshotData>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::machine::Machine>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, crate::machine::StateMachineAdapter>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// The public position of a log id: indexes count entries from 1, openraft's count from 0.

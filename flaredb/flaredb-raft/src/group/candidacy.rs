@@ -1,20 +1,23 @@
 //! Election eligibility of a replica.
 //!
-//! A replica that came with an empty disk reads the region's history from its beginning, and takes each old membership for
-//! the present one until the next arrives. If it was once the only voter, as the first node of a cluster that has grown,
-//! openraft elects it at once and asks nobody: it would lead a region of its own, with a part of the records. So it does not
-//! stand until its log has what the others had when it came. Its disk says how much that is, because it may be started
-//! again half-way.
+//! A replica that joins with an empty disk replays the region's log from the start, and treats each
+//! historical membership as current until the next one arrives. If it was once the only voter, like the first
+//! node of a cluster that later grew, openraft elects it immediately without requesting votes. It would then
+//! lead a separate region with only part of the data.
 //!
-//! That costs no election: a quorum has more, and votes for nobody who lacks it.
+//! Such a replica therefore does not stand for election until its log reaches the position that its peers had
+//! when it joined. That position is persisted, because the replica may restart while catching up.
+//!
+//! This loses no election: a quorum has a longer log and would not vote for this replica anyway.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::sleep;
 
-use super::{Group, Replica, empty_replica::ASK_EVERY};
+use super::{Group, Replica, empty_replica::PROBE_INTERVAL};
 
-/// Whether the host keeps the replica from standing. Held while openraft is told, so that the last word is the newest.
+/// Whether the host bars the replica from standing for election. The lock is held while updating openraft, so
+/// that the latest value wins.
 #[derive(Debug, Default)]
 pub(crate) struct Candidacy(Mutex<bool>);
 
@@ -25,25 +28,25 @@ impl Candidacy {
 }
 
 impl Replica {
-    /// Tells openraft whether this replica may stand now.
-    pub(crate) fn review_candidacy(&self) {
+    /// Enables or disables elections in openraft according to the replica's current eligibility.
+    pub(crate) fn update_candidacy(&self) {
         let barred = self.candidacy.barred();
-        self.raft.runtime_config().elect(!*barred && !self.region_log.lacks_missed());
+        self.raft.runtime_config().elect(!*barred && !self.region_log.is_catching_up());
     }
 
-    /// Lets this replica stand as soon as it has what it missed.
-    pub(super) async fn stand_when_caught_up(&self) {
-        while self.region_log.lacks_missed() {
-            sleep(ASK_EVERY).await;
+    /// Waits until this replica has the entries it missed, then updates its eligibility.
+    pub(super) async fn enable_elections_when_caught_up(&self) {
+        while self.region_log.is_catching_up() {
+            sleep(PROBE_INTERVAL).await;
         }
-        self.review_candidacy();
+        self.update_candidacy();
     }
 }
 
 impl Group {
-    /// Whether this replica may stand for election by itself. One that may not still votes and replicates.
+    /// Sets whether this replica may start an election. It votes and replicates either way.
     pub fn set_electable(&self, electable: bool) {
         *self.0.candidacy.barred() = !electable;
-        self.0.review_candidacy();
+        self.0.update_candidacy();
     }
 }

@@ -1,27 +1,27 @@
-//! Keeps the log short: flushes the state machine now and then, so that the log before it can go.
+//! Keeps the log short by periodically flushing the state machine and purging the entries that it covers.
 //!
-//! A flush is due after so many bytes of log, after so long, or when the log engine asks for it because this
-//! region holds its oldest file. The log is purged after it, but for what a follower that was briefly away needs: so many
-//! entries, and so many bytes. While a peer catches up from a snapshot, nothing is purged, unless the disk is about to be
-//! full or the log has become too long.
+//! A flush is triggered by log growth, by a timer, or by the log engine when this region pins its oldest
+//! file. The purge that follows retains a tail, limited in entries and bytes, for followers that were briefly
+//! offline. While a peer catches up from a snapshot nothing is purged, unless disk space is short or the log
+//! has grown too long.
 
 use std::{sync::Arc, time::Duration};
 
 use openraft::metrics::WaitError;
 use tokio::time::Instant;
 
-use super::{Replica, metrics_of};
+use super::{Replica, current_metrics};
 use crate::{
     error::ReadError,
     types::{RaftMetrics, position},
 };
 
-/// How long a purge waits for the flush before it; the next checkpoint tries again.
+/// How long a purge waits for the preceding flush. After a timeout, the next checkpoint retries.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checkpoints until the replica stops.
 pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
-    let mut covered = replica.machine.flushed_index();
+    let mut checkpointed_index = replica.machine.flushed_index();
     loop {
         tokio::select! {
             () = replica.machine.checkpoint_due.notified() => {}
@@ -29,9 +29,9 @@ pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
             () = replica.stop.cancelled() => return,
         }
         let applied = *replica.machine.watch_applied().borrow();
-        if applied > covered {
+        if applied > checkpointed_index {
             match replica.checkpoint(applied).await {
-                Ok(Purged::Yes) => covered = applied,
+                Ok(Purged::Yes) => checkpointed_index = applied,
                 Ok(Purged::NotYet) => {}
                 Err(_stopped) => return,
             }
@@ -39,32 +39,35 @@ pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
     }
 }
 
-/// Whether a checkpoint let the log go.
+/// Whether a checkpoint purged the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purged {
     Yes,
-    /// Somebody still needs it.
+    /// A peer still needs the entries, or the flush timed out.
     NotYet,
 }
 
 impl Replica {
-    /// Flushes what was applied, and lets the log before it be purged, if nobody needs it.
+    /// Flushes the applied state and purges the log before it, unless a peer needs those entries.
     pub(crate) async fn checkpoint(&self, applied: u64) -> Result<Purged, ReadError> {
-        let _alone = self.checkpointing.lock().await;
-        let end = applied.saturating_sub(self.entries_kept).max(self.region_log.kept_position()).min(applied);
-        let has_room = !self.log.space().is_short() && !self.region_log.is_overlong();
-        if has_room {
-            self.network.catch_ups.leave_behind(0);
+        let _guard = self.checkpoint_lock.lock().await;
+        let end_by_count = applied.saturating_sub(self.entries_kept);
+        let end_by_size = self.region_log.kept_position();
+        let end = end_by_count.max(end_by_size).min(applied);
+        let can_retain_log = !self.log.space().is_short() && !self.region_log.is_overlong();
+        if can_retain_log {
+            self.network.catch_ups.set_cutoff(0);
         }
-        if has_room && self.is_log_needed(end) {
-            let flushed = self.machine.flushed().await;
-            return flushed.map(|_view| Purged::NotYet).map_err(|_told| ReadError::Stopped);
+        if can_retain_log && self.is_log_needed(end) {
+            let flushed = self.machine.flushed_snapshot().await;
+            return flushed.map(|_view| Purged::NotYet).map_err(|_reported| ReadError::Stopped);
         }
         self.raft.trigger().snapshot().await.map_err(|_fatal| ReadError::Stopped)?;
         let purged = self.purge(end).await?;
-        if purged == Purged::Yes && !has_room {
-            // openraft purges nothing that it still sends. Whoever is cut off from now on gets a snapshot.
-            self.network.catch_ups.leave_behind(end);
+        if purged == Purged::Yes && !can_retain_log {
+            // openraft does not purge entries that it is still sending. Cut off peers that are behind `end`;
+            // they get a snapshot instead.
+            self.network.catch_ups.set_cutoff(end);
         }
         Ok(purged)
     }
@@ -83,11 +86,11 @@ impl Replica {
         purged.map(|()| Purged::Yes).map_err(|_fatal| ReadError::Stopped)
     }
 
-    /// Whether somebody who catches up needs entries before `end`.
+    /// Whether a peer that is catching up needs entries before `end`.
     fn is_log_needed(&self, end: u64) -> bool {
-        let metrics = metrics_of(&self.raft);
+        let metrics = current_metrics(&self.raft);
         let matched = |peer: u64| Some(position(metrics.replication.as_ref()?.get(&peer)?.as_ref()));
-        let patience = 2 * self.timing().snapshot_chunk_timeout;
-        self.network.catch_ups.need(end, Instant::now(), patience, matched)
+        let stall_timeout = 2 * self.timing().snapshot_chunk_timeout;
+        self.network.catch_ups.needs_log_before(end, Instant::now(), stall_timeout, matched)
     }
 }

@@ -1,43 +1,47 @@
-//! A replica that begins with an empty disk, and what it waits for before it takes part.
+//! Decides when a replica that starts with an empty disk may participate in Raft.
 //!
-//! Raft counts on each voter to remember for whom it voted and what it acknowledged. One whose disk was replaced has
-//! forgotten both, and nothing on it says whether it is such a one, a member that was just added, or one of the first
-//! members of a region that has yet to begin.
+//! Raft relies on each voter remembering its votes and the entries it acknowledged. A voter whose disk was
+//! replaced has forgotten both. From its disk alone, it cannot be distinguished from a newly added member or
+//! from an initial member of a region that is not yet bootstrapped.
 //!
 //! # The rule
-//! A replica without log, vote and state grants no vote, acknowledges nothing and is never a candidate, until one of these
-//! holds:
-//! 1. **Nothing was ever committed.** All other first members say that their logs are empty as well and that they never had a
-//!    leader; or so many that they are a quorum with this one, while the rest has said nothing for [`TIMEOUT`]. (A
-//!    membership alone, which a first member writes to begin the region, counts as empty. Who holds no more but had a
-//!    leader may just be getting what that one has.) A single first member has nobody to ask: others may have joined since,
-//!    so it waits for as long as they would take to elect a leader, and that one to call it.
-//! 2. **Something was committed without it**, since it started. It asks the leader for an entry that changes nothing, and
-//!    waits until that is committed. Then it promises to follow nobody older than that leader, which is the first thing on
-//!    its disk, and goes on as any follower whose log is short, but for [`super::candidacy`].
-//! 3. **There is one other voter**, and that one says so. It has everything, because the two decide together.
+//! A replica with no log, vote or state grants no votes, acknowledges no entries and does not campaign until
+//! one of these conditions holds:
+//! 1. **Nothing was ever committed.** All other initial members report an empty log and that they never had a
+//!    leader. Alternatively, enough of them do so to form a quorum with this replica, and the rest stay
+//!    unreachable for [`BOOTSTRAP_GRACE_PERIOD`]. (A log with only the bootstrap membership counts as empty,
+//!    unless its member has had a leader and so may be catching up.) A sole initial member has no peer to
+//!    probe, but other nodes may have joined since. It waits long enough for them to elect a leader and for
+//!    that leader to contact it.
+//! 2. **An entry was committed without this replica** after it started. The replica asks the leader to commit
+//!    a no-op entry and waits for that. Its first disk write is then a vote that promises to follow no older
+//!    leader. From there it behaves like any follower with a short log, except as described in
+//!    [`super::candidacy`].
+//! 3. **There is exactly one other voter**, according to that voter. It holds every committed entry, because
+//!    a commit needs both voters.
 //!
-//! One that was removed from the region stays out until it is added again.
+//! A replica that was removed from the region does not participate until it is added again.
 //!
-//! # Why that is enough
-//! Call the entry of 2 *D*. A quorum M holds it, and this replica is not in M, for it was silent all the time. Whoever is
-//! elected in a later term has votes from a quorum, which shares a voter other than this one with M; that voter grants its
-//! vote to nobody whose log lacks D. So each later leader has D and everything before it, which includes all that this
-//! replica ever acknowledged, whatever it has forgotten. A vote that it gave before its disk was lost is worth nothing:
-//! whoever got it asked before D was written, so its log lacks D. Leaders of earlier terms are refused by the promise.
-//! What is committed after D by its help, it remembers.
+//! # Safety argument
+//! Let *D* be the no-op entry of condition 2. A quorum M holds D, and M excludes this replica, which
+//! acknowledged nothing. Any leader of a later term is elected by a quorum that shares a voter with M, and
+//! that voter rejects candidates whose log lacks D. Every later leader therefore has D and all earlier
+//! entries, including those that this replica acknowledged and forgot. A vote granted before the disk was
+//! lost is harmless: the candidate requested it before D was written, so its log lacks D. The promise rejects
+//! leaders of earlier terms. Entries that the replica acknowledges after D are on its new disk.
 //!
-//! It needs as many of the others as a change of members would, which is all that can be had: without them nobody knows
-//! whether what it had acknowledged is still anywhere. Whoever cannot be reached may be started at any time; no operator
-//! has to do anything else.
+//! The rule needs as many live peers as a membership change does. That is the minimum: with fewer, it is
+//! unknown whether the entries that this replica acknowledged still exist anywhere. Unreachable peers can be
+//! started at any time, and no other operator action is needed.
 //!
-//! # What cannot be told apart
-//! A region that has yet to begin, and one of which a single member has the whole log and is silent, while one of the
-//! others lost its disk and the rest never heard of a leader. The first must begin, so the second would begin anew.
+//! # Indistinguishable cases
+//! A new region looks the same as an existing one in which the only member with the full log is unreachable,
+//! another member lost its disk and the rest never saw a leader. The former must bootstrap, so the latter
+//! would bootstrap again.
 //!
-//! The same holds for a first member that was told of itself alone, whose disk was replaced while nobody led the others. It
-//! begins a region of its own, and takes no part in the others' ([`Replica::refuse_others`]): the two logs have nothing to do
-//! with each other, though their first entries have the same positions.
+//! The same applies to a sole initial member whose disk was replaced while the other members had no leader.
+//! It bootstraps a separate region and rejects their leader ([`Replica::reject_foreign_leader`]), because the
+//! two logs are unrelated although their first entries have the same positions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,7 +58,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use super::{Replica, metrics_of};
+use super::{Replica, current_metrics};
 use crate::{
     planted::{self, Bug},
     proto::v1::{self, forwarded_outcome::Outcome},
@@ -62,225 +66,231 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// How often the others are asked.
-pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
-/// How long one of them may take to answer.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long first members that say nothing are waited for.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// Heartbeats in which a leader would have called.
-const HEARTBEATS: u32 = 5;
-/// The node of a promise that is made to nobody. No node has this id.
-pub(super) const NOBODY: u64 = u64::MAX;
+/// How often peers are probed.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to wait for unreachable initial members before bootstrapping without them.
+const BOOTSTRAP_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// The number of heartbeat intervals within which a leader would have contacted this replica.
+const LEADER_CONTACT_HEARTBEATS: u32 = 5;
+/// A placeholder candidate for a vote that only raises the term. No node has this ID.
+pub(super) const NO_NODE: u64 = u64::MAX;
 
-/// What a replica is among the others.
+/// Whether and how a replica participates in its region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaStatus {
-    /// It knows nothing and takes no part.
+    /// The replica has no state and does not participate yet.
     New,
-    /// The region has yet to begin, and it is one of its first members.
+    /// The replica is an initial member of a region that must still be bootstrapped.
     First,
-    /// It takes part.
+    /// The replica participates in an existing region.
     Member,
 }
 
-/// Keeps a replica out until it may take part.
+/// Keeps an empty replica from participating until that is safe.
 #[derive(Debug)]
 pub(crate) struct EmptyReplica {
-    standing: watch::Sender<ReplicaStatus>,
-    others: Mutex<Others>,
+    status: watch::Sender<ReplicaStatus>,
+    peers: Mutex<KnownPeers>,
 }
 
-/// Whom it may ask.
+/// The peers that the replica can probe.
 #[derive(Clone, Debug, Default)]
-struct Others {
-    /// The ids of the first members, this replica's among them; none on a node that joins later.
-    first: BTreeSet<u64>,
-    /// Where others are reached: the first members, and who has called since.
+struct KnownPeers {
+    /// The IDs of the initial members, including this replica. Empty on a node that joins later.
+    initial_members: BTreeSet<u64>,
+    /// The endpoints of the initial members and of peers that have contacted this replica.
     endpoints: BTreeMap<u64, String>,
-    /// Whether one has called as somebody does only when the region has begun.
-    have_begun: bool,
+    /// Whether a peer has sent a request that only a bootstrapped region sends.
+    region_exists: bool,
 }
 
-/// What one of the others says of itself.
+/// A peer's response to a probe.
 #[derive(Clone, Debug)]
-pub(super) struct Word {
+pub(super) struct PeerReport {
     pub(super) id: u64,
     pub(super) endpoint: String,
     pub(super) vote: Vote,
     pub(super) last_log_id: Option<LogId>,
     pub(super) voters: Vec<u64>,
-    /// It has followed a leader, or was one.
+    /// Whether the peer has ever been or followed a leader.
     had_leader: bool,
-    /// As far as it knows, this replica was removed.
+    /// Whether the peer believes that this replica was removed.
     removed: bool,
 }
 
-impl Word {
-    /// Whether the region has begun: there is more in its log than the first membership, or may be in its leader's.
-    fn has_begun(&self) -> bool {
+impl PeerReport {
+    /// Whether the region is bootstrapped: the peer has entries beyond the initial membership, or had a
+    /// leader that may have them.
+    fn is_bootstrapped(&self) -> bool {
         self.had_leader || self.last_log_id.is_some_and(|last| last.index > 0)
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.vote.committed && self.vote.leader_id.node_id == self.id
     }
 
-    /// Whether it and `other` are all voters. One that catches up may take an old membership for the present one; but then
-    /// it follows somebody else.
-    fn votes_with_nobody_but(&self, other: u64) -> bool {
-        let is_one = |id: &u64| [self.id, other].contains(id);
-        self.voters.len() == 2 && self.voters.iter().all(is_one) && is_one(&self.vote.leader_id.node_id)
+    /// Whether the peer and `other` are the only two voters. A peer that is catching up may report an
+    /// outdated membership, but then its vote is for a third node.
+    fn is_only_voter_besides(&self, other: u64) -> bool {
+        let is_in_pair = |id: &u64| [self.id, other].contains(id);
+        self.voters.len() == 2
+            && self.voters.iter().all(is_in_pair)
+            && is_in_pair(&self.vote.leader_id.node_id)
     }
 }
 
-/// What follows from what the others say.
+/// The next action, given the peers' reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// The region has a log: join it.
+    /// The region exists, so join it.
     Join,
-    /// Nobody has one: begin it.
-    Begin,
-    /// Enough have none, the others are silent: begin it if they stay so.
-    BeginSoon,
-    /// Too few say anything.
+    /// No initial member has a log, so bootstrap the region.
+    Bootstrap,
+    /// A quorum is empty and the other members are unreachable. Bootstrap if they stay unreachable.
+    BootstrapAfterGrace,
+    /// Too few members have responded.
     Wait,
 }
 
-/// Decides, where `empty` others of so many first members have no log, and `begun` says whether anybody has one.
-fn plan(first: usize, empty: usize, begun: bool) -> Step {
-    match empty + 1 {
-        _ if begun => Step::Join,
-        _ if first == 0 => Step::Wait,
-        _ if first == 1 => Step::BeginSoon,
-        agreed if agreed >= first => Step::Begin,
-        agreed if agreed > first / 2 => Step::BeginSoon,
+/// Chooses the next step. `initial_members` includes this replica, and `empty_peers` counts the other initial
+/// members without a log.
+fn plan(initial_members: usize, empty_peers: usize, region_exists: bool) -> Step {
+    match empty_peers + 1 {
+        _ if region_exists => Step::Join,
+        _ if initial_members == 0 => Step::Wait,
+        _ if initial_members == 1 => Step::BootstrapAfterGrace,
+        empty_members if empty_members >= initial_members => Step::Bootstrap,
+        empty_members if empty_members > initial_members / 2 => Step::BootstrapAfterGrace,
         _ => Step::Wait,
     }
 }
 
 impl EmptyReplica {
-    /// The standing of a replica whose disk is `blank` or not.
-    pub(crate) fn new(blank: bool) -> Self {
-        let standing = match blank {
+    /// Creates the initial state. A replica whose disk is not blank participates immediately.
+    pub(crate) fn new(is_blank: bool) -> Self {
+        let status = match is_blank {
             true if planted::has(Bug::VoteWithEmptyDisk) => ReplicaStatus::First,
             true => ReplicaStatus::New,
             false => ReplicaStatus::Member,
         };
-        Self { standing: watch::Sender::new(standing), others: Mutex::default() }
+        Self { status: watch::Sender::new(status), peers: Mutex::default() }
     }
 
-    /// Whether it takes no part yet.
+    /// Whether the replica does not participate yet.
     pub(crate) fn is_new(&self) -> bool {
-        *self.standing.borrow() == ReplicaStatus::New
+        *self.status.borrow() == ReplicaStatus::New
     }
 
-    /// Lets a call in, unless the replica takes no part yet. Then it remembers who has called.
+    /// Admits a peer's request if the replica participates. Otherwise records the caller and rejects it.
     pub(crate) fn admit(&self, route: Option<&v1::Route>) -> Result<(), Status> {
         if !self.is_new() {
             return Ok(());
         }
-        // Who does not say where it is, a node of the first release, cannot be asked. A node that was told of no others
-        // must believe it, or it could never join.
-        let believes = self.others().first.is_empty();
-        if believes && route.is_some_and(|route| route.endpoint.is_none()) {
-            self.settle(ReplicaStatus::Member);
+        // A node of the first release does not send its endpoint, so it cannot be probed. A node without
+        // initial members must trust it, or it could never join.
+        let trusts_caller = self.peers().initial_members.is_empty();
+        if trusts_caller && route.is_some_and(|route| route.endpoint.is_none()) {
+            self.resolve(ReplicaStatus::Member);
             return Ok(());
         }
-        self.others().have_begun = true;
-        self.meet(route);
+        self.peers().region_exists = true;
+        self.record_peer(route);
         Err(Status::unavailable("this node began with an empty folder and takes no part yet"))
     }
 
-    /// The answer to who asks for a vote, if the replica takes no part yet.
+    /// Returns a rejection for a vote request if the replica does not participate yet.
     pub(crate) fn refuse_vote(&self, route: Option<&v1::Route>) -> Option<v1::VoteResponse> {
         self.is_new().then(|| {
-            self.meet(route);
+            self.record_peer(route);
             v1::VoteResponse { vote: Some(v1::Vote::default()), ..v1::VoteResponse::default() }
         })
     }
 
-    /// Tells it of the first members (id and endpoint).
-    pub(super) fn introduce(&self, own: u64, first: &BTreeMap<u64, String>) {
-        let mut others = self.others();
-        others.first = first.keys().copied().collect();
-        others.endpoints.extend(first.iter().map(|(id, endpoint)| (*id, endpoint.clone())));
-        others.endpoints.remove(&own);
+    /// Records the initial members (ID and endpoint).
+    pub(super) fn set_initial_members(&self, own_id: u64, initial_members: &BTreeMap<u64, String>) {
+        let mut peers = self.peers();
+        peers.initial_members = initial_members.keys().copied().collect();
+        peers.endpoints.extend(initial_members.iter().map(|(id, endpoint)| (*id, endpoint.clone())));
+        peers.endpoints.remove(&own_id);
     }
 
-    /// Waits until it takes part, and returns as what.
-    pub(super) async fn settled(&self) -> ReplicaStatus {
-        let mut standing = self.standing.subscribe();
+    /// Waits until the replica may participate, and returns its status.
+    pub(super) async fn wait_until_resolved(&self) -> ReplicaStatus {
+        let mut status = self.status.subscribe();
         // The sender lives as long as `self`.
-        standing.wait_for(|now| *now != ReplicaStatus::New).await.map_or(ReplicaStatus::Member, |now| *now)
+        status
+            .wait_for(|current| *current != ReplicaStatus::New)
+            .await
+            .map_or(ReplicaStatus::Member, |current| *current)
     }
 
-    /// The addresses of the first members and of the nodes that have called.
+    /// Returns the endpoints of the initial members and of peers that have contacted this replica.
     pub(super) fn known_endpoints(&self) -> BTreeMap<u64, String> {
-        self.others().endpoints.clone()
+        self.peers().endpoints.clone()
     }
 
-    /// Remembers a caller's address.
-    pub(crate) fn meet(&self, route: Option<&v1::Route>) {
+    /// Records a caller's endpoint.
+    pub(crate) fn record_peer(&self, route: Option<&v1::Route>) {
         let Some(v1::Route { from, endpoint: Some(endpoint), .. }) = route else { return };
         if !endpoint.is_empty() {
-            self.others().endpoints.insert(*from, endpoint.clone());
+            self.peers().endpoints.insert(*from, endpoint.clone());
         }
     }
 
-    fn settle(&self, standing: ReplicaStatus) {
-        self.standing.send_if_modified(|now| {
-            let settles = *now == ReplicaStatus::New;
-            if settles {
-                *now = standing;
+    fn resolve(&self, status: ReplicaStatus) {
+        self.status.send_if_modified(|current| {
+            let is_undecided = *current == ReplicaStatus::New;
+            if is_undecided {
+                *current = status;
             }
-            settles
+            is_undecided
         });
     }
 
-    fn others(&self) -> MutexGuard<'_, Others> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    fn peers(&self) -> MutexGuard<'_, KnownPeers> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Finds out what the replica is, until it takes part in everything or stops.
+/// Brings the replica to full participation, then handles log reversions until it stops.
 pub(crate) async fn run(replica: Arc<Replica>) {
-    let arrival = async {
-        if replica.newcomer.is_new() {
+    let lifecycle = async {
+        if replica.empty_replica.is_new() {
             tokio::select! {
-                standing = replica.find_standing() => {
+                standing = replica.determine_status() => {
                     tracing::info!(region_id = replica.region_id, ?standing, "this node takes part");
-                    replica.newcomer.settle(standing);
+                    replica.empty_replica.resolve(standing);
                 }
-                _elsewhere = replica.newcomer.settled() => {}
+                _status = replica.empty_replica.wait_until_resolved() => {}
             }
         }
         replica.recover_tail().await;
-        replica.stand_when_caught_up().await;
+        replica.enable_elections_when_caught_up().await;
         replica.rejoin_after_reversions().await;
     };
-    replica.stop.run_until_cancelled(arrival).await;
+    replica.stop.run_until_cancelled(lifecycle).await;
 }
 
 impl Replica {
-    /// Who votes, as far as this replica knows.
+    /// Returns the voters in this replica's view of the membership.
     pub(crate) fn voters(&self) -> Vec<u64> {
-        metrics_of(&self.raft).membership_config.voter_ids().collect()
+        current_metrics(&self.raft).membership_config.voter_ids().collect()
     }
 
-    /// Whether this replica leads a region in which nobody else votes.
+    /// Whether this replica is the leader and the only voter.
     pub(crate) fn leads_alone(&self) -> bool {
-        let own = |vote: Vote| vote.committed && vote.leader_id.node_id == self.node_id;
-        self.region_log.vote().is_some_and(own) && self.voters() == [self.node_id]
+        let is_own_leadership = |vote: Vote| vote.committed && vote.leader_id.node_id == self.node_id;
+        self.region_log.vote().is_some_and(is_own_leadership) && self.voters() == [self.node_id]
     }
 
-    /// Refuses who leads others while this replica leads alone: a region with one voter has no other leader, so that must be
-    /// another region of the same name.
-    pub(crate) fn refuse_others(&self, route: Option<&v1::Route>) -> Result<(), Status> {
+    /// Rejects another leader while this replica leads as the only voter. A single-voter region has no other
+    /// leader, so the caller must belong to a different region with the same name.
+    pub(crate) fn reject_foreign_leader(&self, route: Option<&v1::Route>) -> Result<(), Status> {
         if !self.leads_alone() {
             return Ok(());
         }
-        if !std::mem::replace(&mut self.newcomer.others().have_begun, true) {
+        if !std::mem::replace(&mut self.empty_replica.peers().region_exists, true) {
             let from = route.map(|route| route.from);
             tracing::error!(
                 region_id = self.region_id,
@@ -292,97 +302,106 @@ impl Replica {
         Err(Status::failed_precondition("this node is a cluster of its own"))
     }
 
-    async fn find_standing(&self) -> ReplicaStatus {
-        let mut enough_since = None;
+    async fn determine_status(&self) -> ReplicaStatus {
+        let mut quorum_since = None;
         // A replica that is being rebuilt knows that the region exists. The marker belongs to the whole node,
-        // so it says nothing about a region that is added beside a running one.
+        // so it does not apply to a region that is added alongside a running one.
         let is_rebuilt = self.dir.has_peers() && !self.regions.has_active_besides(self.region_id);
         loop {
-            let Others { first, endpoints, have_begun } = self.newcomer.others().clone();
-            let asked = endpoints.iter().map(|(id, endpoint)| self.ask(*id, endpoint));
-            let words: Vec<Word> = join_all(asked).await.into_iter().flatten().collect();
-            let empty = words.iter().filter(|word| first.contains(&word.id) && !word.has_begun()).count();
-            let alone = 2 * self.timing().election_max + HEARTBEATS * self.timing().heartbeat;
-            let patience = if first.len() == 1 { alone } else { TIMEOUT };
-            match plan(first.len(), empty, is_rebuilt || have_begun || words.iter().any(Word::has_begun)) {
-                Step::Join if self.join(&words).await => return ReplicaStatus::Member,
-                Step::Begin => return ReplicaStatus::First,
-                Step::BeginSoon => {
-                    if enough_since.get_or_insert_with(Instant::now).elapsed() >= patience {
+            let KnownPeers { initial_members, endpoints, region_exists } = self.empty_replica.peers().clone();
+            let probes = endpoints.iter().map(|(id, endpoint)| self.probe(*id, endpoint));
+            let reports: Vec<PeerReport> = join_all(probes).await.into_iter().flatten().collect();
+            let empty_peers = reports
+                .iter()
+                .filter(|report| initial_members.contains(&report.id) && !report.is_bootstrapped())
+                .count();
+            let sole_member_grace =
+                2 * self.timing().election_max + LEADER_CONTACT_HEARTBEATS * self.timing().heartbeat;
+            let grace_period =
+                if initial_members.len() == 1 { sole_member_grace } else { BOOTSTRAP_GRACE_PERIOD };
+            let is_bootstrapped =
+                is_rebuilt || region_exists || reports.iter().any(PeerReport::is_bootstrapped);
+            match plan(initial_members.len(), empty_peers, is_bootstrapped) {
+                Step::Join if self.join(&reports).await => return ReplicaStatus::Member,
+                Step::Bootstrap => return ReplicaStatus::First,
+                Step::BootstrapAfterGrace => {
+                    if quorum_since.get_or_insert_with(Instant::now).elapsed() >= grace_period {
                         return ReplicaStatus::First;
                     }
                 }
-                Step::Join | Step::Wait => enough_since = None,
+                Step::Join | Step::Wait => quorum_since = None,
             }
-            sleep(ASK_EVERY).await;
+            sleep(PROBE_INTERVAL).await;
         }
     }
 
-    /// Asks a node how far it is. It is asked for a vote that nobody wants, because every release answers that.
-    pub(super) async fn ask(&self, id: u64, endpoint: &str) -> Option<Word> {
+    /// Queries a peer's state. The probe is a pre-vote for term 0, because every release responds to that
+    /// RPC.
+    pub(super) async fn probe(&self, id: u64, endpoint: &str) -> Option<PeerReport> {
         let mut client = self.network.channels.client(endpoint, Lane::Control).ok()?;
         let vote = Some(v1::Vote { term: 0, node: self.node_id, committed: false });
         let request = v1::VoteRequest { route: Some(self.network.route(id)), vote, ..Default::default() };
-        let answer = timeout(ASK_TIMEOUT, client.pre_vote(request)).await.ok()?.ok()?.into_inner();
-        // One that is just being added hears the same for a moment.
-        if answer.removed && self.newcomer.others().first.contains(&self.node_id) {
-            self.network.addresses.note_removal();
+        let response = timeout(PROBE_TIMEOUT, client.pre_vote(request)).await.ok()?.ok()?.into_inner();
+        // Trust `removed` only as an initial member: a node that is being added briefly gets the same
+        // response.
+        if response.removed && self.empty_replica.peers().initial_members.contains(&self.node_id) {
+            self.network.peers.mark_removed();
         }
-        let vote = Vote::from(answer.vote?);
-        Some(Word {
+        let vote = Vote::from(response.vote?);
+        Some(PeerReport {
             id,
             endpoint: endpoint.to_owned(),
             vote,
-            last_log_id: answer.last_log_id.map(LogId::from),
-            voters: answer.voters,
-            had_leader: answer.had_leader || vote.committed,
-            removed: answer.removed,
+            last_log_id: response.last_log_id.map(LogId::from),
+            voters: response.voters,
+            had_leader: response.had_leader || vote.committed,
+            removed: response.removed,
         })
     }
 
-    /// Joins a region that has begun; false if that is not possible yet.
-    async fn join(&self, words: &[Word]) -> bool {
-        for word in words.iter().filter(|word| word.has_begun() && !word.removed) {
-            if word.votes_with_nobody_but(self.node_id) {
-                return self.promise(word, word.last_log_id).await;
+    /// Joins an existing region. Returns false if that is not possible yet.
+    async fn join(&self, reports: &[PeerReport]) -> bool {
+        for report in reports.iter().filter(|report| report.is_bootstrapped() && !report.removed) {
+            if report.is_only_voter_besides(self.node_id) {
+                return self.promise(report, report.last_log_id).await;
             }
-            if word.leads() && self.commit_at(word).await {
-                // The leader may have another term than when it was asked first.
-                let Some(after) = self.ask(word.id, &word.endpoint).await else { return false };
-                // What it had at first is committed by now, unlike what it may have got since.
-                return self.promise(&after, word.last_log_id).await;
+            if report.is_leader() && self.commit_no_op(report).await {
+                // The leader's term may have changed since the first probe.
+                let Some(fresh_report) = self.probe(report.id, &report.endpoint).await else { return false };
+                // The entries in the first report are now committed; later ones may not be.
+                return self.promise(&fresh_report, report.last_log_id).await;
             }
         }
         false
     }
 
-    /// Has a leader commit an entry that changes nothing.
-    pub(super) async fn commit_at(&self, leader: &Word) -> bool {
-        let nothing = v1::ForwardedProposal { id: 1, command: Bytes::new() };
+    /// Asks `leader` to commit a no-op entry, and returns whether it did.
+    pub(super) async fn commit_no_op(&self, leader: &PeerReport) -> bool {
+        let no_op = v1::ForwardedProposal { id: 1, command: Bytes::new() };
         let route = Some(self.network.route(leader.id));
-        let request = v1::ForwardRequest { route, proposals: vec![nothing] };
+        let request = v1::ForwardRequest { route, proposals: vec![no_op] };
         let outcome = async {
             let mut client = self.network.channels.client(&leader.endpoint, Lane::Log).ok()?;
-            let mut answers = client.forward(stream::iter([request])).await.ok()?.into_inner();
-            answers.message().await.ok()??.outcomes.pop()?.outcome
+            let mut responses = client.forward(stream::iter([request])).await.ok()?.into_inner();
+            responses.message().await.ok()??.outcomes.pop()?.outcome
         };
         matches!(timeout(self.timing().propose_timeout, outcome).await, Ok(Some(Outcome::Answer(_))))
     }
 
-    /// Promises, on disk, to follow nobody older than whom the other follows, and not to stand before it has the log up to
+    /// Durably promises to follow no leader older than the peer's, and not to campaign until the log reaches
     /// `missed`.
-    async fn promise(&self, other: &Word, missed: Option<LogId>) -> bool {
-        let leader = other.vote.leader_id;
-        // That may still be this node, as it was.
-        let node = if leader.node_id == self.node_id { NOBODY } else { leader.node_id };
-        let promise = VoteRequest::new(Vote::new(leader.term, node), other.last_log_id);
-        self.region_log.set_missed(missed);
-        let promised = self.raft.vote(promise).await.is_ok_and(|answer| answer.vote_granted);
-        if !promised {
-            self.region_log.set_missed(None);
+    async fn promise(&self, peer: &PeerReport, missed: Option<LogId>) -> bool {
+        let leader = peer.vote.leader_id;
+        // The peer's vote may still name this node, from before it lost its disk.
+        let node = if leader.node_id == self.node_id { NO_NODE } else { leader.node_id };
+        let promise = VoteRequest::new(Vote::new(leader.term, node), peer.last_log_id);
+        self.region_log.set_catch_up_target(missed);
+        let is_granted = self.raft.vote(promise).await.is_ok_and(|response| response.vote_granted);
+        if !is_granted {
+            self.region_log.set_catch_up_target(None);
         }
-        self.review_candidacy();
-        promised
+        self.update_candidacy();
+        is_granted
     }
 }
 
@@ -395,41 +414,42 @@ mod tests {
     }
 
     #[test]
-    fn region_begins_when_nobody_has_a_log() {
-        assert_eq!(plan(3, 2, false), Step::Begin);
-        assert_eq!(plan(3, 1, false), Step::BeginSoon, "one is late");
+    fn region_bootstraps_when_no_member_has_a_log() {
+        assert_eq!(plan(3, 2, false), Step::Bootstrap);
+        assert_eq!(plan(3, 1, false), Step::BootstrapAfterGrace, "one member is unreachable");
         assert_eq!(plan(3, 0, false), Step::Wait);
-        assert_eq!(plan(5, 2, false), Step::BeginSoon);
+        assert_eq!(plan(5, 2, false), Step::BootstrapAfterGrace);
         assert_eq!(plan(5, 1, false), Step::Wait);
-        assert_eq!(plan(2, 0, false), Step::Wait, "one of two decides nothing");
-        assert_eq!(plan(1, 0, false), Step::BeginSoon, "unless others have joined since");
+        assert_eq!(plan(2, 0, false), Step::Wait, "one of two is not a quorum");
+        assert_eq!(plan(1, 0, false), Step::BootstrapAfterGrace, "other nodes may have joined since");
     }
 
     #[test]
-    fn region_that_somebody_has_a_log_of_is_joined_and_never_begun() {
+    fn existing_region_is_joined_not_bootstrapped() {
         assert_eq!(plan(3, 1, true), Step::Join);
         assert_eq!(plan(0, 0, true), Step::Join);
-        assert_eq!(plan(0, 4, false), Step::Wait, "a node that joins later begins nothing");
+        assert_eq!(plan(0, 4, false), Step::Wait, "a node that joins later never bootstraps");
     }
 
     #[test]
-    fn newcomer_refuses_and_remembers_who_called() {
-        let newcomer = EmptyReplica::new(true);
-        assert!(newcomer.admit(Some(&route(Some("two:1")))).is_err());
-        assert!(!newcomer.refuse_vote(Some(&route(Some("")))).unwrap().granted);
-        assert_eq!(newcomer.others().endpoints, BTreeMap::from([(2, "two:1".to_owned())]));
-        newcomer.settle(ReplicaStatus::Member);
-        newcomer.admit(Some(&route(Some("two:1")))).unwrap();
-        assert!(newcomer.refuse_vote(None).is_none());
+    fn empty_replica_rejects_requests_and_records_callers() {
+        let replica = EmptyReplica::new(true);
+        assert!(replica.admit(Some(&route(Some("two:1")))).is_err());
+        assert!(!replica.refuse_vote(Some(&route(Some("")))).unwrap().granted);
+        assert_eq!(replica.peers().endpoints, BTreeMap::from([(2, "two:1".to_owned())]));
+        replica.resolve(ReplicaStatus::Member);
+        replica.admit(Some(&route(Some("two:1")))).unwrap();
+        assert!(replica.refuse_vote(None).is_none());
     }
 
     #[test]
-    fn leader_of_the_first_release_is_believed_by_who_knows_nobody_else() {
-        let joins = EmptyReplica::new(true);
-        assert!(joins.refuse_vote(Some(&route(None))).is_some(), "a candidate is not");
-        joins.admit(Some(&route(None))).unwrap();
-        let first = EmptyReplica::new(true);
-        first.introduce(1, &BTreeMap::from([(1, "one:1".to_owned()), (2, "two:1".to_owned())]));
-        assert!(first.admit(Some(&route(None))).is_err());
+    fn first_release_leader_is_trusted_only_without_initial_members() {
+        let joining_replica = EmptyReplica::new(true);
+        assert!(joining_replica.refuse_vote(Some(&route(None))).is_some(), "a candidate is not trusted");
+        joining_replica.admit(Some(&route(None))).unwrap();
+        let initial_member = EmptyReplica::new(true);
+        initial_member
+            .set_initial_members(1, &BTreeMap::from([(1, "one:1".to_owned()), (2, "two:1".to_owned())]));
+        assert!(initial_member.admit(Some(&route(None))).is_err());
     }
 }

@@ -1,8 +1,8 @@
-//! Proposals at any replica: those of a follower go to the leader, many on one stream.
+//! Forwards a follower's proposals to the leader, multiplexed on one stream.
 //!
-//! A proposal waits here until its stream takes it, so it is known which ones were never sent: they did not happen, and
-//! go to whoever leads next. What a lost stream had taken and nobody answered may have happened, and is never sent
-//! again. Proposals of a node that wait or are under way are bounded; more wait in their callers.
+//! A proposal stays queued here until a stream takes it. Proposals that were never sent had no effect and are
+//! retried on the next leader. Proposals that were in flight on a lost stream may have been committed and are
+//! never resent. The number of queued and in-flight proposals is bounded; beyond it, callers wait.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -18,92 +18,95 @@ use tokio::{
 use super::{Group, Leadership, Replica, Role};
 use crate::{entry::COMMAND_BYTES_MAX, error::ProposeError, transport::forward};
 
-/// Proposals that wait or are under way to another node.
+/// The maximum number of forwarded proposals, queued or in flight.
 const FORWARDED_MAX: usize = 4096;
-/// Pause before a leader that does not say who leads is asked again.
+/// The delay before a retry when leadership has not changed.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-type Answer = oneshot::Sender<Result<Bytes, ProposeError>>;
+type Responder = oneshot::Sender<Result<Bytes, ProposeError>>;
 
-/// Who waits for the outcome of a proposal that was sent. Dropped, it says that the outcome is not known.
+/// The response handle of a sent proposal. Dropping it reports an unknown outcome.
 #[derive(Debug)]
-pub(crate) struct Sent {
-    answer: Answer,
-    _place: OwnedSemaphorePermit,
+pub(crate) struct SentProposal {
+    responder: Responder,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Sent {
-    pub(crate) fn answer(self, outcome: Result<Bytes, ProposeError>) {
-        // Who no longer waits has given up.
-        let _unheard = self.answer.send(outcome);
+impl SentProposal {
+    pub(crate) fn respond(self, outcome: Result<Bytes, ProposeError>) {
+        // The caller may have cancelled.
+        let _ignored = self.responder.send(outcome);
     }
 }
 
-/// A proposal that no stream has taken yet. Dropped, it says that it did not happen.
+/// A proposal that no stream has taken yet. Dropping it reports that it had no effect.
 #[derive(Debug)]
-pub(crate) struct Unsent {
+pub(crate) struct QueuedProposal {
     command: Bytes,
-    sent: Option<Sent>,
+    sent: Option<SentProposal>,
 }
 
-impl Unsent {
+impl QueuedProposal {
     pub(crate) fn bytes(&self) -> usize {
         self.command.len()
     }
 
-    /// Hands the proposal to a stream; nothing if nobody waits for it any more.
-    pub(crate) fn take(mut self) -> Option<(Bytes, Sent)> {
-        let sent = self.sent.take().filter(|sent| !sent.answer.is_closed())?;
+    /// Hands the proposal to a stream. Returns `None` if the caller has cancelled.
+    pub(crate) fn take(mut self) -> Option<(Bytes, SentProposal)> {
+        let sent = self.sent.take().filter(|sent| !sent.responder.is_closed())?;
         Some((std::mem::take(&mut self.command), sent))
     }
 }
 
-impl Drop for Unsent {
+impl Drop for QueuedProposal {
     fn drop(&mut self) {
         if let Some(sent) = self.sent.take() {
-            sent.answer(Err(ProposeError::Unavailable));
+            sent.respond(Err(ProposeError::Unavailable));
         }
     }
 }
 
-/// Where a stream finds what it is to take.
-pub(crate) type Queue = mpsc::Receiver<Unsent>;
+/// The queue from which a stream takes proposals.
+pub(crate) type Queue = mpsc::Receiver<QueuedProposal>;
 
-/// The streams of one region to its leaders: one, or two while the leader changes.
+/// A region's forwarding stream to its leader. During a leader change, the previous stream may still be
+/// draining.
 #[derive(Debug)]
-pub(crate) struct Forwards {
-    places: Arc<Semaphore>,
-    stream: Mutex<Option<(u64, mpsc::Sender<Unsent>)>>,
+pub(crate) struct Forwarder {
+    permits: Arc<Semaphore>,
+    stream: Mutex<Option<(u64, mpsc::Sender<QueuedProposal>)>>,
 }
 
-impl Default for Forwards {
+impl Default for Forwarder {
     fn default() -> Self {
-        Self { places: Arc::new(Semaphore::new(FORWARDED_MAX)), stream: Mutex::default() }
+        Self { permits: Arc::new(Semaphore::new(FORWARDED_MAX)), stream: Mutex::default() }
     }
 }
 
-impl Forwards {
-    /// The way to `leader`. A stream to an earlier one takes no more, and ends when all that it took is answered.
-    fn to(&self, replica: &Arc<Replica>, leader: u64, endpoint: &str) -> mpsc::Sender<Unsent> {
+impl Forwarder {
+    /// Returns the queue of the stream to `leader`, opening one if needed. A stream to a previous leader gets
+    /// no new proposals and closes once its in-flight ones have responses.
+    fn queue_for(&self, replica: &Arc<Replica>, leader: u64, endpoint: &str) -> mpsc::Sender<QueuedProposal> {
         let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((to, queue)) = &*stream
-            && *to == leader
+        if let Some((stream_leader, queue)) = &*stream
+            && *stream_leader == leader
             && !queue.is_closed()
         {
             return queue.clone();
         }
-        let (queue, waiting) = mpsc::channel(FORWARDED_MAX);
-        replica.tasks.spawn(run(Arc::clone(replica), leader, endpoint.to_owned(), waiting));
+        let (queue, receiver) = mpsc::channel(FORWARDED_MAX);
+        replica.tasks.spawn(run(Arc::clone(replica), leader, endpoint.to_owned(), receiver));
         *stream = Some((leader, queue.clone()));
         queue
     }
 }
 
-async fn run(replica: Arc<Replica>, leader: u64, endpoint: String, waiting: Queue) {
-    let endpoint = replica.network.addresses.of(leader).unwrap_or(endpoint);
-    let to = forward::To { leader, endpoint: &endpoint, leadership: replica.leadership.clone() };
+async fn run(replica: Arc<Replica>, leader: u64, endpoint: String, receiver: Queue) {
+    let endpoint = replica.network.peers.endpoint(leader).unwrap_or(endpoint);
+    let target =
+        forward::ForwardTarget { leader, endpoint: &endpoint, leadership: replica.leadership.clone() };
     tokio::select! {
-        () = forward::run(&replica.network, to, waiting) => {}
+        () = forward::run(&replica.network, target, receiver) => {}
         () = replica.stop.cancelled() => {}
     }
 }
@@ -115,23 +118,20 @@ impl Replica {
         endpoint: &str,
         command: &Bytes,
     ) -> Result<Bytes, ProposeError> {
-        let place = Arc::clone(&self.forwards.places).acquire_owned().await;
-        let place = place.map_err(|_closed| ProposeError::Stopped)?;
-        let (answer, answered) = oneshot::channel();
-        let sent = Some(Sent { answer, _place: place });
-        let queue = self.forwards.to(self, leader, endpoint);
-        // A queue that has closed drops it, which is its answer.
-        drop(queue.send(Unsent { command: command.clone(), sent }).await);
-        answered.await.map_err(|_lost| ProposeError::Indeterminate)?
+        let permit = Arc::clone(&self.forwards.permits).acquire_owned().await;
+        let permit = permit.map_err(|_closed| ProposeError::Stopped)?;
+        let (responder, response) = oneshot::channel();
+        let sent = Some(SentProposal { responder, _permit: permit });
+        let queue = self.forwards.queue_for(self, leader, endpoint);
+        // A closed queue drops the proposal, which reports `Unavailable`.
+        drop(queue.send(QueuedProposal { command: command.clone(), sent }).await);
+        response.await.map_err(|_lost| ProposeError::Indeterminate)?
     }
 }
 
 impl Group {
-    /// Replicates a command, wherever the leader is, and returns what the state machine answered. While nobody leads it
-    /// waits, at most as long as a proposal may take.
-    ///
-    /// # Errors
-    /// As [`Group::propose`].
+    /// Like [`Group::propose`], but forwards the command if another node is the leader. If there is no
+    /// leader, waits for one up to the proposal timeout.
     pub async fn propose_anywhere(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
@@ -139,20 +139,22 @@ impl Group {
         let deadline = Instant::now() + self.0.timing().propose_timeout;
         let mut leadership = self.watch_leadership();
         loop {
-            let known = leadership.borrow_and_update().clone();
-            let outcome = timeout_at(deadline, self.propose_at(&known, &command)).await;
-            match outcome.map_err(|_late| ProposeError::Indeterminate)? {
+            let current = leadership.borrow_and_update().clone();
+            let outcome = timeout_at(deadline, self.propose_at(&current, &command)).await;
+            match outcome.map_err(|_elapsed| ProposeError::Indeterminate)? {
                 Err(error @ (ProposeError::NotLeader { .. } | ProposeError::Unavailable)) => {
-                    // It did not happen: whoever leads next may be asked.
-                    timeout_at(deadline, next_leader(&mut leadership)).await.map_err(|_late| error)?;
+                    // The proposal had no effect, so it is safe to retry on the next leader.
+                    timeout_at(deadline, wait_before_retry(&mut leadership))
+                        .await
+                        .map_err(|_elapsed| error)?;
                 }
                 outcome => return outcome,
             }
         }
     }
 
-    async fn propose_at(&self, known: &Leadership, command: &Bytes) -> Result<Bytes, ProposeError> {
-        match (known.role, known.leader, &known.endpoint) {
+    async fn propose_at(&self, current: &Leadership, command: &Bytes) -> Result<Bytes, ProposeError> {
+        match (current.role, current.leader, &current.endpoint) {
             (Role::Leader, ..) => self.propose(command.clone()).await,
             (Role::Stopped, ..) => Err(ProposeError::Stopped),
             (_, Some(leader), Some(endpoint)) => self.0.forward(leader, endpoint, command).await,
@@ -160,17 +162,17 @@ impl Group {
         }
     }
 
-    /// Proposes what came from another node.
+    /// Proposes a command that another node forwarded.
     pub(crate) async fn propose_forwarded(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         self.0.machine.admit(&command)?;
         self.propose(command).await
     }
 }
 
-/// Waits for news of who leads; a leader that cannot lead yet, or not any more, is asked again after a moment.
-async fn next_leader(leadership: &mut watch::Receiver<Leadership>) {
+/// Waits for a leadership change, or for a short delay before retrying the same leader.
+async fn wait_before_retry(leadership: &mut watch::Receiver<Leadership>) {
     tokio::select! {
-        _news = leadership.changed() => {}
+        _changed = leadership.changed() => {}
         () = tokio::time::sleep(RETRY_DELAY) => {}
     }
 }
@@ -179,38 +181,46 @@ async fn next_leader(leadership: &mut watch::Receiver<Leadership>) {
 mod tests {
     use super::*;
 
-    fn proposal(places: &Arc<Semaphore>) -> (Unsent, oneshot::Receiver<Result<Bytes, ProposeError>>) {
-        let (answer, answered) = oneshot::channel();
-        let place = Arc::clone(places).try_acquire_owned().unwrap();
-        (Unsent { command: Bytes::from("x"), sent: Some(Sent { answer, _place: place }) }, answered)
+    fn proposal(
+        permits: &Arc<Semaphore>,
+    ) -> (QueuedProposal, oneshot::Receiver<Result<Bytes, ProposeError>>) {
+        let (responder, response) = oneshot::channel();
+        let permit = Arc::clone(permits).try_acquire_owned().unwrap();
+        (
+            QueuedProposal {
+                command: Bytes::from("x"),
+                sent: Some(SentProposal { responder, _permit: permit }),
+            },
+            response,
+        )
     }
 
     #[tokio::test]
-    async fn proposal_that_no_stream_took_did_not_happen_and_one_that_was_lost_is_left_open() {
-        let places = Arc::new(Semaphore::new(2));
-        let (unsent, answered) = proposal(&places);
+    async fn dropped_proposal_is_unavailable_if_unsent_and_indeterminate_if_sent() {
+        let permits = Arc::new(Semaphore::new(2));
+        let (unsent, response) = proposal(&permits);
         drop(unsent);
-        assert_eq!(answered.await.unwrap(), Err(ProposeError::Unavailable));
-        let (unsent, answered) = proposal(&places);
+        assert_eq!(response.await.unwrap(), Err(ProposeError::Unavailable));
+        let (unsent, response) = proposal(&permits);
         drop(unsent.take().unwrap());
-        assert!(answered.await.is_err(), "nobody knows");
+        assert!(response.await.is_err(), "the outcome is unknown");
     }
 
     #[test]
-    fn proposal_holds_its_place_until_it_is_answered_even_when_nobody_waits_for_it() {
-        let places = Arc::new(Semaphore::new(1));
-        let (unsent, answered) = proposal(&places);
+    fn cancelled_proposal_holds_permit_until_response() {
+        let permits = Arc::new(Semaphore::new(1));
+        let (unsent, response) = proposal(&permits);
         let (_command, sent) = unsent.take().unwrap();
-        drop(answered);
-        assert_eq!(places.available_permits(), 0);
-        sent.answer(Ok(Bytes::new()));
-        assert_eq!(places.available_permits(), 1);
+        drop(response);
+        assert_eq!(permits.available_permits(), 0);
+        sent.respond(Ok(Bytes::new()));
+        assert_eq!(permits.available_permits(), 1);
     }
 
     #[test]
-    fn proposal_that_nobody_waits_for_is_not_sent() {
-        let (unsent, answered) = proposal(&Arc::new(Semaphore::new(1)));
-        drop(answered);
+    fn cancelled_proposal_is_not_sent() {
+        let (unsent, response) = proposal(&Arc::new(Semaphore::new(1)));
+        drop(response);
         assert!(unsent.take().is_none());
     }
 }

@@ -6,30 +6,29 @@ use openraft::entry::RaftEntry as _;
 
 use super::Group;
 
-/// The id and the content of one entry.
+/// The ID and checksum of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EntrySummary {
-    /// Its position, from 1.
+    /// The entry's position, starting at 1.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// Who proposed it.
+    /// The ID of the leader that proposed the entry.
     pub leader: u64,
-    /// CRC-32 of its record.
+    /// The CRC-32 of the encoded entry.
     pub checksum: u32,
 }
 
-/// A replica's log.
+/// A summary of a replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSummary {
-    /// The position up to which it is gone.
+    /// The position up to which the log has been purged.
     pub purged_index: u64,
-    /// The position up to which it has been written.
+    /// The position up to which the log has been written.
     pub written_index: u64,
-    /// The position up to which it was known to be committed before any of it was applied. Of what a snapshot brought,
-    /// the log is not told.
+    /// The commit position, as recorded before entries are applied. Installing a snapshot does not update it.
     pub committed_index: u64,
-    /// What is there, without a gap.
+    /// The retained entries, which are contiguous.
     pub entries: Vec<EntrySummary>,
 }
 
@@ -40,7 +39,8 @@ impl Group {
     /// When the log cannot be read.
     pub async fn log_summary(&self, from: u64) -> io::Result<LogSummary> {
         let log = &self.0.region_log;
-        let (purged_index, written_index) = (log.purged_position(), log.written_position());
+        let purged_index = log.purged_position();
+        let written_index = log.written_position();
         let committed_index = log.committed_position();
         let start = from.max(1) - 1;
         let entries = log.entries(start..u64::MAX, usize::MAX).await?;

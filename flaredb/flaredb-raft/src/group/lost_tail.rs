@@ -4,14 +4,14 @@
 //! answers probes, but grants no vote and accepts no entry, until one of these holds:
 //! 1. A leader has committed an entry without it, as for an [empty replica](super::empty_replica).
 //! 2. Every other voter has reported its vote and its last entry. A forgotten vote is known to its candidate,
-//!    and a forgotten committed entry is in another voter's log, so the highest reports bound both. This needs
-//!    no leader, so a cluster recovers even if a power loss tore every log.
+//!    and a forgotten committed entry is in another voter's log, so the highest reports bound both. This
+//!    needs no leader, so a cluster recovers even if a power loss tore every log.
 //!
 //! The replica then promises the highest vote. Until its own log reaches the highest entry, it does not
-//! campaign, and votes only for candidates that have reached it. The bound may be an uncommitted entry that is
-//! later lost, so the replica keeps asking, and asks again after a restart.
+//! campaign, and votes only for candidates that have reached it. The bound may be an uncommitted entry that
+//! is later lost, so the replica keeps asking, and asks again after a restart.
 //!
-//! The only voter has no peer to ask. It keeps the bytes, warns, and skips terms and versions.
+//! A sole voter has no peer to ask. It keeps the bytes, warns, and skips terms and versions.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -25,9 +25,8 @@ use openraft::{
 use tokio::time::sleep;
 
 use super::{
-    Group, Replica,
-    empty_replica::{ASK_EVERY, NOBODY, Word},
-    metrics_of,
+    Group, Replica, current_metrics,
+    empty_replica::{NO_NODE, PROBE_INTERVAL, PeerReport},
 };
 use crate::{
     damage::RaftDir,
@@ -36,7 +35,7 @@ use crate::{
         region::{RegionLog, Tail},
         store::LogStore,
     },
-    machine::Machine,
+    machine::StateMachineAdapter,
     simulation,
     types::{CommittedLeaderId, LogId, Vote, position},
 };
@@ -59,12 +58,12 @@ pub(crate) async fn prepare(
     dir: &RaftDir,
     store: &mut LogStore,
     log: &RegionLog,
-    mut machine: Machine,
+    mut machine: StateMachineAdapter,
 ) -> io::Result<()> {
     let membership =
         StorageHelper::new(store, &mut machine).get_membership().await.map_err(io::Error::other)?;
     let is_only_voter =
-        membership.effective().voter_ids().eq([node_id]) && !dir.has_peers() && !log.lacks_missed();
+        membership.effective().voter_ids().eq([node_id]) && !dir.has_peers() && !log.is_catching_up();
     let (_, last) = log.bounds();
     let voted_for = log.vote().map(|vote| vote.leader_id);
     // The state machine may hold entries of a leader whose vote was in the tail.
@@ -73,7 +72,7 @@ pub(crate) async fn prepare(
     if !is_only_voter {
         log.set_tail(Tail::Unchecked);
         if newest_leader > voted_for {
-            store.save_vote(&Vote::new(term, NOBODY)).await?;
+            store.save_vote(&Vote::new(term, NO_NODE)).await?;
         }
         return Ok(());
     }
@@ -110,8 +109,8 @@ impl Replica {
             }
         }
         let dir = self.dir.clone();
-        let removed = simulation::blocking(move || dir.forget_tail()).await;
-        if let Err(error) = removed.map_err(io::Error::other).flatten() {
+        let result = simulation::blocking(move || dir.delete_saved_tail()).await;
+        if let Err(error) = result.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "cannot delete the saved end of the log; the next start checks it again");
         }
         self.region_log.set_tail(Tail::Intact);
@@ -131,24 +130,24 @@ impl Replica {
             {
                 return bound.last_entry;
             }
-            sleep(ASK_EVERY).await;
+            sleep(PROBE_INTERVAL).await;
         }
     }
 
-    /// Asks all known members, and all nodes that have called, for their state.
-    pub(super) async fn probe_peers(&self) -> Vec<Word> {
-        let membership = metrics_of(&self.raft).membership_config;
+    /// Probes all known members, and all nodes that have contacted this replica.
+    pub(super) async fn probe_peers(&self) -> Vec<PeerReport> {
+        let membership = current_metrics(&self.raft).membership_config;
         let members: BTreeMap<u64, String> =
             membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
-        let mut others = self.newcomer.known_endpoints();
+        let mut extra_endpoints = self.empty_replica.known_endpoints();
         // Either address of a node that has moved may be the current one.
-        others.retain(|id, endpoint| members.get(id) != Some(endpoint));
-        let peers = members.iter().chain(&others).filter(|(id, _)| **id != self.node_id);
-        let reports = join_all(peers.map(|(id, endpoint)| self.ask(*id, endpoint))).await;
+        extra_endpoints.retain(|id, endpoint| members.get(id) != Some(endpoint));
+        let peers = members.iter().chain(&extra_endpoints).filter(|(id, _)| **id != self.node_id);
+        let reports = join_all(peers.map(|(id, endpoint)| self.probe(*id, endpoint))).await;
         reports.into_iter().flatten().collect()
     }
 
-    fn bound_from_all_voters(&self, reports: &[Word]) -> Option<Bound> {
+    fn bound_from_all_voters(&self, reports: &[PeerReport]) -> Option<Bound> {
         let newest = reports.iter().max_by_key(|report| report.last_log_id)?;
         let (_, own_last) = self.region_log.bounds();
         // The lost tail may have changed the membership.
@@ -159,30 +158,30 @@ impl Replica {
         if voters.is_empty() || !voters.iter().all(has_answered) {
             return None;
         }
-        let of_voters = || reports.iter().filter(|report| voters.contains(&report.id));
+        let voter_reports = || reports.iter().filter(|report| voters.contains(&report.id));
         Some(Bound {
             vote: reports.iter().map(|report| report.vote.leader_id).max()?,
-            last_entry: of_voters().map(|report| report.last_log_id).max()?,
+            last_entry: voter_reports().map(|report| report.last_log_id).max()?,
         })
     }
 
-    async fn bound_from_leader(&self, reports: &[Word]) -> Option<Bound> {
-        let leaders = reports.iter().filter(|report| report.leads());
+    async fn bound_from_leader(&self, reports: &[PeerReport]) -> Option<Bound> {
+        let leaders = reports.iter().filter(|report| report.is_leader());
         let leader = leaders.max_by_key(|report| report.vote.leader_id)?;
-        if !self.commit_at(leader).await {
+        if !self.commit_no_op(leader).await {
             return None;
         }
-        let after_commit = self.ask(leader.id, &leader.endpoint).await?;
+        let after_commit = self.probe(leader.id, &leader.endpoint).await?;
         Some(Bound { vote: after_commit.vote.leader_id, last_entry: leader.last_log_id })
     }
 
     /// Durably promises to follow no leader before `leader`. Fails while an earlier leader's lease lasts.
     async fn raise_vote(&self, leader: CommittedLeaderId) -> bool {
-        if self.region_log.vote().is_some_and(|own| own.leader_id >= leader) {
+        if self.region_log.vote().is_some_and(|own_vote| own_vote.leader_id >= leader) {
             return true;
         }
         // A vote for itself would make this replica a candidate.
-        let node = if leader.node_id == self.node_id { NOBODY } else { leader.node_id };
+        let node = if leader.node_id == self.node_id { NO_NODE } else { leader.node_id };
         let (_, own_last) = self.region_log.bounds();
         let promise = VoteRequest::new(Vote::new(leader.term, node), own_last);
         self.raft.vote(promise).await.is_ok_and(|response| response.vote_granted)

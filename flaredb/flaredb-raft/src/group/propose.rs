@@ -1,10 +1,11 @@
-//! Proposals on their way to the Raft core, those that wait together as one batch.
+//! Batches proposals on their way to the Raft core.
 //!
-//! A few batches are under way at a time, and what comes meanwhile waits for the next one. So a single writer never
-//! waits, and many share whatever costs the same for one entry as for a hundred: the messages between the core and
-//! the log, the sync, the messages to the peers, the apply, and all the threads that wake for them. There is no timer
-//! in this but one: a batch that takes very long, because a peer is away or the disk is, lets the next one go, so that
-//! nobody waits behind it to be told that this node does not lead.
+//! Only a few batches are in flight at a time, and proposals that arrive meanwhile join the next batch. A
+//! single writer therefore never waits, while concurrent writers share the fixed costs: messages between the
+//! core and the log, the sync, peer messages, the apply and thread wake-ups.
+//!
+//! There is only one timer. A batch that is stalled by an unreachable peer or a slow disk releases its slot,
+//! so that later proposals need not wait to learn that this node is not the leader.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -20,52 +21,52 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Replica, leader_of};
+use super::{Replica, leader_hint};
 use crate::{entry::Command, error::ProposeError, types::TypeConfig};
 
-/// Proposals that may wait; more wait in their callers.
-const WAITING_MAX: usize = 4096;
-/// Proposals of one batch.
+/// The capacity of the proposal queue. Callers wait when it is full.
+const QUEUE_CAPACITY: usize = 4096;
+/// The maximum number of proposals in a batch.
 const BATCH_MAX: usize = 1024;
-/// Batches under way: while one is written and sent, the one before it is applied and answered.
-const UNDER_WAY_MAX: usize = 2;
-/// A batch that is under way for longer no longer holds up the next one.
+/// While one batch is written and replicated, the previous one is applied.
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// A batch that is in flight for longer releases its slot to the next one.
 const HOLD_MAX: Duration = Duration::from_millis(50);
-/// A request is read by the task of its connection and proposed by a task of its own. What is ready goes through both
-/// before a batch is taken: nothing on an idle node, and on a busy one the next requests of those who were answered a
-/// moment ago.
-const TASKS_BEFORE_QUEUE: u32 = 2;
+/// A request passes through two tasks, its connection's and its own, before it is queued. Yielding twice lets
+/// runnable requests join the batch. An idle node has none; on a busy node they are the next requests of
+/// clients that just got a response.
+const YIELDS_BEFORE_BATCH: u32 = 2;
 
-type Answer = oneshot::Sender<Result<Bytes, ProposeError>>;
+type Responder = oneshot::Sender<Result<Bytes, ProposeError>>;
 
-/// A command, and who waits for its outcome.
+/// A command and the channel for its outcome.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     command: Command,
-    answer: Answer,
+    responder: Responder,
 }
 
-/// Where proposals wait.
-pub(crate) type Waiting = mpsc::Sender<Proposal>;
+/// The sending side of the proposal queue.
+pub(crate) type QueueSender = mpsc::Sender<Proposal>;
 
-/// Where batches find them.
+/// The receiving side of the proposal queue.
 pub(crate) type Queue = mpsc::Receiver<Proposal>;
 
-pub(crate) fn queue() -> (Waiting, Queue) {
-    mpsc::channel(WAITING_MAX)
+pub(crate) fn queue() -> (QueueSender, Queue) {
+    mpsc::channel(QUEUE_CAPACITY)
 }
 
 /// Proposes batches until the replica stops.
-pub(crate) async fn serve(replica: Arc<Replica>, mut waiting: Queue) {
+pub(crate) async fn serve(replica: Arc<Replica>, mut receiver: Queue) {
     let stop = replica.stop.clone();
-    let gate = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+    let slots = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
     let batches = async {
-        while let Ok(place) = Arc::clone(&gate).acquire_owned().await {
-            let proposals = gather(&mut waiting, BATCH_MAX).await;
+        while let Ok(permit) = Arc::clone(&slots).acquire_owned().await {
+            let proposals = next_batch(&mut receiver, BATCH_MAX).await;
             if proposals.is_empty() {
                 return;
             }
-            submit(&replica, proposals, place).await;
+            submit(&replica, proposals, permit).await;
         }
     };
     tokio::select! {
@@ -74,61 +75,61 @@ pub(crate) async fn serve(replica: Arc<Replica>, mut waiting: Queue) {
     }
 }
 
-/// What waits, at most `max` of it, as soon as there is something; nothing once the queue is closed.
-async fn gather<T>(waiting: &mut mpsc::Receiver<T>, max: usize) -> Vec<T> {
-    let mut gathered = Vec::new();
-    if waiting.recv_many(&mut gathered, 1).await > 0 {
-        for _ in 0..TASKS_BEFORE_QUEUE {
+/// Waits for an item, then returns up to `max` queued items. Returns an empty batch once the queue is closed.
+async fn next_batch<T>(receiver: &mut mpsc::Receiver<T>, max: usize) -> Vec<T> {
+    let mut batch = Vec::new();
+    if receiver.recv_many(&mut batch, 1).await > 0 {
+        for _ in 0..YIELDS_BEFORE_BATCH {
             tokio::task::yield_now().await;
         }
-        while gathered.len() < max
-            && let Ok(next) = waiting.try_recv()
+        while batch.len() < max
+            && let Ok(next) = receiver.try_recv()
         {
-            gathered.push(next);
+            batch.push(next);
         }
     }
-    gathered
+    batch
 }
 
-async fn submit(replica: &Replica, proposals: Vec<Proposal>, place: OwnedSemaphorePermit) {
-    // Who has given up is told nothing, and what was never proposed did not happen.
-    let wanted = proposals.into_iter().filter(|proposal| !proposal.answer.is_closed());
-    let (commands, answers): (Vec<_>, Vec<_>) =
-        wanted.map(|proposal| (proposal.command, proposal.answer)).unzip();
+async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaphorePermit) {
+    // Skip proposals whose caller has cancelled.
+    let live_proposals = proposals.into_iter().filter(|proposal| !proposal.responder.is_closed());
+    let (commands, responders): (Vec<_>, Vec<_>) =
+        live_proposals.map(|proposal| (proposal.command, proposal.responder)).unzip();
     if commands.is_empty() {
         return;
     }
-    // Dropped answers say that the replica has stopped.
-    let Ok(written) = replica.raft.client_write_many(commands, WriteOption::default()).await else { return };
+    // Dropping the responders reports that the replica has stopped.
+    let Ok(results) = replica.raft.client_write_many(commands, WriteOption::default()).await else { return };
     let stop = replica.stop.clone();
     replica.tasks.spawn(async move {
         tokio::select! {
-            () = answer_all(written, answers, place) => {}
+            () = complete_batch(results, responders, permit) => {}
             () = stop.cancelled() => {}
         }
     });
 }
 
-type Written = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
+type WriteResults = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
-async fn answer_all(written: Written, answers: Vec<Answer>, place: OwnedSemaphorePermit) {
-    let mut answering = pin!(hand_out(written, answers));
-    if timeout(HOLD_MAX, &mut answering).await.is_err() {
-        drop(place);
-        answering.await;
+async fn complete_batch(results: WriteResults, responders: Vec<Responder>, permit: OwnedSemaphorePermit) {
+    let mut delivery = pin!(deliver_outcomes(results, responders));
+    if timeout(HOLD_MAX, &mut delivery).await.is_err() {
+        drop(permit);
+        delivery.await;
     }
 }
 
-/// Hands out the outcomes, which come in the order of the proposals.
-async fn hand_out(mut written: Written, answers: Vec<Answer>) {
-    for answer in answers {
-        let Some(Ok(outcome)) = written.next().await else { return };
-        // Who no longer waits has given up.
-        let _unheard = answer.send(outcome.map(|written| written.response).map_err(refused));
+/// Delivers the outcomes, which arrive in proposal order.
+async fn deliver_outcomes(mut results: WriteResults, responders: Vec<Responder>) {
+    for responder in responders {
+        let Some(Ok(outcome)) = results.next().await else { return };
+        // The caller may have cancelled.
+        let _ignored = responder.send(outcome.map(|write| write.response).map_err(to_propose_error));
     }
 }
 
-fn refused(error: ClientWriteError<TypeConfig>) -> ProposeError {
+fn to_propose_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
     match error {
         ClientWriteError::ForwardToLeader(forward) => not_leader(forward),
         _ => ProposeError::Indeterminate,
@@ -136,7 +137,7 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ProposeError {
 }
 
 fn not_leader(forward: ForwardToLeader<TypeConfig>) -> ProposeError {
-    match leader_of(forward) {
+    match leader_hint(forward) {
         (None, _) => ProposeError::Unavailable,
         (id, endpoint) => ProposeError::NotLeader { id, endpoint },
     }
@@ -145,13 +146,13 @@ fn not_leader(forward: ForwardToLeader<TypeConfig>) -> ProposeError {
 impl Replica {
     pub(super) async fn propose(&self, command: &Bytes) -> Result<Bytes, ProposeError> {
         let outcome = async {
-            let (answer, answered) = oneshot::channel();
-            let proposal = Proposal { command: Command::new(command), answer };
+            let (responder, response) = oneshot::channel();
+            let proposal = Proposal { command: Command::new(command), responder };
             self.proposals.send(proposal).await.map_err(|_stopped| ProposeError::Stopped)?;
-            answered.await.map_err(|_stopped| ProposeError::Stopped)?
+            response.await.map_err(|_stopped| ProposeError::Stopped)?
         };
         let outcome = timeout(self.timing().propose_timeout, outcome).await;
-        outcome.map_err(|_late| ProposeError::Indeterminate)?
+        outcome.map_err(|_elapsed| ProposeError::Indeterminate)?
     }
 }
 
@@ -162,17 +163,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_tasks_that_are_ready_hand_in_is_gathered_up_to_the_bound() {
-        let (queue, mut waiting) = mpsc::channel(8);
+    async fn batch_collects_items_from_runnable_tasks_up_to_limit() {
+        let (queue, mut receiver) = mpsc::channel(8);
         let mut tasks = JoinSet::new();
         for number in 0..4 {
             let queue = queue.clone();
             tasks.spawn(async move { queue.send(number).await });
         }
-        assert_eq!(gather(&mut waiting, 3).await, [0, 1, 2]);
-        assert_eq!(gather(&mut waiting, 3).await, [3]);
+        assert_eq!(next_batch(&mut receiver, 3).await, [0, 1, 2]);
+        assert_eq!(next_batch(&mut receiver, 3).await, [3]);
         drop(queue);
         tasks.join_all().await.into_iter().for_each(Result::unwrap);
-        assert!(gather(&mut waiting, 3).await.is_empty());
+        assert!(next_batch(&mut receiver, 3).await.is_empty());
     }
 }

@@ -1,13 +1,14 @@
 //! Linearizable reads at any replica, without a log entry (Raft thesis §6.4).
 //!
-//! Reads that wait at the same time share one round: the leader confirms with a quorum that it still leads, a
-//! follower asks the leader to. The index of that round is then waited for locally. A read that arrives while a
-//! round is under way waits for the next one, because the present one may have been answered before it.
+//! Concurrent reads share one read index round. The leader confirms its leadership with a quorum; a follower
+//! asks the leader to do so. Each read then waits until the round's index is applied locally. A read that
+//! arrives during a round waits for the next one, because the current round may have been confirmed before
+//! the read started.
 //!
-//! A node that is the whole region needs no round while it has applied its whole log.
+//! A single-node region needs no round while it has applied its whole log.
 //!
-//! Leases are not used: they would trust clocks. openraft says when it believes that a quorum has confirmed, and each
-//! answer of the peers is counted once more, because its own count can take an old answer for a new one (see
+//! Leases are not used, because they depend on clocks. When openraft reports a quorum, the peers' responses
+//! are counted again, because openraft can mistake a stale response for a fresh one (see
 //! [`followers`](crate::transport::followers)).
 
 use std::{sync::Arc, time::Duration};
@@ -29,37 +30,37 @@ use crate::{
     types::{TypeConfig, position},
 };
 
-/// Reads that may wait for a round.
-const WAITING_MAX: usize = 4096;
+/// The maximum number of reads queued for a round.
+const QUEUE_CAPACITY: usize = 4096;
 /// Pause after a round that found no leader.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Why a leader's index cannot be had here.
-type NoIndex = RaftError<TypeConfig, LinearizableReadError<TypeConfig>>;
+/// openraft's error for a failed read index request.
+type ReadIndexError = RaftError<TypeConfig, LinearizableReadError<TypeConfig>>;
 
-type Answer = oneshot::Sender<Result<u64, ReadError>>;
+type Responder = oneshot::Sender<Result<u64, ReadError>>;
 
-/// Where reads wait.
-pub(crate) type Waiting = mpsc::Sender<Answer>;
+/// The sending side of the read queue.
+pub(crate) type QueueSender = mpsc::Sender<Responder>;
 
-/// Where rounds find them.
-pub(crate) type Queue = mpsc::Receiver<Answer>;
+/// The receiving side of the read queue.
+pub(crate) type Queue = mpsc::Receiver<Responder>;
 
-pub(crate) fn queue() -> (Waiting, Queue) {
-    mpsc::channel(WAITING_MAX)
+pub(crate) fn queue() -> (QueueSender, Queue) {
+    mpsc::channel(QUEUE_CAPACITY)
 }
 
 /// Serves rounds until the replica stops.
-pub(crate) async fn serve(replica: Arc<Replica>, mut waiting: Queue) {
+pub(crate) async fn serve(replica: Arc<Replica>, mut receiver: Queue) {
     let stop = replica.stop.clone();
     let rounds = async {
-        let mut answers = Vec::new();
-        while waiting.recv_many(&mut answers, WAITING_MAX).await > 0 {
-            let index = replica.round().await;
+        let mut responders = Vec::new();
+        while receiver.recv_many(&mut responders, QUEUE_CAPACITY).await > 0 {
+            let index = replica.run_read_round().await;
             replica.metrics.read_index_rounds.inc();
-            for answer in answers.drain(..) {
-                // Who no longer waits has given up.
-                let _unheard = answer.send(index.clone());
+            for responder in responders.drain(..) {
+                // The caller may have cancelled.
+                let _ignored = responder.send(index.clone());
             }
         }
     };
@@ -74,7 +75,7 @@ impl Replica {
         if planted::has(Bug::ReadWithoutIndex) {
             return Ok(*self.machine.watch_applied().borrow());
         }
-        if let Some(index) = self.index_alone() {
+        if let Some(index) = self.single_node_read_index() {
             return Ok(index);
         }
         let deadline = Instant::now() + self.timing().read_timeout;
@@ -85,46 +86,50 @@ impl Replica {
             Ok(index)
         };
         tokio::select! {
-            read = tokio::time::timeout_at(deadline, read) => read.map_err(|_late| ReadError::Unavailable)?,
+            read = tokio::time::timeout_at(deadline, read) => read.map_err(|_elapsed| ReadError::Unavailable)?,
             () = self.stop.cancelled() => Err(ReadError::Stopped),
         }
     }
 
-    /// The applied index, if nobody can know a later one: this node leads, is the only one, and has applied its whole log. Another
-    /// node comes in only by an entry of that log, which is why its end is looked at last.
-    fn index_alone(&self) -> Option<u64> {
-        let applied = self.machine.last_applied_alone(self.node_id)?;
-        // A node with a new disk that reads the others' log passes the time when it was alone.
-        let leads = !self.stop.is_cancelled() && self.leadership.borrow().role == Role::Leader;
+    /// Returns the applied index if no later one can exist: this node is the leader and only member, and has
+    /// applied its whole log. Another node can join only through a log entry, so the end of the log is
+    /// checked last.
+    fn single_node_read_index(&self) -> Option<u64> {
+        let applied = self.machine.last_applied_if_sole_member(self.node_id)?;
+        // A node with a new disk that replays its peers' log may pass through a membership in which it was
+        // alone.
+        let is_leader = !self.stop.is_cancelled() && self.leadership.borrow().role == Role::Leader;
         let (_purged, last) = self.region_log.bounds();
-        (leads && last == Some(applied)).then(|| position(Some(&applied)))
+        (is_leader && last == Some(applied)).then(|| position(Some(&applied)))
     }
 
     /// Joins rounds until one succeeds.
     async fn confirmed_index(&self) -> Result<u64, ReadError> {
         loop {
-            let (answer, answered) = oneshot::channel();
-            self.reads.send(answer).await.map_err(|_stopped| ReadError::Stopped)?;
-            match answered.await.map_err(|_stopped| ReadError::Stopped)? {
+            let (responder, response) = oneshot::channel();
+            self.reads.send(responder).await.map_err(|_stopped| ReadError::Stopped)?;
+            match response.await.map_err(|_stopped| ReadError::Stopped)? {
                 Err(ReadError::Unavailable) => tokio::time::sleep(RETRY_DELAY).await,
-                answer => return answer,
+                result => return result,
             }
         }
     }
 
-    /// The index that a read must see that began before this call, if this node leads; `None` if no majority has
-    /// confirmed that in time.
-    pub(crate) async fn leader_index(&self) -> Result<Option<u64>, NoIndex> {
-        let asked = Instant::now();
+    /// Returns the read index for reads that started before this call. Leader only. Returns `None` if no
+    /// majority confirms the leadership in time.
+    pub(crate) async fn leader_index(&self) -> Result<Option<u64>, ReadIndexError> {
+        let requested_at = Instant::now();
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
         let index = position(Some(linearizer.read_log_id().log_id()));
         let membership = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
-        let (followers, voters) = (&self.network.addresses.followers, membership.get_joint_config());
-        let confirmed = followers.majority_since(asked, self.node_id, voters, self.timing().election_max);
-        Ok(confirmed.await.then_some(index))
+        let followers = &self.network.peers.followers;
+        let voters = membership.get_joint_config();
+        let confirmation =
+            followers.wait_for_majority_since(requested_at, self.node_id, voters, self.timing().election_max);
+        Ok(confirmation.await.then_some(index))
     }
 
-    async fn round(&self) -> Result<u64, ReadError> {
+    async fn run_read_round(&self) -> Result<u64, ReadError> {
         match self.leader_index().await {
             Ok(index) => index.ok_or(ReadError::Unavailable),
             Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
@@ -135,8 +140,8 @@ impl Replica {
                 let (Some(leader), Some(node)) = (forward.leader_id, forward.leader_node) else {
                     return Err(ReadError::Unavailable);
                 };
-                let asked = self.network.read_index(leader, &node.addr).await;
-                asked.map_err(|status| {
+                let result = self.network.read_index(leader, &node.addr).await;
+                result.map_err(|status| {
                     tracing::debug!(region_id = self.region_id, leader, %status, "no read index");
                     ReadError::Unavailable
                 })

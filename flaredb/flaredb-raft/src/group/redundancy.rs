@@ -7,13 +7,13 @@ use std::{io, sync::Arc, time::Duration};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::sleep;
 
-use super::{Group, Replica, empty_replica::ASK_EVERY, metrics_of};
+use super::{Group, Replica, current_metrics, empty_replica::PROBE_INTERVAL};
 use crate::simulation;
 
 /// The pause after a failure to write the marker.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Keeps the marker equal to the membership until the replica stops.
+/// Keeps the marker in sync with the membership until the replica stops.
 pub(super) async fn run(replica: Arc<Replica>) {
     replica.stop.run_until_cancelled(replica.track_peers()).await;
 }
@@ -32,14 +32,14 @@ impl Replica {
                 continue;
             }
             // A replica that catches up replays old memberships, in which it may have been the only voter.
-            let may_be_outdated = !has_peers && self.region_log.lacks_missed();
+            let may_be_outdated = !has_peers && self.region_log.is_catching_up();
             if may_be_outdated || !self.region_log.has_written(*membership.log_id()) {
-                sleep(ASK_EVERY).await;
+                sleep(PROBE_INTERVAL).await;
                 continue;
             }
             let dir = self.dir.clone();
-            let written = simulation::blocking(move || dir.set_has_peers(has_peers)).await;
-            match written.map_err(io::Error::other).flatten() {
+            let result = simulation::blocking(move || dir.set_has_peers(has_peers)).await;
+            match result.map_err(io::Error::other).flatten() {
                 Ok(()) => stored = has_peers,
                 Err(error) => {
                     tracing::warn!(%error, "cannot record whether this node has peers");
@@ -55,7 +55,7 @@ impl Group {
     pub async fn can_be_rebuilt(&self) -> bool {
         let reports = self.0.probe_peers().await;
         let has_log = |id: u64| reports.iter().any(|report| report.id == id && report.last_log_id.is_some());
-        let membership = metrics_of(&self.0.raft).membership_config;
+        let membership = current_metrics(&self.0.raft).membership_config;
         membership.get_joint_config().iter().all(|voters| {
             let is_pair = voters.len() == 2 && voters.contains(&self.0.node_id);
             let required = if is_pair { 1 } else { voters.len() / 2 + 1 };

@@ -1,6 +1,7 @@
 //! Replica status: role, log positions and membership.
 //!
-//! A snapshot of the moment for people and decisions that can be late; nothing linearizable hangs on it.
+//! The status is a point-in-time view for operators and for decisions that tolerate stale data.
+//! Linearizability does not depend on it.
 
 use std::{
     fmt,
@@ -10,13 +11,13 @@ use std::{
 use openraft::{Instant as _, ServerState, async_runtime::watch::WatchReceiver as _};
 use tokio::sync::watch;
 
-use super::{Group, Replica, metrics_of, millis};
+use super::{Group, Replica, current_metrics, millis};
 use crate::{
     fatal::FatalError,
     types::{RaftMetrics, position},
 };
 
-/// What a replica is at the moment.
+/// A replica's current Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// Replicates and does not vote.
@@ -44,50 +45,51 @@ impl fmt::Display for Role {
     }
 }
 
-/// Who leads the region, as far as this replica knows.
+/// This replica's view of the region's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The term.
+    /// The current term.
     pub term: u64,
     /// This replica's role.
     pub role: Role,
-    /// The leader.
+    /// The leader's ID, if known.
     pub leader: Option<u64>,
-    /// Where the leader is.
+    /// The leader's endpoint, if known.
     pub endpoint: Option<String>,
 }
 
 /// A member of a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The node.
+    /// The member's node ID.
     pub id: u64,
-    /// Where it is reached.
+    /// The member's endpoint.
     pub endpoint: String,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub voter: bool,
-    /// On the leader: the index up to which its log is known to match.
+    /// On the leader: the index up to which the member's log is known to match.
     pub matched_index: Option<u64>,
-    /// Its disk is full or about to be: this node by itself, of others what they told this node while it led.
+    /// Whether the member's disk is full or nearly full. For peers, this is their last report while this node
+    /// was the leader.
     pub short_of_space: bool,
-    /// On the leader: it did not answer the last time.
+    /// On the leader: whether the member failed to respond to the last request.
     pub silent: bool,
 }
 
-/// What a replica knows of its region. Indexes count entries from 1.
+/// A replica's view of its region. Log indexes start at 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// The region.
+    /// The region's ID.
     pub region_id: u64,
-    /// This node.
+    /// This node's ID.
     pub node_id: u64,
     /// This replica's role.
     pub role: Role,
-    /// The term.
+    /// The current term.
     pub term: u64,
     /// The leader, if known.
     pub leader: Option<u64>,
-    /// Where the leader is, if known.
+    /// The leader's endpoint, if known.
     pub leader_endpoint: Option<String>,
     /// The last entry of this replica's log.
     pub last_log_index: u64,
@@ -132,10 +134,10 @@ fn members(replica: &Replica, metrics: &RaftMetrics) -> Vec<MemberStatus> {
         endpoint: node.addr.clone(),
         voter: voters.contains(id),
         matched_index: matched(id).map(|log_id| position(log_id.as_ref())),
-        silent: replica.network.addresses.is_silent(*id),
+        silent: replica.network.peers.is_unresponsive(*id),
         short_of_space: match *id == replica.node_id {
             true => replica.log.space().is_short(),
-            false => replica.network.addresses.is_short(*id),
+            false => replica.network.peers.is_short_of_space(*id),
         },
     };
     membership.nodes().map(member).collect()
@@ -150,8 +152,8 @@ pub(crate) fn leadership(metrics: &RaftMetrics) -> Leadership {
     }
 }
 
-/// Forwards changes of leadership until the replica stops. A replica that ends without having been stopped is
-/// fatal: the node would go on as if it still had it.
+/// Publishes leadership changes until the replica stops. An unexpected exit of the Raft core is fatal,
+/// because the node would otherwise keep running without the replica.
 pub(crate) async fn follow_leadership(replica: Arc<Replica>, changes: watch::Sender<Leadership>) {
     tokio::select! {
         reason = forward_changes(&replica, changes) => {
@@ -163,30 +165,30 @@ pub(crate) async fn follow_leadership(replica: Arc<Replica>, changes: watch::Sen
     }
 }
 
-/// Returns why the Raft core has ended.
+/// Publishes changes until the Raft core exits, and returns the reason for the exit.
 async fn forward_changes(replica: &Replica, changes: watch::Sender<Leadership>) -> String {
     let mut metrics = replica.raft.metrics();
-    let mut membership = None;
+    let mut membership_log_id = None;
     loop {
-        let (now, state) = {
+        let (current, running_state) = {
             let metrics = metrics.borrow_and_update();
-            if membership != *metrics.membership_config.log_id() {
-                membership = *metrics.membership_config.log_id();
-                replica.network.addresses.learn(&metrics.membership_config);
+            if membership_log_id != *metrics.membership_config.log_id() {
+                membership_log_id = *metrics.membership_config.log_id();
+                replica.network.peers.update_membership(&metrics.membership_config);
             }
             (leadership(&metrics), metrics.running_state.clone())
         };
-        changes.send_if_modified(|known| {
-            if *known == now {
+        changes.send_if_modified(|published| {
+            if *published == current {
                 return false;
             }
-            let Leadership { term, role, leader, .. } = &now;
-            // An absent field is left out.
+            let Leadership { term, role, leader, .. } = &current;
+            // `tracing` omits `leader` when it is `None`.
             tracing::info!(region_id = replica.region_id, term, %role, leader, "leadership changed");
-            *known = now;
+            *published = current;
             true
         });
-        if let Err(fatal) = state {
+        if let Err(fatal) = running_state {
             return fatal.to_string();
         }
         if metrics.changed().await.is_err() {
@@ -196,9 +198,9 @@ async fn forward_changes(replica: &Replica, changes: watch::Sender<Leadership>) 
 }
 
 impl Group {
-    /// What this replica knows of its region.
+    /// Returns this replica's view of its region.
     pub fn status(&self) -> GroupStatus {
-        let metrics = metrics_of(&self.0.raft);
+        let metrics = current_metrics(&self.0.raft);
         let quorum_acked_ms = metrics.last_quorum_acked.map(|acked| millis(acked.elapsed()));
         GroupStatus {
             region_id: self.0.region_id,
@@ -222,8 +224,8 @@ impl Group {
         match role(metrics) {
             Role::Leader => quorum_acked_ms.unwrap_or_default(),
             _ => {
-                let heard_ms = self.0.leader_heard_ms.load(Ordering::Relaxed);
-                millis(self.0.started.elapsed()).saturating_sub(heard_ms)
+                let contact_ms = self.0.leader_contact_ms.load(Ordering::Relaxed);
+                millis(self.0.started.elapsed()).saturating_sub(contact_ms)
             }
         }
     }

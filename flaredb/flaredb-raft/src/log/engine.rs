@@ -1,14 +1,14 @@
-//! The engine that holds the log's files, and how it is read where a process has several of them.
+//! Wraps raft-engine, which stores the log's files, and works around two problems with its reads.
 //!
-//! raft-engine keeps the block that a thread has read last, and knows it by its place in the files alone: file number,
-//! offset and length. Another engine of the process (another node of a test or a simulation, or this node started
-//! again after its unsynced tail was lost) can have a different block at that place. It would be given the first one's
-//! entries, and would copy them into its own files when it collects them. A thread that has read for one engine is
-//! therefore never used to read for another.
+//! raft-engine caches the last block read by each thread, keyed only by file number, offset and length. A
+//! second engine in the same process can have a different block under that key: for example another node in a
+//! test or simulation, or this node restarted after losing its unsynced tail. It would read the first
+//! engine's entries, and copy them into its own files during garbage collection. A thread that has read for
+//! one engine is therefore never used for another.
 //!
-//! raft-engine 0.4.2 also lets a file go while somebody reads it: who looked up an entry before it was copied, and reads
-//! after the old file is gone or in use again, gets an error or panics (TiKV issue 17383). Such a read is done once more,
-//! while nothing is collected.
+//! raft-engine 0.4.2 can also remove a file during a read. A reader that located an entry before it was
+//! rewritten fails or panics if the old file has since been deleted or recycled (TiKV issue 17383). Such a
+//! read is retried once while garbage collection is locked out.
 
 use std::{
     cell::Cell,
@@ -34,20 +34,20 @@ use super::{
 };
 use crate::damage::damaged;
 
-static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+static NEXT_ENGINE_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     /// The engine that this thread has read for.
     static READS_FOR: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// How long a region's log may be.
+/// Size limits of a region's log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// Bytes that a purge leaves at most.
+    /// The maximum size retained after a purge.
     pub(super) kept_bytes: u64,
-    /// Bytes up to which the log is kept for a peer that catches up.
-    pub(super) held_bytes: u64,
+    /// The maximum size retained for a peer that is catching up.
+    pub(super) catch_up_bytes: u64,
 }
 
 /// An open log engine.
@@ -55,9 +55,9 @@ pub(crate) struct Engine {
     files: raft_engine::Engine<TrackedFiles>,
     file_system: Arc<TrackedFiles>,
     bounds: Bounds,
-    /// Held while files are collected.
-    collecting: Mutex<()>,
-    /// Unlike that of any other engine of the process, open or not.
+    /// Held during garbage collection.
+    gc_lock: Mutex<()>,
+    /// Unique among all engines that this process has opened.
     number: u64,
 }
 
@@ -75,13 +75,13 @@ impl Engine {
             Err(raft_engine::Error::Corruption(reason)) => return Err(damaged(reason)),
             Err(error) => return Err(engine_error(error)),
         };
-        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-        Ok(Self { files, file_system, bounds, collecting: Mutex::new(()), number })
+        let number = NEXT_ENGINE_NUMBER.fetch_add(1, Ordering::Relaxed);
+        Ok(Self { files, file_system, bounds, gc_lock: Mutex::new(()), number })
     }
 
     /// Verifies the checksums of one file. Consecutive turns cycle through all files.
     pub(crate) fn verify_file(&self, turn: usize) -> io::Result<()> {
-        let _collecting = self.collecting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut files = Vec::new();
         for queue in [LogQueue::Append, LogQueue::Rewrite] {
             let (first, active) = self.files.file_span(queue);
@@ -115,7 +115,7 @@ impl Engine {
         self.files.last_index(region)
     }
 
-    /// Reads entries, at least one and at most about `bytes_max` bytes of them. All of the range must be there.
+    /// Reads at least one entry and at most about `bytes_max` bytes. The whole range must exist.
     pub(super) fn entries(
         &self,
         region: u64,
@@ -125,10 +125,10 @@ impl Engine {
         let read = || self.fetch(region, range.clone(), bytes_max);
         match catch_unwind(AssertUnwindSafe(read)) {
             Ok(Ok(records)) => Ok(records),
-            failed => {
-                let error = failed.map(|failed| failed.err().map(|error| error.to_string()));
+            result => {
+                let error = result.map(|result| result.err().map(|error| error.to_string()));
                 tracing::debug!(region, ?range, ?error, "entries are read again");
-                let _collected = self.collecting.lock().unwrap_or_else(PoisonError::into_inner);
+                let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
                 read()
             }
         }
@@ -148,14 +148,14 @@ impl Engine {
         })
     }
 
-    /// Removes files that nobody needs, copying what little of them is needed; returns the regions that hold the
-    /// oldest ones. Panics when a sync fails.
-    pub(crate) fn collect(&self) -> io::Result<Vec<u64>> {
-        let _collecting = self.collecting.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Removes obsolete files after rewriting their few live entries. Returns the regions that pin the oldest
+    /// files. Panics if a sync fails.
+    pub(crate) fn collect_garbage(&self) -> io::Result<Vec<u64>> {
+        let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.read(raft_engine::Engine::purge_expired_files)
     }
 
-    /// Bytes of the files that hold entries.
+    /// Returns the total size of the files that hold entries.
     pub(super) fn used_bytes(&self) -> usize {
         self.files.get_used_size()
     }
@@ -170,8 +170,8 @@ impl Engine {
         }
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("raft-log-read".to_owned());
-            let reading = thread.spawn_scoped(scope, || read(&self.files))?;
-            reading.join().unwrap_or_else(|panic| resume_unwind(panic)).map_err(engine_error)
+            let reader = thread.spawn_scoped(scope, || read(&self.files))?;
+            reader.join().unwrap_or_else(|panic| resume_unwind(panic)).map_err(engine_error)
         })
     }
 }
@@ -179,8 +179,8 @@ impl Engine {
 pub(super) fn engine_error(error: raft_engine::Error) -> io::Error {
     match error {
         raft_engine::Error::Io(error) => error,
-        // It met a full disk, made room by its own means, and met it again.
-        raft_engine::Error::TryAgain(words) => io::Error::new(io::ErrorKind::StorageFull, words),
+        // The engine hit a full disk, freed some space itself and hit it again.
+        raft_engine::Error::TryAgain(message) => io::Error::new(io::ErrorKind::StorageFull, message),
         other => io::Error::other(other.to_string()),
     }
 }
@@ -202,9 +202,10 @@ mod tests {
         Record::new(Bytes::from([&index.to_be_bytes()[..], &body[..]].concat()))
     }
 
-    /// An engine with entries at the same places as all others that this makes.
-    fn filled(dir: &tempfile::TempDir, content: u8) -> Arc<Engine> {
-        let (segment_bytes, retained_bytes) = (4 << 10, 8 << 10);
+    /// Creates an engine whose entries have the same file offsets on every call.
+    fn populated_engine(dir: &tempfile::TempDir, content: u8) -> Arc<Engine> {
+        let segment_bytes = 4 << 10;
+        let retained_bytes = 8 << 10;
         let config = LogConfig { segment_bytes, retained_bytes, prefill_bytes: 0, ..LogConfig::default() };
         let engine = open(dir.path(), &config).unwrap();
         for index in 1..=ENTRIES {
@@ -224,9 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn thread_that_read_for_one_engine_reads_the_entries_of_another_as_they_are() {
-        let (one_dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (one, other) = (filled(&one_dir, b'1'), filled(&other_dir, b'2'));
+    fn engines_on_one_thread_read_their_own_entries() {
+        let one_dir = tempfile::tempdir().unwrap();
+        let other_dir = tempfile::tempdir().unwrap();
+        let one = populated_engine(&one_dir, b'1');
+        let other = populated_engine(&other_dir, b'2');
         for _turn in 0..2 {
             assert_eq!(read_first(&one), record(1, b'1'));
             assert_eq!(read_first(&other), record(1, b'2'));
@@ -234,30 +237,33 @@ mod tests {
     }
 
     #[test]
-    fn engine_collects_its_own_entries_on_a_thread_that_read_for_another() {
-        let (one_dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (one, other) = (filled(&one_dir, b'1'), filled(&other_dir, b'2'));
+    fn gc_rewrites_own_entries_after_thread_read_another_engine() {
+        let one_dir = tempfile::tempdir().unwrap();
+        let other_dir = tempfile::tempdir().unwrap();
+        let one = populated_engine(&one_dir, b'1');
+        let other = populated_engine(&other_dir, b'2');
         assert_eq!(read_first(&one), record(1, b'1'));
-        let before = other.used_bytes();
-        other.collect().unwrap();
-        assert_ne!(other.used_bytes(), before, "nothing was collected");
+        let bytes_before = other.used_bytes();
+        other.collect_garbage().unwrap();
+        assert_ne!(other.used_bytes(), bytes_before, "nothing was collected");
         drop(other);
         let config = LogConfig { prefill_bytes: 0, ..LogConfig::default() };
         let other = open(other_dir.path(), &config).unwrap();
         assert_eq!(read_first(&other), record(1, b'2'));
     }
 
-    /// All entries were found in the old files. Once the first one is being read, the others are not there any more.
+    /// The entries are located in the old files, which garbage collection removes just before the first one
+    /// is read.
     #[test]
-    fn old_entries_are_read_while_the_engine_moves_them() {
+    fn read_survives_concurrent_gc() {
         let dir = tempfile::tempdir().unwrap();
-        let engine = filled(&dir, b'1');
-        let moving = Arc::clone(&engine);
+        let engine = populated_engine(&dir, b'1');
+        let gc_engine = Arc::clone(&engine);
         BEFORE_READ.set(Some(Box::new(move || {
-            std::thread::spawn(move || moving.collect()).join().unwrap().unwrap();
+            std::thread::spawn(move || gc_engine.collect_garbage()).join().unwrap().unwrap();
         })));
-        let read = engine.entries(1, 1..ENTRIES + 1, usize::MAX).unwrap();
-        assert!(BEFORE_READ.take().is_none(), "nothing was moved");
-        assert_eq!(read, (1..=ENTRIES).map(|index| record(index, b'1')).collect::<Vec<_>>());
+        let records = engine.entries(1, 1..ENTRIES + 1, usize::MAX).unwrap();
+        assert!(BEFORE_READ.take().is_none(), "garbage collection did not run");
+        assert_eq!(records, (1..=ENTRIES).map(|index| record(index, b'1')).collect::<Vec<_>>());
     }
 }

@@ -32,7 +32,7 @@ pub(crate) enum File {
     Simulated(Arc<dyn SimulatedFile>),
 }
 
-/// A place in a file; `R` is what stands there in a real one.
+/// A reader or writer positioned in a file. `R` is the implementation for real files.
 pub(crate) enum Cursor<R> {
     Real(R),
     Simulated { file: Arc<dyn SimulatedFile>, offset: usize },
@@ -62,11 +62,11 @@ impl Files {
 
 #[cfg(test)]
 thread_local! {
-    /// What a test has happen once this thread has found a block, and before it reads it.
+    /// A test hook that runs after this thread has located a block and before it reads it.
     pub(super) static BEFORE_READ: std::cell::Cell<Option<Box<dyn FnOnce()>>> = const { std::cell::Cell::new(None) };
 }
 
-fn mixed() -> io::Error {
+fn foreign_file_error() -> io::Error {
     io::Error::other("a file of another file system")
 }
 
@@ -112,13 +112,13 @@ impl FileSystem for Files {
 
     fn new_reader(&self, file: Arc<File>) -> io::Result<Self::Reader> {
         #[cfg(test)]
-        if let Some(happens) = BEFORE_READ.take() {
-            happens();
+        if let Some(hook) = BEFORE_READ.take() {
+            hook();
         }
         match (self, &*file) {
             (Self::Real(files), File::Real(handle)) => files.new_reader(Arc::clone(handle)).map(Cursor::Real),
             (_, File::Simulated(file)) => Ok(Cursor::Simulated { file: Arc::clone(file), offset: 0 }),
-            (Self::Simulated(_), File::Real(_)) => Err(mixed()),
+            (Self::Simulated(_), File::Real(_)) => Err(foreign_file_error()),
         }
     }
 
@@ -126,7 +126,7 @@ impl FileSystem for Files {
         match (self, &*file) {
             (Self::Real(files), File::Real(handle)) => files.new_writer(Arc::clone(handle)).map(Cursor::Real),
             (_, File::Simulated(file)) => Ok(Cursor::Simulated { file: Arc::clone(file), offset: 0 }),
-            (Self::Simulated(_), File::Real(_)) => Err(mixed()),
+            (Self::Simulated(_), File::Real(_)) => Err(foreign_file_error()),
         }
     }
 }
@@ -155,19 +155,19 @@ impl Handle for File {
 }
 
 impl<R: Seek> Seek for Cursor<R> {
-    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+    fn seek(&mut self, target: SeekFrom) -> io::Result<u64> {
         let (file, offset) = match self {
-            Self::Real(real) => return real.seek(to),
+            Self::Real(real) => return real.seek(target),
             Self::Simulated { file, offset } => (file, offset),
         };
-        let at = match to {
-            SeekFrom::Start(at) => Some(at),
-            SeekFrom::Current(by) => (*offset as u64).checked_add_signed(by),
-            SeekFrom::End(by) => (file.size()? as u64).checked_add_signed(by),
+        let position = match target {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::Current(delta) => (*offset as u64).checked_add_signed(delta),
+            SeekFrom::End(delta) => (file.size()? as u64).checked_add_signed(delta),
         };
-        let at = at.ok_or(io::ErrorKind::InvalidInput)?;
-        *offset = usize::try_from(at).map_err(io::Error::other)?;
-        Ok(at)
+        let position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        *offset = usize::try_from(position).map_err(io::Error::other)?;
+        Ok(position)
     }
 }
 
@@ -176,9 +176,9 @@ impl<R: Read> Read for Cursor<R> {
         match self {
             Self::Real(real) => real.read(bytes),
             Self::Simulated { file, offset } => {
-                let read = file.read_at(*offset, bytes)?;
-                *offset += read;
-                Ok(read)
+                let bytes_read = file.read_at(*offset, bytes)?;
+                *offset += bytes_read;
+                Ok(bytes_read)
             }
         }
     }
@@ -215,7 +215,7 @@ impl<R: WriteExt> WriteExt for Cursor<R> {
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
         match self {
             Self::Real(real) => real.allocate(offset, size),
-            // Only the length of a real file is worth preparing.
+            // Preallocation only benefits real files.
             Self::Simulated { .. } => Ok(()),
         }
     }

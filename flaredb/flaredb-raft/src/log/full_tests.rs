@@ -1,4 +1,5 @@
-//! A log on a disk that is full: nothing is acknowledged, nothing is lost, and it goes on by itself.
+//! On a full disk the log acknowledges no writes and loses none, and it resumes automatically when space is
+//! freed.
 
 use std::{sync::Arc, thread::JoinHandle, time::Duration};
 
@@ -32,7 +33,8 @@ struct Log {
 
 impl Log {
     fn open(disk: &Disk, prefill_bytes: u64) -> Self {
-        let (segment_bytes, retained_bytes) = (256 << 10, 16 << 20);
+        let segment_bytes = 256 << 10;
+        let retained_bytes = 16 << 20;
         let config = LogConfig {
             segment_bytes,
             retained_bytes,
@@ -40,8 +42,11 @@ impl Log {
             cache_bytes_max: CACHE_BYTES,
             ..LogConfig::default()
         };
-        // Another test's `mount` may have inherited the lock of a log that is closed, until it ends.
-        let retry = |_attempt| open(&disk.path().join("log"), &config).inspect_err(|_held| yield_long()).ok();
+        // Another test's `mount` child process may have inherited a closed log's lock, and holds it until it
+        // exits.
+        let retry = |_attempt| {
+            open(&disk.path().join("log"), &config).inspect_err(|_locked| sleep_before_retry()).ok()
+        };
         let engine = (0..500).find_map(retry).unwrap();
         let fatal = FatalHook::new(|error| panic!("{error}"));
         let (writer, thread) = writer::spawn(Arc::clone(&engine), fatal, Metrics::default()).unwrap();
@@ -49,15 +54,15 @@ impl Log {
         Self { store: LogStore::new(Arc::clone(&region), writer.clone()), region, writer, thread }
     }
 
-    /// Appends one entry; whether it was acknowledged, or waits for room.
+    /// Appends one entry. Returns true if it was acknowledged, and false if it is blocked on disk space.
     async fn append(&mut self, index: u64) -> bool {
-        let (done, mut flushed) = TypeConfig::oneshot();
-        self.store.append([entry(index)], IOFlushed::signal(done)).await.unwrap();
+        let (sender, mut flushed) = TypeConfig::oneshot();
+        self.store.append([entry(index)], IOFlushed::signal(sender)).await.unwrap();
         loop {
             match tokio::time::timeout(Duration::from_millis(20), &mut flushed).await {
                 Ok(flushed) => break flushed.unwrap().map(|()| true).unwrap(),
-                Err(_late) if self.writer.space().log_waits() => break false,
-                Err(_late) => {}
+                Err(_elapsed) if self.writer.space().log_waits() => break false,
+                Err(_elapsed) => {}
             }
         }
     }
@@ -69,7 +74,7 @@ impl Log {
     }
 }
 
-fn yield_long() {
+fn sleep_before_retry() {
     std::thread::sleep(Duration::from_millis(10));
 }
 
@@ -78,7 +83,7 @@ fn entry(index: u64) -> Entry {
     Entry::new(log_id, Payload::normal(Command::new(&[7; 16 << 10])))
 }
 
-/// Appends until the disk is met; returns how many entries were acknowledged.
+/// Appends until the disk is full, and returns the number of acknowledged entries.
 async fn append_until_full(log: &mut Log) -> u64 {
     for index in 0.. {
         if !log.append(index).await {
@@ -88,13 +93,13 @@ async fn append_until_full(log: &mut Log) -> u64 {
     unreachable!()
 }
 
-async fn check(disk: &Disk, prefill_bytes: u64) {
+async fn assert_recovers_from_full_disk(disk: &Disk, prefill_bytes: u64) {
     let mut log = Log::open(disk, prefill_bytes);
     disk.fill();
     let acknowledged = append_until_full(&mut log).await;
     assert!(log.writer.space().log_waits() && log.writer.space().is_short());
     disk.free();
-    // Behind what waits.
+    // The vote is queued after the blocked append.
     log.store.save_vote(&Vote::new(2, 1)).await.unwrap();
     assert!(!log.writer.space().log_waits());
     for index in acknowledged + 1..acknowledged + 50 {
@@ -104,12 +109,12 @@ async fn check(disk: &Disk, prefill_bytes: u64) {
     let mut log = Log::open(disk, prefill_bytes);
     let last = log.store.get_log_state().await.unwrap().last_log_id.unwrap();
     assert_eq!(last.index, acknowledged + 49);
-    assert_eq!(log.store.region_entries().await, acknowledged + 50);
+    assert_eq!(log.store.entry_count().await, acknowledged + 50);
     log.close().await;
 }
 
 impl LogStore {
-    async fn region_entries(&mut self) -> u64 {
+    async fn entry_count(&mut self) -> u64 {
         use openraft::RaftLogReader as _;
         self.try_get_log_entries(..).await.unwrap().len() as u64
     }
@@ -117,19 +122,19 @@ impl LogStore {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn writes_that_meet_a_full_disk_wait_for_room_and_are_acknowledged_then() {
-    check(&Disk::of_mib(8), 0).await;
+async fn writes_block_on_full_disk_and_resume() {
+    assert_recovers_from_full_disk(&Disk::of_mib(8), 0).await;
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn files_written_ahead_are_used_up_before_a_write_waits() {
-    check(&Disk::of_mib(8), 1 << 20).await;
+async fn preallocated_files_are_used_before_writes_block() {
+    assert_recovers_from_full_disk(&Disk::of_mib(8), 1 << 20).await;
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn log_that_ends_on_a_full_disk_has_what_it_acknowledged() {
+async fn log_closed_on_full_disk_keeps_acknowledged_entries() {
     let disk = Disk::of_mib(8);
     let mut log = Log::open(&disk, 0);
     disk.fill();
@@ -137,6 +142,6 @@ async fn log_that_ends_on_a_full_disk_has_what_it_acknowledged() {
     log.close().await;
     disk.free();
     let mut log = Log::open(&disk, 0);
-    assert_eq!(log.store.region_entries().await, acknowledged);
+    assert_eq!(log.store.entry_count().await, acknowledged);
     log.close().await;
 }

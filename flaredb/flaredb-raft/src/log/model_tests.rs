@@ -1,5 +1,5 @@
-//! The log against a model of it: whatever is appended, taken back, purged, skipped by a snapshot, collected and
-//! reopened, in whatever order, the log holds what the model holds.
+//! Model-based tests: the log must match an in-memory model after any sequence of appends, truncations,
+//! purges, snapshot installs, garbage collections and reopens.
 
 use std::{path::Path, sync::Arc};
 
@@ -22,10 +22,10 @@ const REGIONS: usize = 2;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Takes back some entries and appends others in their place.
+    /// Truncates some entries and appends others in their place.
     Append {
         region: Index,
-        taken_back: usize,
+        truncated: usize,
         appended: usize,
         bytes: usize,
     },
@@ -50,8 +50,8 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let region = || any::<Index>();
     prop_oneof![
-        8 => (region(), 0..4usize, 1..20usize, 0..6000usize).prop_map(|(region, taken_back, appended, bytes)| {
-            Step::Append { region, taken_back, appended, bytes }
+        8 => (region(), 0..4usize, 1..20usize, 0..6000usize).prop_map(|(region, truncated, appended, bytes)| {
+            Step::Append { region, truncated, appended, bytes }
         }),
         3 => (region(), any::<Index>()).prop_map(|(region, upto)| Step::Purge { region, upto }),
         1 => (region(), 1..50u64).prop_map(|(region, ahead)| Step::Skip { region, ahead }),
@@ -83,7 +83,8 @@ struct Log {
 
 impl Log {
     fn open(dir: &Path) -> Self {
-        let (segment_bytes, retained_bytes) = (32 << 10, 128 << 10);
+        let segment_bytes = 32 << 10;
+        let retained_bytes = 128 << 10;
         let config =
             LogConfig { segment_bytes, retained_bytes, prefill_bytes: 64 << 10, ..LogConfig::default() };
         let engine = open(dir, &config).unwrap();
@@ -104,23 +105,23 @@ impl Log {
     }
 }
 
-struct Run {
+struct Harness {
     log: Option<Log>,
     dir: tempfile::TempDir,
     models: Vec<Model>,
     term: u64,
 }
 
-impl Run {
+impl Harness {
     fn log(&self) -> &Log {
         self.log.as_ref().unwrap()
     }
 
-    async fn run(&mut self, step: Step) {
+    async fn apply(&mut self, step: Step) {
         self.term += 1;
         match step {
-            Step::Append { region, taken_back, appended, bytes } => {
-                self.append(region.index(REGIONS), taken_back, appended, bytes).await;
+            Step::Append { region, truncated, appended, bytes } => {
+                self.append(region.index(REGIONS), truncated, appended, bytes).await;
             }
             Step::Purge { region, upto } => {
                 self.purge(region.index(REGIONS), |length| upto.index(length) + 1).await
@@ -131,7 +132,7 @@ impl Run {
                 self.log().store(region.index(REGIONS)).save_vote(&vote).await.unwrap();
                 self.models[region.index(REGIONS)].vote = Some(vote);
             }
-            Step::Collect => drop(self.log().engine.collect().unwrap()),
+            Step::Collect => drop(self.log().engine.collect_garbage().unwrap()),
             Step::Reopen => {
                 self.log.take().unwrap().close().await;
                 self.log = Some(Log::open(self.dir.path()));
@@ -139,12 +140,13 @@ impl Run {
         }
     }
 
-    async fn append(&mut self, region: usize, taken_back: usize, appended: usize, bytes: usize) {
+    async fn append(&mut self, region: usize, truncated: usize, appended: usize, bytes: usize) {
         let mut store = self.log().store(region);
-        let (term, model) = (self.term, &mut self.models[region]);
-        let kept = model.entries.len().saturating_sub(taken_back);
-        if kept < model.entries.len() {
-            model.entries.truncate(kept);
+        let term = self.term;
+        let model = &mut self.models[region];
+        let retained_count = model.entries.len().saturating_sub(truncated);
+        if retained_count < model.entries.len() {
+            model.entries.truncate(retained_count);
             store.truncate_after(model.last()).await.unwrap();
         }
         let first = model.last().map_or(0, |last| last.index + 1);
@@ -152,8 +154,8 @@ impl Run {
         let body = vec![1; bytes];
         let entry = |index| Entry::new(log_id(index), Payload::normal(Command::new(&body)));
         let entries: Vec<Entry> = (first..first + appended as u64).map(entry).collect();
-        let (done, flushed) = TypeConfig::oneshot();
-        store.append(entries.clone(), IOFlushed::signal(done)).await.unwrap();
+        let (sender, flushed) = TypeConfig::oneshot();
+        store.append(entries.clone(), IOFlushed::signal(sender)).await.unwrap();
         flushed.await.unwrap().unwrap();
         model.entries.extend(entries);
     }
@@ -171,23 +173,24 @@ impl Run {
 
     async fn skip(&mut self, region: usize, ahead: u64) {
         let mut store = self.log().store(region);
-        let (term, model) = (self.term, &mut self.models[region]);
+        let term = self.term;
+        let model = &mut self.models[region];
         let index = model.last().map_or(0, |last| last.index) + ahead;
         let purged = LogId::new(CommittedLeaderId { term, node_id: 1 }, index);
         store.purge(purged).await.unwrap();
         *model = Model { purged: Some(purged), entries: Vec::new(), vote: model.vote };
     }
 
-    async fn check(&self) {
+    async fn assert_matches_model(&self) {
         for (region, model) in self.models.iter().enumerate() {
             let mut store = self.log().store(region);
             let state = store.get_log_state().await.unwrap();
-            let found = Model {
+            let actual = Model {
                 purged: state.last_purged_log_id,
                 entries: store.try_get_log_entries(..).await.unwrap(),
                 vote: store.read_vote().await.unwrap(),
             };
-            assert_eq!(&found, model, "region {region}");
+            assert_eq!(&actual, model, "region {region}");
             assert_eq!(state.last_log_id, model.last());
         }
     }
@@ -197,37 +200,37 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: photon_testkit::cases(16, 48), ..ProptestConfig::default() })]
 
     #[test]
-    fn log_holds_what_its_model_holds(steps in prop::collection::vec(step(), 1..60)) {
+    fn log_matches_model(steps in prop::collection::vec(step(), 1..60)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let dir = tempfile::tempdir().unwrap();
             let log = Some(Log::open(dir.path()));
-            let mut run = Run { log, dir, models: vec![Model::default(); REGIONS], term: 0 };
+            let mut harness = Harness { log, dir, models: vec![Model::default(); REGIONS], term: 0 };
             for step in steps {
-                run.run(step).await;
-                run.check().await;
+                harness.apply(step).await;
+                harness.assert_matches_model().await;
             }
-            run.run(Step::Reopen).await;
-            run.check().await;
-            run.log.take().unwrap().close().await;
+            harness.apply(Step::Reopen).await;
+            harness.assert_matches_model().await;
+            harness.log.take().unwrap().close().await;
         });
     }
 }
 
 #[tokio::test]
-async fn purged_log_gives_its_files_back() {
+async fn purge_reclaims_log_files() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path());
-    let mut run = Run { log: Some(log), dir, models: vec![Model::default(); REGIONS], term: 0 };
+    let mut harness = Harness { log: Some(log), dir, models: vec![Model::default(); REGIONS], term: 0 };
     for _round in 0..40 {
-        run.append(0, 0, 16, 4 << 10).await;
-        // The other region hardly ever writes; its entries must not hold everything back.
-        run.append(1, 0, 1, 10).await;
-        run.purge(0, |length| length - 1).await;
-        drop(run.log().engine.collect().unwrap());
+        harness.append(0, 0, 16, 4 << 10).await;
+        // The other region rarely writes. Its entries must not pin the old files.
+        harness.append(1, 0, 1, 10).await;
+        harness.purge(0, |length| length - 1).await;
+        drop(harness.log().engine.collect_garbage().unwrap());
     }
-    let used = run.log().engine.used_bytes();
-    assert!(used < 512 << 10, "{used} bytes are in use after 2.6 MB of purged entries");
-    run.check().await;
-    run.log.take().unwrap().close().await;
+    let used_bytes = harness.log().engine.used_bytes();
+    assert!(used_bytes < 512 << 10, "{used_bytes} bytes are in use after 2.6 MB of purged entries");
+    harness.assert_matches_model().await;
+    harness.log.take().unwrap().close().await;
 }

@@ -1,7 +1,7 @@
-//! Entry records as the log engine wants them.
+//! Adapts entry records to raft-engine's message interface.
 //!
-//! raft-engine stores protobuf-2 messages. [`Record`] is one whose encoding is the record itself, so that the
-//! shared bytes of an entry are copied once, into the write buffer, and wrapped in nothing.
+//! raft-engine stores protobuf-2 messages. [`Record`] is a message whose encoding is the raw record, so an
+//! entry's shared bytes are copied only once, into the write buffer, with no extra framing.
 
 use std::{any::Any, fmt, io::Read as _};
 
@@ -29,7 +29,7 @@ impl Record {
     }
 }
 
-/// Tells the engine where a record has its index.
+/// Extracts a record's log index for raft-engine.
 pub(crate) struct Records;
 
 impl MessageExt for Records {
@@ -107,10 +107,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_is_its_own_encoding() {
+    fn record_encodes_as_its_raw_bytes() {
         let bytes = Bytes::from_iter((0..=255u8).cycle().take(100_000));
-        let written = Record::new(bytes.clone()).write_to_bytes().unwrap();
-        assert_eq!(written, bytes);
-        assert_eq!(Record::parse_from_bytes(&written).unwrap().into_bytes(), bytes);
+        let encoded = Record::new(bytes.clone()).write_to_bytes().unwrap();
+        assert_eq!(encoded, bytes);
+        assert_eq!(Record::parse_from_bytes(&encoded).unwrap().into_bytes(), bytes);
     }
 }

@@ -1,8 +1,8 @@
 //! The in-memory state of a region's log: bounds, vote and recent entries.
 //!
-//! Entries are readable from the moment they are handed over; those that the writer thread has not written yet
-//! are never evicted. Reads of evicted entries go to the engine. The state changes only under its lock; the
-//! engine is read outside of it.
+//! Entries are readable as soon as they are appended, and are never evicted before the writer thread has
+//! written them. Reads of evicted entries go to the engine. The state changes only under its lock; the engine
+//! is read without holding it.
 
 use std::{
     collections::VecDeque,
@@ -28,8 +28,9 @@ pub(super) const COMMITTED_KEY: &[u8] = b"committed";
 pub(super) const PURGED_KEY: &[u8] = b"purged";
 pub(super) const MISSED_KEY: &[u8] = b"missed";
 
-/// Entries that a log may have while it is kept for a peer that catches up. The engine remembers 48 bytes of each.
-const HELD_ENTRIES_MAX: u64 = 4_000_000;
+/// The maximum number of entries retained for a peer that is catching up. The engine keeps 48 bytes in memory
+/// for each.
+const CATCH_UP_ENTRIES_MAX: u64 = 4_000_000;
 
 /// One region's log.
 #[derive(Debug)]
@@ -45,25 +46,25 @@ pub(crate) struct RegionLog {
 struct State {
     /// `None` once closed, so that the engine's files are released.
     engine: Option<Arc<Engine>>,
-    /// The newest entries, without a gap, up to `last`.
+    /// A cache of the newest entries, contiguous up to `last`.
     recent: VecDeque<Entry>,
     recent_bytes: usize,
-    /// Of all entries, from `first` to `last`.
+    /// The sizes of all entries from `first` to `last`.
     sizes: Sizes,
     /// Entries below this index are in the engine.
     written_end: u64,
-    /// Counts the times at which entries were taken back, so that a late report of the writer about entries
-    /// that are gone is not taken for one about their successors.
+    /// Incremented on truncation, so that a late write report for removed entries is not attributed to their
+    /// replacements.
     epoch: u64,
-    /// Index of the oldest entry, or of the one that will be.
+    /// The index of the oldest entry, or of the next one if the log is empty.
     first: u64,
     purged: Option<LogId>,
     last: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
     committed_unwritten: bool,
-    /// Where the others' log ended when this replica came to them with an empty disk.
-    missed: Option<LogId>,
+    /// The end of the peers' log when this replica joined with an empty disk.
+    catch_up_target: Option<LogId>,
     tail: Tail,
 }
 
@@ -97,26 +98,30 @@ impl std::fmt::Debug for State {
     }
 }
 
-/// What belongs to a region's row of values in the engine.
-pub(super) struct Values {
+/// The metadata that the engine stores for a region alongside its entries.
+pub(super) struct RegionMetadata {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
-    pub(super) missed: Option<LogId>,
+    pub(super) catch_up_target: Option<LogId>,
 }
 
-/// Part of a range of entries.
+/// A range of entries, split into its evicted and cached parts.
 struct Split {
-    /// Entries that must come from the engine first.
+    /// The leading indexes, which must be read from the engine.
     evicted: std::ops::Range<u64>,
     recent: Vec<Entry>,
 }
 
-fn next(log_id: Option<&LogId>) -> u64 {
+fn next_index(log_id: Option<&LogId>) -> u64 {
     log_id.map_or(0, |id| id.index + 1)
 }
 
-fn stored<T: prost::Message + Default>(engine: &Engine, region: u64, key: &[u8]) -> io::Result<Option<T>> {
+fn read_metadata<T: prost::Message + Default>(
+    engine: &Engine,
+    region: u64,
+    key: &[u8],
+) -> io::Result<Option<T>> {
     engine.value(region, key).map(|value| T::decode(&value[..]).map_err(io::Error::other)).transpose()
 }
 
@@ -131,26 +136,27 @@ fn read_engine(
 }
 
 impl RegionLog {
-    /// Reads the bounds and the vote of a region; a region without any is an empty one.
+    /// Loads a region's bounds and vote. An unknown region opens as an empty log.
     pub(crate) fn open(engine: Arc<Engine>, id: u64, cache_bytes_max: usize) -> io::Result<Self> {
-        let purged: Option<LogId> = stored::<v1::LogId>(&engine, id, PURGED_KEY)?.map(Into::into);
-        let committed = stored::<v1::LogId>(&engine, id, COMMITTED_KEY)?.map(Into::into);
-        let vote = stored::<v1::Vote>(&engine, id, VOTE_KEY)?.map(Into::into);
-        let missed = stored::<v1::LogId>(&engine, id, MISSED_KEY)?.map(Into::into);
+        let purged: Option<LogId> = read_metadata::<v1::LogId>(&engine, id, PURGED_KEY)?.map(Into::into);
+        let committed = read_metadata::<v1::LogId>(&engine, id, COMMITTED_KEY)?.map(Into::into);
+        let vote = read_metadata::<v1::Vote>(&engine, id, VOTE_KEY)?.map(Into::into);
+        let catch_up_target = read_metadata::<v1::LogId>(&engine, id, MISSED_KEY)?.map(Into::into);
         let last = match engine.last_index(id) {
-            Some(index) if index >= next(purged.as_ref()) => {
+            Some(index) if index >= next_index(purged.as_ref()) => {
                 read_engine(&engine, id, index..index + 1, usize::MAX)?.pop().map(|entry| entry.log_id())
             }
             _ => purged,
         };
         let first = engine.first_index(id).unwrap_or_default();
-        if purged.is_some() && last > purged && first > next(purged.as_ref()) {
+        if purged.is_some() && last > purged && first > next_index(purged.as_ref()) {
             return Err(invalid("the log of a region has a hole after its purged part"));
         }
-        let (first, end) = (first.max(next(purged.as_ref())), next(last.as_ref()));
+        let first = first.max(next_index(purged.as_ref()));
+        let end = next_index(last.as_ref());
         let bounds = engine.bounds();
-        // Nearly all of the engine's bytes are of the one region that a node has.
-        let sizes = Sizes::evenly(first..end, engine.used_bytes() as u64);
+        // A node hosts one region, so nearly all of the engine's bytes belong to it.
+        let sizes = Sizes::from_total(first..end, engine.used_bytes() as u64);
         let state = State {
             engine: Some(engine),
             recent: VecDeque::new(),
@@ -164,7 +170,7 @@ impl RegionLog {
             vote,
             committed,
             committed_unwritten: false,
-            missed,
+            catch_up_target,
             tail: Tail::Intact,
         };
         Ok(Self {
@@ -194,21 +200,21 @@ impl RegionLog {
         (state.purged, state.last)
     }
 
-    /// The position up to which the log is gone.
+    /// Returns the position up to which the log has been purged.
     pub(crate) fn purged_position(&self) -> u64 {
-        next(self.read().purged.as_ref())
+        next_index(self.read().purged.as_ref())
     }
 
-    /// How many entries there must have been before those that a purge leaves, as far as their bytes are concerned.
+    /// Returns the position up to which a purge must go to leave about `kept_bytes` at most.
     pub(crate) fn kept_position(&self) -> u64 {
-        self.read().sizes.start_of_last(self.bounds.kept_bytes)
+        self.read().sizes.suffix_start(self.bounds.kept_bytes)
     }
 
-    /// Whether the log is so long that nobody may hold it up any more.
+    /// Whether the log is too long to be retained further for a lagging peer.
     pub(crate) fn is_overlong(&self) -> bool {
         let state = self.read();
-        let entries = next(state.last.as_ref()).saturating_sub(state.first);
-        state.sizes.bytes() > self.bounds.held_bytes || entries > HELD_ENTRIES_MAX
+        let entries = next_index(state.last.as_ref()).saturating_sub(state.first);
+        state.sizes.bytes() > self.bounds.catch_up_bytes || entries > CATCH_UP_ENTRIES_MAX
     }
 
     /// The position up to which entries have been written.
@@ -216,12 +222,12 @@ impl RegionLog {
         self.read().written_end
     }
 
-    /// The position up to which entries are known to be committed. Known before any of them is applied.
+    /// Returns the commit position, which is updated before the entries are applied.
     pub(crate) fn committed_position(&self) -> u64 {
-        next(self.read().committed.as_ref())
+        next_index(self.read().committed.as_ref())
     }
 
-    /// The last vote that is on disk. Its `committed` flag may still be on the way there.
+    /// Returns the last persisted vote. Its `committed` flag may not be on disk yet.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.read().vote
     }
@@ -230,15 +236,16 @@ impl RegionLog {
         self.write().vote = Some(vote);
     }
 
-    /// Remembers where the others' log ends, for a replica that has none. The next vote takes it to the disk.
-    pub(crate) fn set_missed(&self, missed: Option<LogId>) {
-        self.write().missed = missed;
+    /// Records the end of the peers' log for a replica that starts empty. It is persisted with the next vote.
+    pub(crate) fn set_catch_up_target(&self, catch_up_target: Option<LogId>) {
+        self.write().catch_up_target = catch_up_target;
     }
 
-    /// Whether the log still lacks entries that the others had when this replica came to them.
-    pub(crate) fn lacks_missed(&self) -> bool {
+    /// Whether the log still lacks entries that the peers had when this replica joined, or that a lost tail
+    /// may have held.
+    pub(crate) fn is_catching_up(&self) -> bool {
         let state = self.read();
-        state.last < state.missed || !state.tail.is_covered_by(state.last)
+        state.last < state.catch_up_target || !state.tail.is_covered_by(state.last)
     }
 
     pub(crate) fn tail(&self) -> Tail {
@@ -252,7 +259,8 @@ impl RegionLog {
     /// Whether the log on disk has reached `entry`, or a later leader's entries that replace it.
     pub(crate) fn has_written(&self, entry: Option<LogId>) -> bool {
         let state = self.read();
-        state.last >= entry && state.written_end >= next(entry.as_ref()).min(next(state.last.as_ref()))
+        let required_end = next_index(entry.as_ref()).min(next_index(state.last.as_ref()));
+        state.last >= entry && state.written_end >= required_end
     }
 
     /// The index of the oldest entry, or of the next one if the log is empty.
@@ -264,18 +272,19 @@ impl RegionLog {
         self.read().committed
     }
 
-    /// Remembers the committed position; the next write of this region takes it along.
+    /// Records the commit position. It is persisted with the region's next write.
     pub(super) fn set_committed(&self, committed: Option<LogId>) {
         let mut state = self.write();
         state.committed_unwritten |= state.committed != committed;
         state.committed = committed;
     }
 
-    /// The committed position, if it has not been written yet and all entries up to it are, once those below `end`
-    /// that were handed over in `epoch` are written.
+    /// Takes the unpersisted commit position if all of its entries will be on disk after the current write,
+    /// which covers the entries below `end` that were appended in `epoch`.
     ///
-    /// The position may be ahead of this node's own disk, when a quorum without it has committed. Written before its
-    /// entries, it would name ones that a crash has taken, or others in their place that were taken back since.
+    /// The position can be ahead of the local disk if a quorum committed without this node. If it were
+    /// persisted before its entries, after a crash it could refer to missing entries or to truncated ones at
+    /// the same indexes.
     pub(super) fn take_committed(&self, epoch: u64, end: u64) -> Option<LogId> {
         let mut state = self.write();
         let end = if epoch == state.epoch { end.max(state.written_end) } else { state.written_end };
@@ -285,16 +294,21 @@ impl RegionLog {
         Some(committed)
     }
 
-    pub(super) fn values(&self) -> Values {
+    pub(super) fn metadata(&self) -> RegionMetadata {
         let state = self.read();
-        Values { vote: state.vote, committed: state.committed, purged: state.purged, missed: state.missed }
+        RegionMetadata {
+            vote: state.vote,
+            committed: state.committed,
+            purged: state.purged,
+            catch_up_target: state.catch_up_target,
+        }
     }
 
-    /// Makes entries readable; returns the epoch that the writer must report them under.
+    /// Makes entries readable. Returns the epoch that the writer must pass to `mark_written`.
     pub(super) fn append(&self, entries: &[Entry]) -> io::Result<u64> {
         let mut state = self.write();
         if let (Some(entry), None) = (entries.first(), &state.last) {
-            // A log that has never had an entry may begin anywhere.
+            // A log that has never had an entry may start at any index.
             state.first = entry.index();
         }
         for entry in entries {
@@ -310,13 +324,13 @@ impl RegionLog {
         Ok(state.epoch)
     }
 
-    /// Takes back everything after `last`.
+    /// Removes all entries after `last`.
     pub(super) fn truncate_after(&self, last: Option<LogId>) {
         let mut state = self.write();
         if last >= state.last {
             return;
         }
-        let end = next(last.as_ref());
+        let end = next_index(last.as_ref());
         while let Some(entry) = state.recent.pop_back_if(|entry| entry.index() >= end) {
             state.recent_bytes -= entry.record().len();
         }
@@ -326,7 +340,7 @@ impl RegionLog {
         state.epoch += 1;
     }
 
-    /// Forgets everything up to `upto`; true if nothing is left of the log.
+    /// Removes all entries up to and including `upto`. Returns true if that empties the log.
     pub(super) fn purge(&self, upto: LogId) -> bool {
         let mut state = self.write();
         if Some(upto) <= state.purged {
@@ -338,7 +352,7 @@ impl RegionLog {
         state.purged = Some(upto);
         state.first = upto.index + 1;
         state.sizes.purge(upto.index + 1);
-        let emptied = next(state.last.as_ref()) <= upto.index + 1;
+        let emptied = next_index(state.last.as_ref()) <= upto.index + 1;
         if emptied {
             state.recent.clear();
             state.recent_bytes = 0;
@@ -350,7 +364,7 @@ impl RegionLog {
         emptied
     }
 
-    /// The writer has written the entries below `end`.
+    /// Records that the entries below `end` are written, unless `epoch` is stale.
     pub(super) fn mark_written(&self, epoch: u64, end: u64) {
         let mut state = self.write();
         if epoch == state.epoch {
@@ -359,7 +373,8 @@ impl RegionLog {
         }
     }
 
-    /// Reads entries of a range as far as they exist, at least one and at most about `bytes_max` bytes of them.
+    /// Reads the entries that exist in `range`, up to about `bytes_max` bytes. The first one is returned
+    /// whatever its size.
     pub(crate) async fn entries(
         self: &Arc<Self>,
         range: std::ops::Range<u64>,
@@ -373,10 +388,10 @@ impl RegionLog {
         let evicted = split.evicted.clone();
         let read = simulation::blocking(move || log.read_evicted(evicted, bytes_max));
         let mut entries = read.await.map_err(io::Error::other)??;
-        let complete = u64::try_from(entries.len()).ok() == Some(split.evicted.end - split.evicted.start);
+        let is_complete = u64::try_from(entries.len()).ok() == Some(split.evicted.end - split.evicted.start);
         let bytes: usize = entries.iter().map(|entry| entry.record().len()).sum();
-        if complete && bytes < bytes_max {
-            entries.extend(limit(split.recent.into_iter(), bytes_max - bytes));
+        if is_complete && bytes < bytes_max {
+            entries.extend(take_within_bytes(split.recent.into_iter(), bytes_max - bytes));
         }
         Ok(entries)
     }
@@ -399,35 +414,35 @@ impl State {
 
     fn split(&self, range: std::ops::Range<u64>, bytes_max: usize) -> Split {
         let start = range.start.max(self.first);
-        let end = range.end.min(next(self.last.as_ref())).max(start);
+        let end = range.end.min(next_index(self.last.as_ref())).max(start);
         let first_recent =
-            self.recent.front().map_or_else(|| next(self.last.as_ref()), |entry| entry.index());
+            self.recent.front().map_or_else(|| next_index(self.last.as_ref()), |entry| entry.index());
         let recent_start = first_recent.max(start);
-        let skipped = usize::try_from(recent_start - first_recent).unwrap_or(usize::MAX);
-        let taken = usize::try_from(end.saturating_sub(recent_start)).unwrap_or(usize::MAX);
-        let recent = self.recent.iter().skip(skipped).take(taken).cloned();
-        Split { evicted: start..first_recent.clamp(start, end), recent: limit(recent, bytes_max) }
+        let skip_count = usize::try_from(recent_start - first_recent).unwrap_or(usize::MAX);
+        let take_count = usize::try_from(end.saturating_sub(recent_start)).unwrap_or(usize::MAX);
+        let recent = self.recent.iter().skip(skip_count).take(take_count).cloned();
+        Split { evicted: start..first_recent.clamp(start, end), recent: take_within_bytes(recent, bytes_max) }
     }
 }
 
-/// The first entry and as many more as fit.
-fn limit(entries: impl Iterator<Item = Entry>, bytes_max: usize) -> Vec<Entry> {
+/// Collects the first entry and as many more as fit in `bytes_max`.
+fn take_within_bytes(entries: impl Iterator<Item = Entry>, bytes_max: usize) -> Vec<Entry> {
     let mut bytes = 0;
     entries
         .take_while(|entry| {
-            let first = bytes == 0;
+            let is_first = bytes == 0;
             bytes += entry.record().len();
-            first || bytes <= bytes_max
+            is_first || bytes <= bytes_max
         })
         .collect()
 }
 
-/// The values of a row as they are written.
+/// Encodes a log ID for storage.
 pub(super) fn encode_log_id(log_id: &LogId) -> Vec<u8> {
     v1::LogId::from(log_id).encode_to_vec()
 }
 
-/// The vote as it is written.
+/// Encodes a vote for storage.
 pub(super) fn encode_vote(vote: &Vote) -> Vec<u8> {
     v1::Vote::from(vote).encode_to_vec()
 }
@@ -467,15 +482,15 @@ mod tests {
     }
 
     #[test]
-    fn committed_position_is_not_written_with_entries_that_were_taken_back() {
+    fn committed_position_is_not_written_with_truncated_entries() {
         let dir = tempfile::tempdir().unwrap();
         let log = region(&dir.path().join("log"));
-        let old = log.append(&entries(1, 0..6)).unwrap();
+        let old_epoch = log.append(&entries(1, 0..6)).unwrap();
         log.truncate_after(Some(log_id(1, 1)));
-        let new = log.append(&entries(2, 2..6)).unwrap();
+        let new_epoch = log.append(&entries(2, 2..6)).unwrap();
         log.set_committed(Some(log_id(2, 4)));
-        assert_eq!(log.take_committed(old, 6), None);
-        log.mark_written(new, 6);
-        assert_eq!(log.take_committed(old, 6), Some(log_id(2, 4)));
+        assert_eq!(log.take_committed(old_epoch, 6), None);
+        log.mark_written(new_epoch, 6);
+        assert_eq!(log.take_committed(old_epoch, 6), Some(log_id(2, 4)));
     }
 }

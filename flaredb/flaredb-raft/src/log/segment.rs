@@ -15,7 +15,8 @@ pub(super) const HEADER_BYTES_MIN: usize = MAGIC.len() + 8;
 /// Length of a version 2 file header.
 pub(super) const HEADER_BYTES_MAX: usize = MAGIC.len() + 16;
 const BATCH_HEADER_BYTES: usize = 16;
-/// A search checksums at most this multiple of the file's size, whatever the stored values imitate.
+/// A search checksums at most this multiple of the file's size, even if stored values look like batch
+/// headers.
 const SEARCH_EFFORT_MAX: usize = 16;
 
 /// The contents of a log file.
@@ -26,9 +27,9 @@ pub(super) struct Segment<'a> {
     signature: u32,
 }
 
-fn word(bytes: &[u8], offset: usize) -> Option<usize> {
-    let word = bytes.get(offset..)?.first_chunk()?;
-    usize::try_from(u64::from_be_bytes(*word)).ok()
+fn read_u64_be(bytes: &[u8], offset: usize) -> Option<usize> {
+    let field = bytes.get(offset..)?.first_chunk()?;
+    usize::try_from(u64::from_be_bytes(*field)).ok()
 }
 
 fn has_checksum(block: &[u8], signature: u32) -> bool {
@@ -38,8 +39,8 @@ fn has_checksum(block: &[u8], signature: u32) -> bool {
 
 impl<'a> Segment<'a> {
     pub(super) fn new(bytes: &'a [u8], sequence: u64) -> Self {
-        let version = word(bytes, MAGIC.len()).filter(|_| bytes.starts_with(MAGIC));
-        let alignment = word(bytes, HEADER_BYTES_MIN);
+        let version = read_u64_be(bytes, MAGIC.len()).filter(|_| bytes.starts_with(MAGIC));
+        let alignment = read_u64_be(bytes, HEADER_BYTES_MIN);
         let signature = u32::try_from(sequence & u64::from(u32::MAX)).unwrap_or_default();
         match (version, alignment) {
             (Some(1), _) => Self { bytes, first_batch: Some(HEADER_BYTES_MIN), signature: 0 },
@@ -75,20 +76,20 @@ impl<'a> Segment<'a> {
         false
     }
 
-    /// The bytes that a plausible batch header at `offset` claims.
+    /// Returns the batch at `offset` if its header is plausible. Does not verify checksums.
     fn batch_at(&self, offset: usize) -> Option<&'a [u8]> {
-        let header = word(self.bytes, offset)?;
+        let header = read_u64_be(self.bytes, offset)?;
         let length = header >> 8;
         let is_compressed = header & 0xff != 0;
         if is_compressed || length == 0 {
             return None;
         }
         let batch = self.bytes.get(offset..offset.checked_add(length)?)?;
-        (BATCH_HEADER_BYTES..length).contains(&word(batch, 8)?).then_some(batch)
+        (BATCH_HEADER_BYTES..length).contains(&read_u64_be(batch, 8)?).then_some(batch)
     }
 
     fn is_valid(&self, batch: &[u8]) -> bool {
-        let Some(footer_offset) = word(batch, 8) else { return false };
+        let Some(footer_offset) = read_u64_be(batch, 8) else { return false };
         let entries = &batch[BATCH_HEADER_BYTES..footer_offset];
         let footer = &batch[footer_offset..];
         has_checksum(footer, self.signature) && (entries.is_empty() || has_checksum(entries, 0))

@@ -2,13 +2,13 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-/// Bytes of neighbouring entries that are counted together.
+/// Consecutive entries are tracked in runs of about this size.
 const RUN_BYTES: u64 = 1 << 20;
 
 /// The sizes of the entries of one log.
 #[derive(Debug, Default)]
 pub(super) struct Sizes {
-    /// Without a gap, up to the end of the log.
+    /// Contiguous runs up to the end of the log.
     runs: VecDeque<Run>,
     bytes: u64,
 }
@@ -21,17 +21,17 @@ struct Run {
 }
 
 impl Sizes {
-    /// Entries of which only the sum is known.
-    pub(super) fn evenly(entries: Range<u64>, bytes: u64) -> Self {
+    /// Creates an estimate that spreads the total `bytes` evenly over `entries`.
+    pub(super) fn from_total(entries: Range<u64>, bytes: u64) -> Self {
         let count = entries.end.saturating_sub(entries.start);
-        let runs = (bytes / RUN_BYTES + 1).min(count);
-        let start = |run: u64| entries.start + run * count / runs;
+        let run_count = (bytes / RUN_BYTES + 1).min(count);
+        let start = |run: u64| entries.start + run * count / run_count;
         let runs: VecDeque<Run> =
-            (0..runs).map(|run| Run { start: start(run), bytes: bytes / runs }).collect();
+            (0..run_count).map(|run| Run { start: start(run), bytes: bytes / run_count }).collect();
         Self { bytes: runs.iter().map(|run| run.bytes).sum(), runs }
     }
 
-    /// Bytes of all entries.
+    /// Returns the total size of all entries.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -45,29 +45,30 @@ impl Sizes {
         }
     }
 
-    /// Takes back the entries from `end` on; those of a run that begins before it stay counted.
+    /// Removes the entries from `end` on. A run that starts before `end` is still counted in full.
     pub(super) fn truncate(&mut self, end: u64) {
         while let Some(run) = self.runs.pop_back_if(|run| run.start >= end) {
             self.bytes -= run.bytes;
         }
     }
 
-    /// Forgets the entries before `first`, those of a run that ends behind it excepted.
+    /// Removes the entries before `first`. A run that extends past `first` is still counted in full.
     pub(super) fn purge(&mut self, first: u64) {
         while self.runs.get(1).is_some_and(|next| next.start <= first) {
             self.bytes -= self.runs.pop_front().map_or(0, |run| run.bytes);
         }
     }
 
-    /// Index of the first of the newest entries that have `bytes_max` together. The newest run counts as if it had.
-    pub(super) fn start_of_last(&self, bytes_max: u64) -> u64 {
+    /// Returns the first index of the longest suffix that fits in `bytes_max`. The newest run is always
+    /// included.
+    pub(super) fn suffix_start(&self, bytes_max: u64) -> u64 {
         let mut bytes = 0;
-        let fitting = self.runs.iter().rev().take_while(|run| {
-            let first = bytes == 0;
+        let suffix = self.runs.iter().rev().take_while(|run| {
+            let is_newest = bytes == 0;
             bytes += run.bytes;
-            first || bytes <= bytes_max
+            is_newest || bytes <= bytes_max
         });
-        fitting.last().map_or(0, |run| run.start)
+        suffix.last().map_or(0, |run| run.start)
     }
 }
 
@@ -77,42 +78,42 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn of(entries: Range<u64>, bytes: usize) -> Sizes {
+    fn uniform_sizes(entries: Range<u64>, bytes: usize) -> Sizes {
         let mut sizes = Sizes::default();
         entries.for_each(|index| sizes.push(index, bytes));
         sizes
     }
 
     #[test]
-    fn newest_entries_are_found_by_their_bytes() {
-        let large = of(10..30, 2 * MIB);
-        assert_eq!(large.start_of_last(6 * RUN_BYTES), 27);
-        assert_eq!(large.start_of_last(7 * RUN_BYTES), 27);
-        assert_eq!(large.start_of_last(0), 29, "one is left whatever its size");
-        assert_eq!(large.start_of_last(u64::MAX), 10);
-        let small = of(0..10_240, 1 << 10);
-        assert_eq!(small.start_of_last(3 * RUN_BYTES), 7 * 1024);
-        assert_eq!(Sizes::default().start_of_last(5), 0);
+    fn suffix_start_respects_byte_limit() {
+        let large = uniform_sizes(10..30, 2 * MIB);
+        assert_eq!(large.suffix_start(6 * RUN_BYTES), 27);
+        assert_eq!(large.suffix_start(7 * RUN_BYTES), 27);
+        assert_eq!(large.suffix_start(0), 29, "the newest entry is always retained");
+        assert_eq!(large.suffix_start(u64::MAX), 10);
+        let small = uniform_sizes(0..10_240, 1 << 10);
+        assert_eq!(small.suffix_start(3 * RUN_BYTES), 7 * 1024);
+        assert_eq!(Sizes::default().suffix_start(5), 0);
     }
 
     #[test]
-    fn what_is_purged_or_taken_back_no_longer_counts() {
-        let mut sizes = of(0..20, MIB);
+    fn purged_and_truncated_entries_are_not_counted() {
+        let mut sizes = uniform_sizes(0..20, MIB);
         sizes.purge(5);
         assert_eq!(sizes.bytes(), 15 * RUN_BYTES);
         sizes.truncate(10);
         assert_eq!(sizes.bytes(), 5 * RUN_BYTES);
         sizes.push(10, MIB);
-        assert_eq!((sizes.bytes(), sizes.start_of_last(RUN_BYTES)), (6 * RUN_BYTES, 10));
+        assert_eq!((sizes.bytes(), sizes.suffix_start(RUN_BYTES)), (6 * RUN_BYTES, 10));
         sizes.truncate(0);
         assert_eq!(sizes.bytes(), 0);
     }
 
     #[test]
-    fn entries_of_before_the_start_count_evenly() {
-        let sizes = Sizes::evenly(100..200, 10 * RUN_BYTES - 1);
-        assert_eq!(sizes.start_of_last(5 * RUN_BYTES), 150);
-        assert_eq!(Sizes::evenly(7..7, 1 << 30).bytes(), 0);
-        assert_eq!(Sizes::evenly(7..8, 1 << 30).start_of_last(1), 7);
+    fn total_size_is_spread_evenly() {
+        let sizes = Sizes::from_total(100..200, 10 * RUN_BYTES - 1);
+        assert_eq!(sizes.suffix_start(5 * RUN_BYTES), 150);
+        assert_eq!(Sizes::from_total(7..7, 1 << 30).bytes(), 0);
+        assert_eq!(Sizes::from_total(7..8, 1 << 30).suffix_start(1), 7);
     }
 }

@@ -1,8 +1,8 @@
-//! openraft's view of one region's log.
+//! Implements openraft's log storage for one region.
 //!
-//! `append` returns as soon as the entries are readable; the writer thread reports when they are on disk. Votes
-//! are awaited. The committed position and purges ride along with later writes: losing them costs a little work
-//! at the next start and nothing else.
+//! `append` returns as soon as the entries are readable; the writer thread reports when they are on disk.
+//! Votes wait for the disk. The commit position and purges are piggybacked on later writes, because losing
+//! them only costs a little work at the next start.
 
 use std::{
     fmt::Debug,
@@ -32,9 +32,9 @@ use crate::{
     types::{LogId, TypeConfig, Vote, position},
 };
 
-/// Bytes of entries read in one piece, for a peer or for the state machine.
+/// The maximum size of one read, for a peer or for the state machine.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Entries read in one piece for the state machine.
+/// The maximum number of entries in one read for the state machine.
 const READ_ENTRIES_MAX: u64 = 1024;
 
 /// The log of one region. Clones read the same log.
@@ -56,20 +56,20 @@ impl LogStore {
         self.applied = Some(applied);
     }
 
-    /// Whether there is room to write.
+    /// Returns the disk space state.
     pub(crate) fn space(&self) -> &Space {
         self.writer.space()
     }
 
-    /// Writes what rode along with nothing yet; for a region that is being closed.
-    pub(crate) async fn settle(&self) -> io::Result<()> {
-        let (done, written) = oneshot::channel();
-        self.writer.send(Write::Settle { region: Arc::clone(&self.region), done }).await?;
-        written.await.map_err(io::Error::other)?
+    /// Persists the metadata that no write has carried yet. Called when the region closes.
+    pub(crate) async fn flush_metadata(&self) -> io::Result<()> {
+        let (done, completion) = oneshot::channel();
+        self.writer.send(Write::SaveCommitted { region: Arc::clone(&self.region), done }).await?;
+        completion.await.map_err(io::Error::other)?
     }
 }
 
-fn bounds(range: &impl RangeBounds<u64>) -> Range<u64> {
+fn to_range(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(start) => start + 1,
@@ -88,27 +88,28 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        self.region.entries(bounds(&range), usize::MAX).await
+        self.region.entries(to_range(&range), usize::MAX).await
     }
 
-    /// Nothing if the first entry was purged. openraft purges nothing that it sends, but a stream to a peer that it has just
-    /// given up may ask once more: that must neither end this node nor show the peer a log with a hole.
+    /// Returns no entries if `start` was purged. openraft does not purge entries that it is sending, but a
+    /// replication stream that it has just abandoned may read once more. That must neither stop this node nor
+    /// send the peer a log with a gap.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let read = self.region.entries(start..end, READ_BYTES_MAX).await;
-        if start < self.region.purged_position() { Ok(Vec::new()) } else { read }
+        let result = self.region.entries(start..end, READ_BYTES_MAX).await;
+        if start < self.region.purged_position() { Ok(Vec::new()) } else { result }
     }
 
-    /// Reads piece by piece, so that a long catch-up never holds its whole range in memory.
+    /// Reads in chunks, so that a long catch-up never holds its whole range in memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let region = Arc::clone(&self.region);
-        let pieces = stream::unfold(bounds(&range), move |rest| {
+        let chunks = stream::unfold(to_range(&range), move |remaining| {
             let region = Arc::clone(&region);
-            async move { read_piece(&region, rest).await }
+            async move { read_chunk(&region, remaining).await }
         });
-        pieces.flat_map(stream::iter).boxed()
+        chunks.flat_map(stream::iter).boxed()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -116,26 +117,26 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 }
 
-/// The planted bug.
-fn acknowledged(callback: IOFlushed<TypeConfig>) -> IOFlushed<TypeConfig> {
+/// Implements the injected bug [`Bug::AcknowledgeEarly`]: acknowledges entries before they are on disk.
+fn acknowledge_early(callback: IOFlushed<TypeConfig>) -> IOFlushed<TypeConfig> {
     callback.io_completed(Ok(()));
     IOFlushed::noop()
 }
 
-type Piece = Vec<io::Result<Entry>>;
+type Chunk = Vec<io::Result<Entry>>;
 
-async fn read_piece(region: &Arc<RegionLog>, rest: Range<u64>) -> Option<(Piece, Range<u64>)> {
-    if rest.is_empty() {
+async fn read_chunk(region: &Arc<RegionLog>, remaining: Range<u64>) -> Option<(Chunk, Range<u64>)> {
+    if remaining.is_empty() {
         return None;
     }
-    let end = rest.end.min(rest.start.saturating_add(READ_ENTRIES_MAX));
-    match region.entries(rest.start..end, READ_BYTES_MAX).await {
+    let end = remaining.end.min(remaining.start.saturating_add(READ_ENTRIES_MAX));
+    match region.entries(remaining.start..end, READ_BYTES_MAX).await {
         Ok(entries) if entries.is_empty() => None,
         Ok(entries) => {
-            let start = rest.start + entries.len() as u64;
-            Some((entries.into_iter().map(Ok).collect(), start..rest.end))
+            let start = remaining.start + entries.len() as u64;
+            Some((entries.into_iter().map(Ok).collect(), start..remaining.end))
         }
-        Err(error) => Some((vec![Err(error)], rest.end..rest.end)),
+        Err(error) => Some((vec![Err(error)], remaining.end..remaining.end)),
     }
 }
 
@@ -158,12 +159,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if confirms_saved {
             self.region.set_vote(*vote);
         }
-        let (done, written) = oneshot::channel();
+        let (done, completion) = oneshot::channel();
         self.writer.send(Write::Vote { region: Arc::clone(&self.region), vote: *vote, done }).await?;
-        // That the saved candidate has won is no new promise, and it reaches the disk before any of that leader's entries.
-        // Waiting would block the Raft core, and on a slow disk the new leader's lease would expire before its first heartbeat.
+        // Marking the saved vote as committed is not a new promise, and it reaches the disk before any of
+        // that leader's entries. Waiting would block the Raft core, and on a slow disk the new leader's lease
+        // would expire before its first heartbeat.
         if !confirms_saved {
-            written.await.map_err(io::Error::other)??;
+            completion.await.map_err(io::Error::other)??;
         }
         self.region.election.vote_saved(*vote, started.elapsed(), Instant::now());
         Ok(())
@@ -185,10 +187,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let epoch = self.region.append(&entries)?;
-        let budget = self.writer.budget(entries.iter().map(|entry| entry.record().len()).sum()).await?;
+        let bytes: usize = entries.iter().map(|entry| entry.record().len()).sum();
+        let budget = self.writer.reserve_budget(bytes).await?;
         let region = Arc::clone(&self.region);
         let callback = match planted::has(Bug::AcknowledgeEarly) {
-            true => acknowledged(callback),
+            true => acknowledge_early(callback),
             false => callback,
         };
         self.writer.send(Write::Append { region, epoch, entries, done: callback, _budget: budget }).await
@@ -203,8 +206,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                  its data directory, which may hold writes that the other nodes have lost"
             )));
         }
-        // The engine drops the old tail when the next append overwrites it. If the node stops before, the tail
-        // comes back, which is as if the truncation had not been heard of: nothing was acknowledged after it.
+        // The engine drops the old tail when the next append overwrites it. If the node stops first, the tail
+        // reappears as if the truncation had never arrived. That is safe, because nothing was acknowledged
+        // after it.
         self.region.truncate_after(last_log_id);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! openraft's own storage suite on the real log, and what closing, tearing and failing do to the log.
+//! Runs openraft's storage suite on the real log, and tests reopening, torn writes and write failures.
 
 use std::{path::Path, sync::Arc, sync::Mutex, thread::JoinHandle};
 
@@ -21,13 +21,13 @@ use crate::{
     FatalHook, LogConfig, Metrics,
     entry::{Command, Entry, Payload},
     journal::Journal,
-    machine::Machine,
+    machine::StateMachineAdapter,
     types::{CommittedLeaderId, LogId, TypeConfig, Vote},
 };
 
 const CACHE_BYTES: usize = 1 << 20;
 
-fn small() -> LogConfig {
+fn small_config() -> LogConfig {
     LogConfig {
         segment_bytes: 1 << 20,
         retained_bytes: 4 << 20,
@@ -37,7 +37,7 @@ fn small() -> LogConfig {
     }
 }
 
-/// A node's log as a process has it.
+/// A node's log with its writer thread.
 struct Log {
     writer: WriterHandle,
     thread: Option<JoinHandle<()>>,
@@ -53,14 +53,15 @@ impl Log {
     }
 
     fn open_with(dir: &Path, cache_bytes_max: usize) -> Self {
-        Self::over(open(dir, &small()).unwrap(), cache_bytes_max)
+        Self::from_engine(open(dir, &small_config()).unwrap(), cache_bytes_max)
     }
 
-    fn over(engine: Arc<super::Engine>, cache_bytes_max: usize) -> Self {
+    fn from_engine(engine: Arc<super::Engine>, cache_bytes_max: usize) -> Self {
         let metrics = Metrics::default();
         let (writer, thread) =
             writer::spawn(Arc::clone(&engine), FatalHook::abort(), metrics.clone()).unwrap();
-        let (thread, engine) = (Some(thread), Some(engine));
+        let thread = Some(thread);
+        let engine = Some(engine);
         Self { writer, thread, engine, regions: Mutex::default(), metrics, cache_bytes_max }
     }
 
@@ -92,8 +93,8 @@ fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
 }
 
 async fn append(store: &mut LogStore, entries: Vec<Entry>) {
-    let (done, flushed) = TypeConfig::oneshot();
-    store.append(entries, IOFlushed::signal(done)).await.unwrap();
+    let (sender, flushed) = TypeConfig::oneshot();
+    store.append(entries, IOFlushed::signal(sender)).await.unwrap();
     flushed.await.unwrap().unwrap();
 }
 
@@ -104,19 +105,26 @@ async fn indexes(store: &mut LogStore) -> Vec<(u64, u64)> {
 
 struct Builder;
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, (Log, TempDir)> for Builder {
-    async fn build(&self) -> Result<((Log, TempDir), LogStore, Machine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachineAdapter, (Log, TempDir)> for Builder {
+    async fn build(
+        &self,
+    ) -> Result<((Log, TempDir), LogStore, StateMachineAdapter), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let log = Log::open(dir.path());
         let store = log.region(7);
-        let machine =
-            Machine::open(7, Arc::new(Journal::default()), 1 << 20, FatalHook::abort(), Metrics::default());
+        let machine = StateMachineAdapter::open(
+            7,
+            Arc::new(Journal::default()),
+            1 << 20,
+            FatalHook::abort(),
+            Metrics::default(),
+        );
         Ok(((log, dir), store, machine.unwrap()))
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn storage_passes_the_suite_of_openraft() {
+async fn passes_openraft_storage_suite() {
     Suite::test_all(Builder).await.unwrap();
 }
 
@@ -130,7 +138,7 @@ async fn reopened_log_has_its_entries_vote_and_committed_position() {
     store.save_committed(Some(log_id(1, 40))).await.unwrap();
     append(&mut store, entries(2, 50..60)).await;
     store.purge(log_id(1, 9)).await.unwrap();
-    store.settle().await.unwrap();
+    store.flush_metadata().await.unwrap();
     log.close().await;
 
     let log = Log::open(dir.path());
@@ -139,8 +147,8 @@ async fn reopened_log_has_its_entries_vote_and_committed_position() {
     assert_eq!(store.read_committed().await.unwrap(), Some(log_id(1, 40)));
     let state = store.get_log_state().await.unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(log_id(1, 9)), Some(log_id(2, 59))));
-    let read = store.try_get_log_entries(..).await.unwrap();
-    assert_eq!(read, [entries(1, 10..50), entries(2, 50..60)].concat());
+    let actual = store.try_get_log_entries(..).await.unwrap();
+    assert_eq!(actual, [entries(1, 10..50), entries(2, 50..60)].concat());
     log.close().await;
 }
 
@@ -162,7 +170,7 @@ async fn overwritten_tail_stays_overwritten_after_reopening() {
 }
 
 #[tokio::test]
-async fn log_goes_on_after_the_hole_that_an_installed_snapshot_leaves() {
+async fn append_after_snapshot_gap_survives_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path());
     let mut store = log.region(1);
@@ -182,7 +190,7 @@ async fn log_goes_on_after_the_hole_that_an_installed_snapshot_leaves() {
 }
 
 #[tokio::test]
-async fn entries_that_left_the_cache_are_read_from_disk() {
+async fn evicted_entries_are_read_from_disk() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open_with(dir.path(), 200);
     let mut store = log.region(1);
@@ -196,7 +204,7 @@ async fn entries_that_left_the_cache_are_read_from_disk() {
 }
 
 #[tokio::test]
-async fn stream_that_asks_for_purged_entries_gets_none_instead_of_those_behind_the_gap() {
+async fn limited_read_from_purged_index_returns_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open_with(dir.path(), 200);
     let mut store = log.region(1);
@@ -208,7 +216,7 @@ async fn stream_that_asks_for_purged_entries_gets_none_instead_of_those_behind_t
 }
 
 #[tokio::test]
-async fn torn_last_write_is_cut_off_and_the_rest_is_kept() {
+async fn only_torn_last_write_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path());
     let mut store = log.region(1);
@@ -218,7 +226,7 @@ async fn torn_last_write_is_cut_off_and_the_rest_is_kept() {
     log.close().await;
     let file = newest_log_file(dir.path());
     let length = std::fs::metadata(&file).unwrap().len();
-    // The last write is longer than this, so it is torn and those before it are whole.
+    // The last write is longer than 5 bytes, so only it is torn.
     std::fs::OpenOptions::new().write(true).open(&file).unwrap().set_len(length - 5).unwrap();
 
     let log = Log::open(dir.path());
@@ -233,41 +241,41 @@ async fn torn_last_write_is_cut_off_and_the_rest_is_kept() {
     log.close().await;
 }
 
-/// A copy of the files as a kill leaves them: the log has not been closed.
-fn after_kill(dir: &Path) -> TempDir {
-    let left = tempfile::tempdir().unwrap();
+/// Copies the files of an open log, as killing the process would leave them.
+fn crash_copy(dir: &Path) -> TempDir {
+    let copy = tempfile::tempdir().unwrap();
     for file in std::fs::read_dir(dir).unwrap() {
         let file = file.unwrap();
-        std::fs::copy(file.path(), left.path().join(file.file_name())).unwrap();
+        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
     }
-    left
+    copy
 }
 
 #[tokio::test]
-async fn kill_after_kill_leaves_all_that_was_acknowledged_in_files_that_were_written_ahead() {
+async fn acknowledged_entries_in_preallocated_files_survive_repeated_kills() {
     let mut dir = tempfile::tempdir().unwrap();
     for round in 0..4 {
-        let config = LogConfig { segment_bytes: 64 << 10, prefill_bytes: 256 << 10, ..small() };
+        let config = LogConfig { segment_bytes: 64 << 10, prefill_bytes: 256 << 10, ..small_config() };
         let engine = open(dir.path(), &config).unwrap();
-        let log = Log::over(engine, CACHE_BYTES);
+        let log = Log::from_engine(engine, CACHE_BYTES);
         let mut store = log.region(1);
         let body = |index: u64| entry(1, index, &index.to_be_bytes().repeat(512));
         for index in round * 25..(round + 1) * 25 {
             append(&mut store, vec![body(index)]).await;
         }
-        let left = after_kill(dir.path());
+        let copy = crash_copy(dir.path());
         log.close().await;
-        dir = left;
-        let log = Log::over(open(dir.path(), &config).unwrap(), 0);
-        let read = log.region(1).try_get_log_entries(..).await.unwrap();
-        assert_eq!(read, (0..(round + 1) * 25).map(body).collect::<Vec<_>>());
+        dir = copy;
+        let log = Log::from_engine(open(dir.path(), &config).unwrap(), 0);
+        let actual = log.region(1).try_get_log_entries(..).await.unwrap();
+        assert_eq!(actual, (0..(round + 1) * 25).map(body).collect::<Vec<_>>());
         log.close().await;
     }
 }
 
 fn newest_log_file(dir: &Path) -> std::path::PathBuf {
     let files = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
-    files.filter(|path| path.extension().is_some_and(|end| end == "raftlog")).max().unwrap()
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "raftlog")).max().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -284,7 +292,8 @@ async fn writers_of_many_regions_share_syncs() {
         });
     }
     writers.join_all().await;
-    let (entries, syncs) = (log.metrics.log_entries.get(), log.metrics.syncs.get());
+    let entries = log.metrics.log_entries.get();
+    let syncs = log.metrics.syncs.get();
     assert_eq!(entries, 64 * 20);
     assert!(syncs * 4 < entries, "{syncs} syncs for {entries} entries");
     log.close().await;
@@ -304,26 +313,26 @@ async fn append_that_would_leave_a_hole_is_refused() {
 #[tokio::test]
 async fn failed_write_is_fatal_and_nothing_is_acknowledged_after_it() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), &LogConfig { segment_bytes: 64 << 10, ..small() }).unwrap();
-    let (sent, tripped) = std::sync::mpsc::sync_channel(8);
-    let fatal = FatalHook::new(move |error| sent.send(error.to_string()).unwrap());
+    let engine = open(dir.path(), &LogConfig { segment_bytes: 64 << 10, ..small_config() }).unwrap();
+    let (error_sender, fatal_errors) = std::sync::mpsc::sync_channel(8);
+    let fatal = FatalHook::new(move |error| error_sender.send(error.to_string()).unwrap());
     let (writer, thread) = writer::spawn(Arc::clone(&engine), fatal, Metrics::default()).unwrap();
     let region = Arc::new(RegionLog::open(Arc::clone(&engine), 1, CACHE_BYTES).unwrap());
     let mut store = LogStore::new(region, writer.clone());
-    // The next file of the log cannot be made.
+    // Make the creation of the next log file fail.
     std::fs::remove_dir_all(dir.path()).unwrap();
-    let mut failed = 0;
+    let mut failures = 0;
     for index in 0..40 {
-        let (done, flushed) = TypeConfig::oneshot();
-        store.append([entry(1, index, &[7; 8 << 10])], IOFlushed::signal(done)).await.unwrap();
+        let (sender, flushed) = TypeConfig::oneshot();
+        store.append([entry(1, index, &[7; 8 << 10])], IOFlushed::signal(sender)).await.unwrap();
         match flushed.await.unwrap() {
-            Ok(()) => assert_eq!(failed, 0, "entry {index} was acknowledged after a failure"),
-            Err(_) => failed += 1,
+            Ok(()) => assert_eq!(failures, 0, "entry {index} was acknowledged after a failure"),
+            Err(_) => failures += 1,
         }
     }
-    assert!(failed > 0);
+    assert!(failures > 0);
     assert!(store.save_vote(&Vote::new(2, 1)).await.is_err());
-    assert_eq!(tripped.try_iter().collect::<Vec<_>>(), ["the Raft log could not be written"]);
+    assert_eq!(fatal_errors.try_iter().collect::<Vec<_>>(), ["the Raft log could not be written"]);
     writer.stop().await;
     thread.join().unwrap();
 }
@@ -333,12 +342,12 @@ async fn applied_entries_are_never_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path());
     let mut store = log.region(1);
-    let written = entries(1, 0..5);
-    append(&mut store, written.clone()).await;
+    let appended_entries = entries(1, 0..5);
+    append(&mut store, appended_entries.clone()).await;
     store.protect_applied(tokio::sync::watch::channel(3).1);
-    store.truncate_after(Some(written[1].log_id())).await.unwrap_err();
+    store.truncate_after(Some(appended_entries[1].log_id())).await.unwrap_err();
     assert_eq!(indexes(&mut store).await.len(), 5);
-    store.truncate_after(Some(written[2].log_id())).await.unwrap();
+    store.truncate_after(Some(appended_entries[2].log_id())).await.unwrap();
     assert_eq!(indexes(&mut store).await.len(), 3);
     log.close().await;
 }

@@ -1,9 +1,9 @@
 //! A file system layer that records where the log ends.
 //!
-//! Log files are preallocated or recycled, so zeros or old batches follow the last batch, and either could also
-//! be a damaged batch. Each write to the append queue therefore carries an end marker, which the next write
-//! overwrites. The marker stays inside the space that the engine has allocated, so the engine truncates it when
-//! it closes the file. Earlier releases take it for a torn write and cut it off.
+//! Log files are preallocated or recycled, so zeros or old batches follow the last batch, and either could
+//! also be a damaged batch. Each write to the append queue therefore carries an end marker, which the next
+//! write overwrites. The marker stays inside the space that the engine has allocated, so the engine truncates
+//! it when it closes the file. Earlier releases take it for a torn write and cut it off.
 
 use std::{
     io::{self, Seek, SeekFrom, Write},

@@ -1,8 +1,8 @@
-//! Verifies the log before the engine opens it, and tells a torn write from damage.
+//! Verifies the log before the engine opens it, and distinguishes a torn write from damage.
 //!
 //! Every batch of the append queue is synced before the next one is written, so a crash can tear only the
 //! final batch. A bad batch anywhere else is damage: opening fails and no file changes. A bad final batch may
-//! be either, so its bytes are saved as [`UNVERIFIED_TAIL`] before the log is cut.
+//! be either, so its bytes are saved as [`UNVERIFIED_TAIL`] before the log is truncated.
 
 #[cfg(test)]
 mod tests;
@@ -21,7 +21,7 @@ use raft_engine::{
 use super::{
     files::Files,
     segment::{HEADER_BYTES_MAX, HEADER_BYTES_MIN, Segment},
-    sync_folder,
+    sync_dir,
     tracked::file_id,
     watermarks::{Salt, Watermark, Watermarks},
 };
@@ -33,7 +33,7 @@ const TAIL_REACH_BYTES: usize = 8 << 10;
 /// The classification of the bytes after a valid prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Remainder {
-    /// No acknowledged write depends on them.
+    /// No acknowledged write depends on these bytes.
     Unused,
     /// A final batch that is torn or damaged.
     BadTail,
@@ -49,7 +49,7 @@ struct Prefix {
     later_files: Vec<FileId>,
 }
 
-/// Verifies both queues, cuts them to their valid prefixes and returns the new watermarks.
+/// Verifies both queues, truncates them to their valid prefixes and returns the new watermarks.
 pub(super) fn recover(files: &Files, dir: &Path) -> io::Result<Watermarks> {
     let mut watermarks = Watermarks::read(files, dir)?;
     let accepts_loss = dir.join(ACCEPT_LOSS).exists();
@@ -65,7 +65,7 @@ pub(super) fn recover(files: &Files, dir: &Path) -> io::Result<Watermarks> {
         if prefix.remainder != Remainder::Unused {
             save_remainder(files, dir, &prefix)?;
         }
-        cut(files, dir, &prefix)?;
+        truncate_to_prefix(files, dir, &prefix)?;
         let previous = watermarks.get(prefix.file.queue);
         if previous.sequence != prefix.file.seq || previous.end != prefix.end {
             let watermark = Watermark { sequence: prefix.file.seq, start: 0, end: prefix.end };
@@ -123,7 +123,7 @@ fn scan_queue(
         let had_batches = watermark.sequence > 1 || watermark.end > HEADER_BYTES_MAX;
         return if had_batches { Err(damage_at(dir, missing, 0)) } else { Ok(None) };
     };
-    // A rotation that met a full disk leaves an empty file, and the engine continues in the previous one.
+    // A rotation that hit a full disk leaves an empty file, and the engine continues in the previous one.
     let newest_bytes = files.open(active.build_file_path(dir), Permission::ReadOnly)?.file_size()?;
     if ids.len() > 1 && newest_bytes < HEADER_BYTES_MIN {
         active.seq -= 1;
@@ -205,10 +205,10 @@ fn save_remainder(files: &Files, dir: &Path, prefix: &Prefix) -> io::Result<()> 
         saved = %path.display(),
         "the end of the Raft log is torn or damaged, and is cut off"
     );
-    sync_folder(dir)
+    sync_dir(dir)
 }
 
-fn cut(files: &Files, dir: &Path, prefix: &Prefix) -> io::Result<()> {
+fn truncate_to_prefix(files: &Files, dir: &Path, prefix: &Prefix) -> io::Result<()> {
     for id in prefix.later_files.iter().rev() {
         files.delete(id.build_file_path(dir))?;
     }

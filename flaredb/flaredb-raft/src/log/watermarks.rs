@@ -64,8 +64,8 @@ fn slot(queue: LogQueue) -> usize {
     }
 }
 
-fn encode(words: [u64; 3]) -> Vec<u8> {
-    let mut record = words.map(u64::to_be_bytes).concat();
+fn encode(fields: [u64; 3]) -> Vec<u8> {
+    let mut record = fields.map(u64::to_be_bytes).concat();
     let checksum = crc32fast::hash(&record);
     record.extend_from_slice(&checksum.to_be_bytes());
     record
@@ -73,8 +73,8 @@ fn encode(words: [u64; 3]) -> Vec<u8> {
 
 fn decode(file: &[u8], slot: usize) -> Option<[u64; 3]> {
     let record = file.chunks_exact(RECORD_BYTES).nth(slot)?;
-    let words = record.as_chunks().0.first_chunk::<3>()?.map(u64::from_be_bytes);
-    (encode(words) == record).then_some(words)
+    let fields = record.as_chunks().0.first_chunk::<3>()?.map(u64::from_be_bytes);
+    (encode(fields) == record).then_some(fields)
 }
 
 impl Watermark {
@@ -119,7 +119,7 @@ impl Watermarks {
     }
 }
 
-/// The open file.
+/// The open `watermarks` file.
 pub(super) struct WatermarkFile {
     files: Arc<Files>,
     file: Arc<File>,
@@ -134,11 +134,11 @@ impl WatermarkFile {
         let file =
             if path.exists() { files.open(path, Permission::ReadWrite)? } else { files.create(path)? };
         let salt = watermarks.salt.unwrap_or_else(|| Salt(RandomState::new().hash_one(())));
-        let opened = Self { files, file: Arc::new(file), salt, current: Mutex::new(watermarks) };
+        let watermark_file = Self { files, file: Arc::new(file), salt, current: Mutex::new(watermarks) };
         let records = [encode([salt.0, 0, 0]), watermarks.append.encode(), watermarks.rewrite.encode()];
-        opened.write(SALT_SLOT, &records.concat())?;
-        opened.file.sync()?;
-        Ok(opened)
+        watermark_file.write(SALT_SLOT, &records.concat())?;
+        watermark_file.file.sync()?;
+        Ok(watermark_file)
     }
 
     pub(super) fn get(&self, queue: LogQueue) -> Watermark {
@@ -151,7 +151,8 @@ impl WatermarkFile {
         match self.write(slot(queue), &watermark.encode()) {
             // The engine is about to delete the originals of the rewritten entries.
             Ok(()) if queue == LogQueue::Rewrite => self.file.sync(),
-            // On a copy-on-write file system. The previous watermark is still a lower bound.
+            // Overwriting can need space on a copy-on-write file system. The previous watermark is still a
+            // lower bound.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             result => result,
         }

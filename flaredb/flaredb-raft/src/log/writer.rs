@@ -1,12 +1,11 @@
-//! The one thread of a node that writes its log.
+//! The single thread that writes a node's Raft log.
 //!
-//! It takes whatever waits, of all regions, into one write with one sync; while that sync runs the next batch
-//! gathers. There is no timer: the running sync is the batching window. Completions are reported in the order in
-//! which the writes were handed over.
+//! The writer combines the queued writes of all regions into one batch with one sync. There is no timer: the
+//! next batch accumulates while that sync runs. Writes complete in the order in which they were submitted.
 //!
-//! A failed write or sync is never retried: the fatal hook is called, and every write from then on fails. The one
-//! exception is a write that found the disk full, which the engine takes back whole: it is repeated until there is
-//! room, and nothing is reported meanwhile.
+//! A failed write or sync is never retried: the fatal hook is called, and every later write fails. The
+//! exception is a write that hits a full disk, which the engine rolls back completely. It is retried until
+//! space is available, and no write completes in the meantime.
 
 use std::{
     io,
@@ -35,11 +34,11 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-/// Writes that may wait; a full queue holds the regions back.
+/// Capacity of the write queue. A full queue applies backpressure to the regions.
 const QUEUE_WRITES_MAX: usize = 1024;
-/// KiB of entries that may wait.
+/// Maximum total size of the queued entries.
 const QUEUE_KIB_MAX: u32 = 64 << 10;
-/// Bytes after which a batch takes no more writes.
+/// A batch is closed once it reaches this size.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// One change to a region's log.
@@ -60,8 +59,8 @@ pub(super) enum Write {
         region: Arc<RegionLog>,
         emptied: bool,
     },
-    /// Writes the committed position of a region that goes to rest.
-    Settle {
+    /// Persists the commit index of a region that is stopping.
+    SaveCommitted {
         region: Arc<RegionLog>,
         done: oneshot::Sender<io::Result<()>>,
     },
@@ -99,18 +98,18 @@ impl Write {
                 if result.is_ok() {
                     region.set_vote(vote);
                 }
-                // The region may have stopped waiting; then nobody acts on the vote.
-                let _unheard = done.send(result);
+                // If the region has stopped waiting, it does not act on the vote.
+                let _ignored = done.send(result);
             }
-            Self::Settle { done, .. } => {
-                let _unheard = done.send(result);
+            Self::SaveCommitted { done, .. } => {
+                let _ignored = done.send(result);
             }
             Self::Purge { .. } | Self::Stop => {}
         }
     }
 }
 
-/// Hands writes to the thread.
+/// Submits writes to the writer thread.
 #[derive(Clone, Debug)]
 pub(crate) struct WriterHandle {
     queue: mpsc::Sender<Write>,
@@ -120,33 +119,33 @@ pub(crate) struct WriterHandle {
 
 impl WriterHandle {
     pub(super) async fn send(&self, write: Write) -> io::Result<()> {
-        self.queue.send(write).await.map_err(|_closed| stopped())
+        self.queue.send(write).await.map_err(|_closed| stopped_error())
     }
 
-    /// Waits until this many bytes of entries may be queued.
-    pub(super) async fn budget(&self, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
+    /// Reserves queue capacity for `bytes` of entries, waiting if necessary.
+    pub(super) async fn reserve_budget(&self, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(QUEUE_KIB_MAX);
-        Arc::clone(&self.budget).acquire_many_owned(kib).await.map_err(|_closed| stopped())
+        Arc::clone(&self.budget).acquire_many_owned(kib).await.map_err(|_closed| stopped_error())
     }
 
-    /// Whether there is room to write.
+    /// The node's disk space state.
     pub(crate) fn space(&self) -> &Space {
         &self.space
     }
 
-    /// Lets the thread finish what waits and end. What waits for room on the disk fails.
+    /// Stops the thread after it has drained the queue. Writes that are blocked on a full disk fail.
     pub(crate) async fn stop(&self) {
-        self.space.end();
-        // An error means that it has ended already.
-        let _ended = self.queue.send(Write::Stop).await;
+        self.space.cancel_waits();
+        // An error means that the thread has already stopped.
+        let _ignored = self.queue.send(Write::Stop).await;
     }
 }
 
-fn stopped() -> io::Error {
+fn stopped_error() -> io::Error {
     io::Error::other("the log writer has stopped")
 }
 
-/// Starts the thread.
+/// Starts the writer thread.
 pub(crate) fn spawn(
     engine: Arc<Engine>,
     fatal: FatalHook,
@@ -157,7 +156,7 @@ pub(crate) fn spawn(
     Ok((handle, thread))
 }
 
-/// Makes a writer that runs as a task, for a simulation.
+/// Creates a writer that runs as a task, for simulations.
 pub(crate) fn simulated(
     engine: Arc<Engine>,
     fatal: FatalHook,
@@ -169,29 +168,29 @@ pub(crate) fn simulated(
 }
 
 fn new(engine: Arc<Engine>, fatal: FatalHook, metrics: Metrics) -> (WriterHandle, Writer) {
-    let (queue, waiting) = mpsc::channel(QUEUE_WRITES_MAX);
+    let (queue, receiver) = mpsc::channel(QUEUE_WRITES_MAX);
     let budget = Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize));
     let space = Space::default();
     let writer =
-        Writer { engine, waiting, fatal, metrics, space: space.clone(), failed: false, is_simulated: false };
+        Writer { engine, receiver, fatal, metrics, space: space.clone(), failed: false, is_simulated: false };
     (WriterHandle { queue, budget, space }, writer)
 }
 
 struct Writer {
     engine: Arc<Engine>,
-    waiting: mpsc::Receiver<Write>,
+    receiver: mpsc::Receiver<Write>,
     fatal: FatalHook,
     metrics: Metrics,
     space: Space,
     failed: bool,
-    /// Syncs take as long as the simulated disk says, whatever the real clock shows.
+    /// If true, sync latency comes from the simulated disk instead of the real clock.
     is_simulated: bool,
 }
 
 impl Writer {
     fn run(mut self) {
-        while let Some(first) = self.waiting.blocking_recv() {
-            let writes = self.gather(first);
+        while let Some(first) = self.receiver.blocking_recv() {
+            let writes = self.collect_batch(first);
             let stop = writes.iter().any(|write| matches!(write, Write::Stop));
             self.write(writes);
             if stop {
@@ -202,8 +201,8 @@ impl Writer {
 
     async fn run_simulated(mut self, disk: Arc<dyn SimulatedDisk>) {
         self.is_simulated = true;
-        while let Some(first) = self.waiting.recv().await {
-            let writes = self.gather(first);
+        while let Some(first) = self.receiver.recv().await {
+            let writes = self.collect_batch(first);
             let stop = writes.iter().any(|write| matches!(write, Write::Stop));
             let delay = disk.write_delay();
             tokio::time::sleep(delay).await;
@@ -217,11 +216,11 @@ impl Writer {
         }
     }
 
-    fn gather(&mut self, first: Write) -> Vec<Write> {
+    fn collect_batch(&mut self, first: Write) -> Vec<Write> {
         let mut bytes = first.bytes();
         let mut writes = vec![first];
         while bytes < BATCH_BYTES_MAX {
-            let Ok(write) = self.waiting.try_recv() else { break };
+            let Ok(write) = self.receiver.try_recv() else { break };
             bytes += write.bytes();
             writes.push(write);
         }
@@ -230,33 +229,33 @@ impl Writer {
 
     fn write(&mut self, writes: Vec<Write>) {
         let result = match self.failed {
-            true => Err(stopped()),
-            false => self.write_when_there_is_room(&writes),
+            true => Err(stopped_error()),
+            false => self.write_retrying_on_full_disk(&writes),
         };
         if let (Err(error), false) = (&result, self.failed) {
             self.failed = true;
-            // Only a node that is ending gives up waiting for room.
+            // `StorageFull` is returned only during shutdown, so it is not fatal.
             if error.kind() != io::ErrorKind::StorageFull {
-                self.fatal.trip(&FatalError::Log(copy(error)));
+                self.fatal.trip(&FatalError::Log(clone_error(error)));
             }
         }
         for write in writes {
-            write.complete(result.as_ref().map(|_written| ()).map_err(copy));
+            write.complete(result.as_ref().map(|_written| ()).map_err(clone_error));
         }
     }
 
-    fn write_when_there_is_room(&self, writes: &[Write]) -> io::Result<()> {
+    fn write_retrying_on_full_disk(&self, writes: &[Write]) -> io::Result<()> {
         loop {
             match self.write_batch(writes) {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     self.metrics.log_full.inc();
-                    if !self.space.wait() {
+                    if !self.space.wait_before_retry() {
                         return Err(error);
                     }
                 }
-                written => {
-                    self.space.written();
-                    return written;
+                result => {
+                    self.space.mark_unblocked();
+                    return result;
                 }
             }
         }
@@ -266,7 +265,7 @@ impl Writer {
         let sync = writes.iter().any(Write::needs_sync);
         let mut batch = LogBatch::with_capacity(writes.len() * 2);
         for write in writes {
-            add(&mut batch, write)?;
+            add_write(&mut batch, write)?;
         }
         let started = Instant::now();
         // Even a purge is synced: recovery relies on a crash tearing only the final batch.
@@ -274,12 +273,12 @@ impl Writer {
         catch_unwind(AssertUnwindSafe(|| self.engine.write(&mut batch, !planted::has(Bug::SkipFsync))))
             .map_err(|_panic| io::Error::other("the log engine panicked while writing"))??;
         if sync {
-            self.count(writes, started);
+            self.record_metrics(writes, started);
         }
         Ok(())
     }
 
-    fn count(&self, writes: &[Write], started: Instant) {
+    fn record_metrics(&self, writes: &[Write], started: Instant) {
         let entries: usize = writes.iter().map(Write::entries).sum();
         let bytes: usize = writes.iter().map(Write::bytes).sum();
         if !self.is_simulated {
@@ -293,11 +292,11 @@ impl Writer {
     }
 }
 
-fn copy(error: &io::Error) -> io::Error {
+fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 
-fn add(batch: &mut LogBatch, write: &Write) -> io::Result<()> {
+fn add_write(batch: &mut LogBatch, write: &Write) -> io::Result<()> {
     match write {
         Write::Append { region, epoch, entries, .. } => {
             let records: Vec<Record> =
@@ -307,14 +306,15 @@ fn add(batch: &mut LogBatch, write: &Write) -> io::Result<()> {
         }
         Write::Vote { region, vote, .. } => add_vote(batch, region, vote),
         Write::Purge { region, emptied } => add_purge(batch, region, *emptied),
-        Write::Settle { region, .. } => add_committed(batch, region, 0, 0),
+        Write::SaveCommitted { region, .. } => add_committed(batch, region, 0, 0),
         Write::Stop => Ok(()),
     }
 }
 
-/// In one write with what the replica has missed, so that none takes part and does not know that.
+/// Writes the vote atomically with the catch-up target (`missed`), so that a replica never participates
+/// without knowing that it lacks entries.
 fn add_vote(batch: &mut LogBatch, region: &RegionLog, vote: &Vote) -> io::Result<()> {
-    if let Some(missed) = region.values().missed {
+    if let Some(missed) = region.metadata().catch_up_target {
         put(batch, region.id, MISSED_KEY, encode_log_id(&missed))?;
     }
     put(batch, region.id, VOTE_KEY, encode_vote(vote))
@@ -327,10 +327,10 @@ fn add_committed(batch: &mut LogBatch, region: &RegionLog, epoch: u64, end: u64)
     }
 }
 
-/// Removes what is purged. An emptied log is cleaned altogether: entries that were taken back may still be in
-/// the engine, which does not accept the hole that an installed snapshot leaves before the next entry.
+/// Removes the purged entries. An emptied log is cleaned completely: truncated entries may still be in the
+/// engine, which would reject the gap that an installed snapshot leaves before the next entry.
 fn add_purge(batch: &mut LogBatch, region: &RegionLog, emptied: bool) -> io::Result<()> {
-    let values = region.values();
+    let values = region.metadata();
     let Some(purged) = values.purged else { return Ok(()) };
     if emptied {
         batch.add_command(region.id, Command::Clean);

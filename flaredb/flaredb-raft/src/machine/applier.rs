@@ -1,7 +1,7 @@
 //! The thread on which one region's entries are applied.
 //!
-//! One thread, and not whichever of a pool is free: the memory that one batch has used is at hand for the next one,
-//! where a pool would touch fresh pages on each of its threads.
+//! A dedicated thread reuses one batch's memory for the next, whereas a pool would touch fresh pages on each
+//! of its threads.
 
 use std::{io, thread};
 
@@ -11,14 +11,14 @@ use crate::simulation;
 
 type Call = Box<dyn FnOnce() + Send>;
 
-/// Runs calls one after the other; ends with this value.
+/// Runs calls sequentially on a thread that exits when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Applier {
-    /// `None` in a simulation, which runs them on the spot.
+    /// `None` in a simulation, which runs calls inline.
     calls: Option<mpsc::Sender<Call>>,
 }
 
-/// The thread ended before the call did.
+/// The thread exited before the call returned.
 #[derive(Debug, thiserror::Error)]
 #[error("the state machine panicked")]
 pub(crate) struct Panicked;
@@ -28,9 +28,9 @@ impl Applier {
         if simulation::is_inline() {
             return Ok(Self { calls: None });
         }
-        let (calls, mut waiting) = mpsc::channel::<Call>(1);
+        let (calls, mut receiver) = mpsc::channel::<Call>(1);
         let run = move || {
-            while let Some(call) = waiting.blocking_recv() {
+            while let Some(call) = receiver.blocking_recv() {
                 call();
             }
         };
@@ -48,10 +48,10 @@ impl Applier {
         };
         let (done, outcome) = oneshot::channel();
         let call = move || {
-            // Who no longer waits is going down.
-            let _unheard = done.send(call());
+            // The caller stops waiting only during shutdown.
+            let _ignored = done.send(call());
         };
-        calls.send(Box::new(call)).await.map_err(|_ended| Panicked)?;
+        calls.send(Box::new(call)).await.map_err(|_closed| Panicked)?;
         outcome.await.map_err(|_dropped| Panicked)
     }
 }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_call_that_panics_is_reported_and_so_are_those_after_it() {
+    async fn panic_fails_current_and_later_calls() {
         let applier = Applier::start(1).unwrap();
         assert_eq!(applier.run(|| 7).await.unwrap(), 7);
         assert!(applier.run(|| panic!("broken")).await.is_err());

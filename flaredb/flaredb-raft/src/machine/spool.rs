@@ -1,12 +1,12 @@
-//! Chunks of a snapshot on disk, between the peer that sends them and the state machine that takes them.
+//! Buffers an incoming snapshot on disk until the state machine installs it.
 //!
-//! A snapshot replaces a replica's state only when all of it has arrived; until then it waits in a file, not in
-//! memory. Each chunk is stored with its length and checksum. The file goes when its owner does; what a crash
-//! leaves behind is removed at the next start.
+//! A snapshot replaces a replica's state only after it has arrived completely. Until then its chunks are
+//! stored in a file, each with its length and checksum. The file is deleted when its owner is dropped; files
+//! left by a crash are removed at the next start.
 //!
-//! Before the first row of the old state goes, the file is [`Sealed`]: whole, on disk with the position that it stands
-//! for, and found by the next start. The log may have been purged long ago, so without it a process that ends in the
-//! middle would have lost its state for good.
+//! Before any of the old state is deleted, the file is [`Sealed`]: it is synced together with its log
+//! position and renamed so that the next start finds it. Otherwise a crash during the installation would lose
+//! the state permanently, because the log may already be purged.
 
 use std::{
     fs::{self, File},
@@ -24,24 +24,23 @@ use crate::{
     types::position,
 };
 
-/// Largest chunk that is accepted; a state machine may exceed what it was asked for by one record.
+/// Maximum accepted chunk size. A state machine may exceed the requested size by one record.
 pub(crate) const CHUNK_BYTES_MAX: usize = 24 << 20;
-/// How the names of sealed files end.
-const SEALED: &str = ".sealed";
-/// The end of a sealed file: length and checksum of the position before it.
-const END_BYTES: u64 = 8;
+const SEALED_SUFFIX: &str = ".sealed";
+/// Size of a sealed file's trailer: the length and checksum of the encoded position that precedes it.
+const TRAILER_BYTES: u64 = 8;
 
-/// A file that is deleted when it goes out of use.
+/// A file that is deleted on drop.
 #[derive(Debug)]
-struct Owned(Option<PathBuf>);
+struct TempFile(Option<PathBuf>);
 
-impl Owned {
+impl TempFile {
     fn path(&self) -> io::Result<&Path> {
         self.0.as_deref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
-impl Drop for Owned {
+impl Drop for TempFile {
     fn drop(&mut self) {
         if let Some(path) = &self.0 {
             remove(path);
@@ -59,13 +58,13 @@ fn remove(path: &Path) {
 #[derive(Debug)]
 pub(crate) struct SpoolWriter {
     file: BufWriter<File>,
-    owned: Owned,
+    temp_file: TempFile,
 }
 
 impl SpoolWriter {
     pub(crate) fn create(path: PathBuf) -> io::Result<Self> {
         let file = BufWriter::new(File::create(&path)?);
-        Ok(Self { file, owned: Owned(Some(path)) })
+        Ok(Self { file, temp_file: TempFile(Some(path)) })
     }
 
     pub(crate) fn write(&mut self, chunk: &Bytes) -> io::Result<()> {
@@ -78,65 +77,67 @@ impl SpoolWriter {
     pub(crate) fn finish(mut self) -> io::Result<Spool> {
         let bytes = self.file.stream_position()?;
         self.file.flush()?;
-        Ok(Spool { owned: self.owned, bytes })
+        Ok(Spool { temp_file: self.temp_file, bytes })
     }
 }
 
 /// A complete spool.
 #[derive(Debug)]
 pub(crate) struct Spool {
-    owned: Owned,
+    temp_file: TempFile,
     bytes: u64,
 }
 
 impl Spool {
-    /// Makes it last until it is installed. One that found the disk full may be sealed again.
+    /// Makes the spool durable until it is installed. May be retried after a `StorageFull` error.
     pub(crate) fn seal(&mut self, region_id: u64, state: &HostState) -> io::Result<Sealed> {
-        let path = self.owned.path()?.to_owned();
+        let path = self.temp_file.path()?.to_owned();
         let dir = path.parent().ok_or_else(|| invalid("a spool is in no folder"))?;
         let mut file = File::options().write(true).open(&path)?;
         file.set_len(self.bytes)?;
         file.seek(SeekFrom::End(0))?;
         let position = v1::HostState::from(state).encode_to_vec();
         let length = u32::try_from(position.len()).map_err(io::Error::other)?;
-        let end = [&position[..], &length.to_le_bytes(), &crc32fast::hash(&position).to_le_bytes()].concat();
-        file.write_all(&end)?;
-        let sealed = sealed_path(dir, region_id);
-        // A sync that failed is never repeated, whatever it says.
-        file.sync_all().and_then(|()| fs::rename(&path, &sealed)).map_err(io::Error::other)?;
-        self.owned.0 = None;
+        let footer =
+            [&position[..], &length.to_le_bytes(), &crc32fast::hash(&position).to_le_bytes()].concat();
+        file.write_all(&footer)?;
+        let destination = sealed_path(dir, region_id);
+        // Erase the error kind: a failed sync must never be retried, even on a full disk.
+        file.sync_all().and_then(|()| fs::rename(&path, &destination)).map_err(io::Error::other)?;
+        self.temp_file.0 = None;
         File::open(dir)?.sync_all().map_err(io::Error::other)?;
-        Ok(Sealed { path: sealed, bytes: self.bytes, state: state.clone() })
+        Ok(Sealed { path: destination, bytes: self.bytes, state: state.clone() })
     }
 }
 
 fn sealed_path(dir: &Path, region_id: u64) -> PathBuf {
-    dir.join(format!("region-{region_id}{SEALED}"))
+    dir.join(format!("region-{region_id}{SEALED_SUFFIX}"))
 }
 
 /// A complete spool that outlives the process.
 #[derive(Debug)]
 pub(crate) struct Sealed {
     path: PathBuf,
-    /// Bytes of its chunks.
+    /// Total size of the chunks, including their headers.
     bytes: u64,
     state: HostState,
 }
 
 impl Sealed {
-    /// What a process that ended was installing.
+    /// Finds the snapshot that a previous process was installing, if any.
     pub(crate) fn find(dir: &Path, region_id: u64) -> io::Result<Option<Self>> {
         let path = sealed_path(dir, region_id);
         let mut file = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
+            result => result?,
         };
         let damaged = || invalid("a sealed snapshot does not say where it stands");
         let length = file.metadata()?.len();
-        let end_at = length.checked_sub(END_BYTES).ok_or_else(damaged)?;
-        file.seek(SeekFrom::Start(end_at))?;
-        let (position_bytes, checksum) = (read_word(&mut file)?, read_word(&mut file)?);
-        let bytes = end_at.checked_sub(u64::from(position_bytes)).ok_or_else(damaged)?;
+        let trailer_offset = length.checked_sub(TRAILER_BYTES).ok_or_else(damaged)?;
+        file.seek(SeekFrom::Start(trailer_offset))?;
+        let position_bytes = read_u32_le(&mut file)?;
+        let checksum = read_u32_le(&mut file)?;
+        let bytes = trailer_offset.checked_sub(u64::from(position_bytes)).ok_or_else(damaged)?;
         file.seek(SeekFrom::Start(bytes))?;
         let mut position = Vec::new();
         file.take(u64::from(position_bytes)).read_to_end(&mut position)?;
@@ -147,7 +148,7 @@ impl Sealed {
         Ok(Some(Self { path, bytes, state: HostState::try_from(state)? }))
     }
 
-    /// Whether a state machine that has applied so much still needs it.
+    /// Whether this snapshot is newer than the applied index `applied`.
     pub(crate) fn is_ahead_of(&self, applied: u64) -> bool {
         position(self.state.last_applied.as_ref()) > applied
     }
@@ -167,13 +168,13 @@ impl Sealed {
         Ok(std::iter::from_fn(move || read_chunk(&mut file).transpose()))
     }
 
-    /// Forgets it, once the state machine has it on disk.
-    pub(crate) fn forget(self) {
+    /// Deletes the file. Call this only after the state machine has persisted the snapshot.
+    pub(crate) fn delete(self) {
         remove(&self.path);
     }
 }
 
-fn read_word(file: &mut impl Read) -> io::Result<u32> {
+fn read_u32_le(file: &mut impl Read) -> io::Result<u32> {
     let mut word = [0; 4];
     file.read_exact(&mut word)?;
     Ok(u32::from_le_bytes(word))
@@ -198,12 +199,12 @@ fn read_chunk(file: &mut impl Read) -> io::Result<Option<Bytes>> {
     }
 }
 
-/// Makes the folder and empties it of what a crash has left, but for what is sealed.
+/// Creates the spool directory and removes any unsealed files left by a crash.
 pub(crate) fn clean(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     for file in fs::read_dir(dir)? {
         let file = file?;
-        if !file.file_name().to_string_lossy().ends_with(SEALED) {
+        if !file.file_name().to_string_lossy().ends_with(SEALED_SUFFIX) {
             fs::remove_file(file.path())?;
         }
     }
@@ -218,7 +219,7 @@ mod tests {
         types::{CommittedLeaderId, LogId, StoredMembership},
     };
 
-    /// A chunk as the journal makes it.
+    /// Encodes a command in the journal's chunk format.
     fn chunk(command: &str) -> Bytes {
         let length = u32::try_from(command.len()).unwrap();
         [&length.to_be_bytes()[..], command.as_bytes()].concat().into()
@@ -232,45 +233,45 @@ mod tests {
         writer.finish().unwrap()
     }
 
-    fn at(index: u64) -> HostState {
+    fn state_at(index: u64) -> HostState {
         let last_applied = Some(LogId::new(CommittedLeaderId { term: 3, node_id: 2 }, index));
         HostState { last_applied, membership: StoredMembership::default() }
     }
 
     #[test]
-    fn file_goes_with_its_owner_and_stays_once_it_is_sealed() {
+    fn spool_is_deleted_on_drop_unless_sealed() {
         let dir = tempfile::tempdir().unwrap();
         let files = || fs::read_dir(dir.path()).unwrap().count();
         drop(spool(dir.path(), &["one"]));
         assert_eq!(files(), 0);
-        let sealed = spool(dir.path(), &["one"]).seal(7, &at(4)).unwrap();
+        let sealed = spool(dir.path(), &["one"]).seal(7, &state_at(4)).unwrap();
         clean(dir.path()).unwrap();
         assert_eq!(files(), 1);
-        sealed.forget();
+        sealed.delete();
         assert_eq!(files(), 0);
     }
 
     #[test]
-    fn what_was_sealed_is_found_and_installed_at_its_position() {
+    fn sealed_spool_is_found_and_installed() {
         let dir = tempfile::tempdir().unwrap();
-        drop(spool(dir.path(), &["one", "", "three"]).seal(7, &at(4)).unwrap());
-        assert!(Sealed::find(dir.path(), 8).unwrap().is_none(), "it is another region's");
+        drop(spool(dir.path(), &["one", "", "three"]).seal(7, &state_at(4)).unwrap());
+        assert!(Sealed::find(dir.path(), 8).unwrap().is_none(), "the spool belongs to another region");
         let sealed = Sealed::find(dir.path(), 7).unwrap().unwrap();
         assert!(sealed.is_ahead_of(4) && !sealed.is_ahead_of(5));
         let journal = Journal::default();
         sealed.install(&journal).unwrap();
         assert_eq!(journal.commands(), ["one", "", "three"]);
-        assert_eq!(journal.applied().unwrap(), at(4).to_applied());
+        assert_eq!(journal.applied().unwrap(), state_at(4).to_applied());
     }
 
     #[test]
-    fn flipped_bit_is_found() {
+    fn flipped_bit_is_detected() {
         let dir = tempfile::tempdir().unwrap();
-        let sealed = spool(dir.path(), &["one", "two"]).seal(7, &at(4)).unwrap();
-        let whole = fs::read(&sealed.path).unwrap();
-        let flip = |at: usize| {
-            let mut bytes = whole.clone();
-            bytes[at] ^= 1;
+        let sealed = spool(dir.path(), &["one", "two"]).seal(7, &state_at(4)).unwrap();
+        let original = fs::read(&sealed.path).unwrap();
+        let flip = |offset: usize| {
+            let mut bytes = original.clone();
+            bytes[offset] ^= 1;
             fs::write(&sealed.path, bytes).unwrap();
         };
         flip(usize::try_from(sealed.bytes).unwrap() - 1);

@@ -1,4 +1,4 @@
-//! The adapter over a journal.
+//! Tests the openraft adapter with a `Journal` as the state machine.
 
 use bytes::Bytes;
 use futures::stream;
@@ -13,9 +13,10 @@ use crate::{
 
 use super::spool::SpoolWriter;
 
-fn machine_of(journal: &Journal, checkpoint_bytes: u64) -> Machine {
+fn open_machine(journal: &Journal, checkpoint_bytes: u64) -> StateMachineAdapter {
     let fatal = FatalHook::new(|error| panic!("{error}"));
-    Machine::open(1, Arc::new(journal.clone()), checkpoint_bytes, fatal, Metrics::default()).unwrap()
+    StateMachineAdapter::open(1, Arc::new(journal.clone()), checkpoint_bytes, fatal, Metrics::default())
+        .unwrap()
 }
 
 fn entry(index: u64) -> io::Result<EntryResponder<TypeConfig>> {
@@ -24,15 +25,15 @@ fn entry(index: u64) -> io::Result<EntryResponder<TypeConfig>> {
 }
 
 #[tokio::test]
-async fn what_a_snapshot_shows_survives_a_power_cut() {
+async fn snapshot_contents_survive_power_loss() {
     let journal = Journal::default();
-    let mut machine = machine_of(&journal, 1 << 20);
+    let mut machine = open_machine(&journal, 1 << 20);
     machine.apply(stream::iter((0..5).map(entry))).await.unwrap();
     let snapshot = machine.build_snapshot().await.unwrap();
     machine.apply(stream::iter((5..7).map(entry))).await.unwrap();
     journal.lose_unflushed();
     drop(machine);
-    let reopened = machine_of(&journal, 1 << 20).applied_state().await.unwrap();
+    let reopened = open_machine(&journal, 1 << 20).applied_state().await.unwrap();
     assert_eq!(reopened.0, snapshot.meta.last_log_id);
     assert_eq!(journal.commands(), ["0", "1", "2", "3", "4"]);
 }
@@ -40,7 +41,7 @@ async fn what_a_snapshot_shows_survives_a_power_cut() {
 #[tokio::test]
 async fn ready_entries_are_applied_in_bounded_batches() {
     let journal = Journal::default();
-    let mut machine = machine_of(&journal, 1 << 20);
+    let mut machine = open_machine(&journal, 1 << 20);
     machine.apply(stream::iter((0..2500).map(entry))).await.unwrap();
     assert_eq!(journal.commands().len(), 2500);
     assert_eq!(machine.0.metrics.apply_batches.get(), 3);
@@ -48,9 +49,9 @@ async fn ready_entries_are_applied_in_bounded_batches() {
 }
 
 #[tokio::test]
-async fn checkpoint_is_due_after_so_many_bytes() {
+async fn checkpoint_is_due_at_byte_threshold() {
     let journal = Journal::default();
-    let mut machine = machine_of(&journal, 1000);
+    let mut machine = open_machine(&journal, 1000);
     machine.apply(stream::iter((0..10).map(entry))).await.unwrap();
     assert!(machine.0.checkpoint_due.notified().now_or_never().is_none());
     machine.apply(stream::iter((10..100).map(entry))).await.unwrap();
@@ -58,20 +59,20 @@ async fn checkpoint_is_due_after_so_many_bytes() {
 }
 
 #[tokio::test]
-async fn state_machine_that_fails_is_fatal() {
+async fn state_machine_error_is_fatal() {
     let journal = Journal::default();
-    let (sent, tripped) = std::sync::mpsc::sync_channel(1);
-    let fatal = FatalHook::new(move |error| sent.send(error.to_string()).unwrap());
-    let machine = Machine::open(1, Arc::new(journal), 1000, fatal, Metrics::default());
+    let (sender, fatal_errors) = std::sync::mpsc::sync_channel(1);
+    let fatal = FatalHook::new(move |error| sender.send(error.to_string()).unwrap());
+    let machine = StateMachineAdapter::open(1, Arc::new(journal), 1000, fatal, Metrics::default());
     let mut machine = machine.unwrap();
     machine.apply(stream::iter((5..6).map(entry))).await.unwrap();
-    // The journal refuses to go back.
+    // The journal rejects an index below its applied index.
     assert!(machine.apply(stream::iter((2..3).map(entry))).await.is_err());
-    assert_eq!(tripped.recv().unwrap(), "the state machine of region 1 failed");
+    assert_eq!(fatal_errors.recv().unwrap(), "the state machine of region 1 failed");
 }
 
 #[test]
-fn installation_that_the_end_of_the_process_broke_off_goes_on_at_the_next_start() {
+fn interrupted_installation_resumes_on_restart() {
     let dir = tempfile::tempdir().unwrap();
     let last_applied = Some(LogId::new(CommittedLeaderId { term: 1, node_id: 1 }, 6));
     let seal = || {
@@ -87,7 +88,7 @@ fn installation_that_the_end_of_the_process_broke_off_goes_on_at_the_next_start(
         assert_eq!(journal.commands(), ["new"]);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
-    // A state that has gone on since is not taken back.
+    // A state that has advanced past the snapshot is not rolled back.
     let next = CommandEntry { index: 8, command: "newer".into() };
     let state = HostState {
         last_applied: last_applied.map(|last| LogId::new(last.leader_id, 7)),

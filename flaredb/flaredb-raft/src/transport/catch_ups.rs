@@ -1,8 +1,8 @@
-//! Tracks followers that are receiving a snapshot, or still lack the log after one.
+//! Tracks followers that are receiving a snapshot or the log entries that follow it.
 //!
-//! That log must not be purged meanwhile: where a snapshot takes longer than the log reaches back, the peer would need
-//! another one, and then another, for as long as anybody writes. A peer that no longer takes anything holds nothing up,
-//! and neither does one that is waited for until the log has become too long.
+//! Those entries must not be purged yet. Otherwise, if a transfer outlasts the log's retention, the peer
+//! needs one snapshot after another for as long as writes continue. A peer stops delaying the purge when it
+//! makes no progress or when the log grows too long.
 
 use std::{
     collections::BTreeMap,
@@ -15,91 +15,93 @@ use std::{
 
 use tokio::time::Instant;
 
-/// The peers of one region that catch up.
+/// The peers of one region that are catching up.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CatchUps(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     peers: Mutex<BTreeMap<u64, CatchUp>>,
-    /// Whoever has the log only up to a position before this one is not waited for.
-    left_behind: AtomicU64,
+    /// The log is not retained for peers whose position is below this one.
+    cutoff: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct CatchUp {
-    /// Whether a snapshot is on its way.
+    /// Whether a snapshot transfer is in progress.
     sending: bool,
-    /// Where the peer was last seen.
+    /// The peer's highest known log position.
     position: Option<u64>,
-    /// When it last took something: a part of the snapshot, or entries of the log.
-    advanced: Instant,
+    /// When the peer last accepted a snapshot chunk or log entries.
+    last_progress: Instant,
 }
 
-/// A snapshot is on its way while this lives.
+/// Marks a snapshot transfer as in progress until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Sending {
-    all: CatchUps,
+pub(crate) struct TransferGuard {
+    catch_ups: CatchUps,
     peer: u64,
 }
 
-impl Sending {
-    /// The peer has taken a part of the snapshot, or is still installing it.
-    pub(crate) fn advanced(&self, now: Instant) {
-        if let Some(catch_up) = self.all.peers().get_mut(&self.peer) {
-            catch_up.advanced = now;
+impl TransferGuard {
+    /// Records that the peer has accepted a chunk or is still installing the snapshot.
+    pub(crate) fn record_progress(&self, now: Instant) {
+        if let Some(catch_up) = self.catch_ups.peers().get_mut(&self.peer) {
+            catch_up.last_progress = now;
         }
     }
 }
 
-impl Drop for Sending {
+impl Drop for TransferGuard {
     fn drop(&mut self) {
-        if let Some(catch_up) = self.all.peers().get_mut(&self.peer) {
+        if let Some(catch_up) = self.catch_ups.peers().get_mut(&self.peer) {
             catch_up.sending = false;
         }
     }
 }
 
 impl CatchUps {
-    /// A peer is sent a snapshot. To be tried again is no progress: one that is dead is tried for ever.
-    pub(crate) fn begin(&self, peer: u64, now: Instant) -> Sending {
-        let new = CatchUp { sending: true, position: None, advanced: now };
-        self.peers().entry(peer).or_insert(new).sending = true;
-        Sending { all: self.clone(), peer }
+    /// Registers a snapshot transfer to a peer. A retry does not count as progress, because a dead peer is
+    /// retried indefinitely.
+    pub(crate) fn begin_transfer(&self, peer: u64, now: Instant) -> TransferGuard {
+        let catch_up = CatchUp { sending: true, position: None, last_progress: now };
+        self.peers().entry(peer).or_insert(catch_up).sending = true;
+        TransferGuard { catch_ups: self.clone(), peer }
     }
 
-    /// Whether somebody still needs entries before `end` and has taken something within `patience`. `position` says up
-    /// to where a peer has the log; `None` if it is no member, or this node does not lead.
-    pub(crate) fn need(
+    /// Whether any peer still needs entries before `end` and has made progress within `stall_timeout`.
+    /// `position` returns a peer's log position, or `None` if the peer is not a member or this node is not
+    /// the leader.
+    pub(crate) fn needs_log_before(
         &self,
         end: u64,
         now: Instant,
-        patience: Duration,
+        stall_timeout: Duration,
         position: impl Fn(u64) -> Option<u64>,
     ) -> bool {
         let mut needed = false;
         self.peers().retain(|&peer, catch_up| {
             let position = position(peer);
             if catch_up.position.is_some() && position > catch_up.position {
-                catch_up.advanced = now;
+                catch_up.last_progress = now;
             }
             catch_up.position = position.max(catch_up.position);
-            let behind = catch_up.sending || position.is_some_and(|position| position < end);
-            needed |= behind && now.duration_since(catch_up.advanced) < patience;
-            // One that is not waited for stays known, lest its next try be taken for its first.
-            behind
+            let is_lagging = catch_up.sending || position.is_some_and(|position| position < end);
+            needed |= is_lagging && now.duration_since(catch_up.last_progress) < stall_timeout;
+            // Keep tracking a stalled peer, so that its next retry is not mistaken for a first attempt.
+            is_lagging
         });
         needed
     }
 
-    /// From now on, nobody who has the log only up to a position before `end` is waited for.
-    pub(crate) fn leave_behind(&self, end: u64) {
-        self.0.left_behind.store(end, Ordering::Relaxed);
+    /// Stops retaining the log for peers whose position is below `end`.
+    pub(crate) fn set_cutoff(&self, end: u64) {
+        self.0.cutoff.store(end, Ordering::Relaxed);
     }
 
-    /// Whether the log after this position is not kept for a peer.
-    pub(crate) fn has_left_behind(&self, position: u64) -> bool {
-        position < self.0.left_behind.load(Ordering::Relaxed)
+    /// Whether a peer at `position` is too far behind for the log to be retained.
+    pub(crate) fn is_below_cutoff(&self, position: u64) -> bool {
+        position < self.0.cutoff.load(Ordering::Relaxed)
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, CatchUp>> {
@@ -114,61 +116,66 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(20);
 
     #[test]
-    fn log_is_needed_from_the_snapshot_until_the_peer_has_caught_up() {
-        let (all, mut now) = (CatchUps::default(), Instant::now());
-        let need = |end, now, position| all.need(end, now, TIMEOUT, |_| Some(position));
-        assert!(!need(100, now, 0));
-        let sending = all.begin(7, now);
-        assert!(need(100, now, 0));
+    fn log_is_retained_until_peer_catches_up() {
+        let catch_ups = CatchUps::default();
+        let mut now = Instant::now();
+        let needs_log =
+            |end, now, position| catch_ups.needs_log_before(end, now, TIMEOUT, |_| Some(position));
+        assert!(!needs_log(100, now, 0));
+        let guard = catch_ups.begin_transfer(7, now);
+        assert!(needs_log(100, now, 0));
         for _chunk in 0..9 {
             now += TIMEOUT * 3 / 4;
-            assert!(need(500, now, 0), "the snapshot takes its time");
-            sending.advanced(now);
+            assert!(needs_log(500, now, 0), "the transfer is slow but progressing");
+            guard.record_progress(now);
         }
-        drop(sending);
-        assert!(need(900, now, 100), "it is there, and the log after it is not");
-        assert!(need(1000, now, 800));
-        assert!(!need(1100, now, 1100));
-        assert!(!need(2000, now, 1200), "from then on it is a follower like any other");
+        drop(guard);
+        assert!(needs_log(900, now, 100), "the peer still lacks the entries after the snapshot");
+        assert!(needs_log(1000, now, 800));
+        assert!(!needs_log(1100, now, 1100));
+        assert!(!needs_log(2000, now, 1200), "a caught-up peer is no longer tracked");
     }
 
     #[test]
-    fn peer_that_takes_nothing_is_not_waited_for_however_often_it_is_tried() {
-        let (all, mut now) = (CatchUps::default(), Instant::now());
-        let need = |now| all.need(900, now, TIMEOUT, |_| Some(100));
-        drop(all.begin(7, now));
-        assert!(need(now));
+    fn retries_do_not_count_as_progress() {
+        let catch_ups = CatchUps::default();
+        let mut now = Instant::now();
+        let needs_log = |now| catch_ups.needs_log_before(900, now, TIMEOUT, |_| Some(100));
+        drop(catch_ups.begin_transfer(7, now));
+        assert!(needs_log(now));
         for tries in 1..=9 {
             now += TIMEOUT / 8;
-            let sending = all.begin(7, now);
-            assert_eq!(need(now), tries < 8, "after {tries} tries");
-            drop(sending);
-            assert_eq!(need(now), tries < 8, "after {tries} tries, between two");
+            let guard = catch_ups.begin_transfer(7, now);
+            assert_eq!(needs_log(now), tries < 8, "after {tries} tries");
+            drop(guard);
+            assert_eq!(needs_log(now), tries < 8, "after {tries} tries, between transfers");
         }
-        all.begin(7, now).advanced(now);
-        assert!(need(now), "it is back");
+        catch_ups.begin_transfer(7, now).record_progress(now);
+        assert!(needs_log(now), "the peer is progressing again");
     }
 
     #[test]
-    fn peer_that_has_not_advanced_for_long_or_is_no_member_needs_nothing() {
-        let (all, begun) = (CatchUps::default(), Instant::now());
-        let need = |after, position| all.need(900, begun + after, TIMEOUT, |_| position);
-        drop(all.begin(7, begun));
-        assert!(need(Duration::ZERO, Some(100)));
-        assert!(need(TIMEOUT / 2, Some(101)));
-        assert!(need(TIMEOUT * 5 / 4, Some(101)));
-        assert!(!need(TIMEOUT * 3 / 2, Some(101)));
-        drop(all.begin(8, begun));
-        assert!(!need(Duration::ZERO, None));
+    fn log_is_not_retained_for_stalled_or_removed_peer() {
+        let catch_ups = CatchUps::default();
+        let start = Instant::now();
+        let needs_log =
+            |elapsed, position| catch_ups.needs_log_before(900, start + elapsed, TIMEOUT, |_| position);
+        drop(catch_ups.begin_transfer(7, start));
+        assert!(needs_log(Duration::ZERO, Some(100)));
+        assert!(needs_log(TIMEOUT / 2, Some(101)));
+        assert!(needs_log(TIMEOUT * 5 / 4, Some(101)));
+        assert!(!needs_log(TIMEOUT * 3 / 2, Some(101)));
+        drop(catch_ups.begin_transfer(8, start));
+        assert!(!needs_log(Duration::ZERO, None));
     }
 
     #[test]
-    fn peers_behind_a_log_that_has_become_too_long_are_left_there() {
-        let all = CatchUps::default();
-        assert!(!all.has_left_behind(0));
-        all.leave_behind(500);
-        assert!(all.has_left_behind(499) && !all.has_left_behind(500));
-        all.leave_behind(0);
-        assert!(!all.has_left_behind(499));
+    fn cutoff_excludes_lower_positions() {
+        let catch_ups = CatchUps::default();
+        assert!(!catch_ups.is_below_cutoff(0));
+        catch_ups.set_cutoff(500);
+        assert!(catch_ups.is_below_cutoff(499) && !catch_ups.is_below_cutoff(500));
+        catch_ups.set_cutoff(0);
+        assert!(!catch_ups.is_below_cutoff(499));
     }
 }

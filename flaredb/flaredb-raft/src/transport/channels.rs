@@ -1,8 +1,8 @@
 //! Connections to the peers, shared by all regions of the node.
 //!
-//! A peer has one connection for each [`Lane`], so that a large append or a snapshot never stands in front of a
-//! heartbeat or a vote. Connections are made when they are first used and made again when they break; waiting
-//! between attempts is openraft's part.
+//! Each peer has one connection per [`Lane`], so that a large append or a snapshot never delays a heartbeat
+//! or a vote. Connections are established on first use and re-established when they break; openraft handles
+//! the backoff.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,19 +22,20 @@ use super::{
     route::Route,
 };
 use crate::{
-    config::{Connector, Timing, Way},
+    config::{Connector, PeerTarget, Timing},
     proto::v1::raft_transport_client::RaftTransportClient,
     types::StoredMembership,
 };
 
-/// TCP doubles its pause with each packet that is lost, so a connection stays silent after a cut for as long again as the cut
-/// has lasted. An early ping ends such a connection before the pauses become long.
+/// TCP doubles its retransmission timeout with each lost packet, so after a partition heals, a connection can
+/// stall for as long as the partition lasted. Frequent pings close such a connection before the timeout
+/// grows.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// What a connection is for.
+/// The traffic class of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Votes, heartbeats, read indexes: small and urgent.
@@ -47,74 +48,75 @@ pub(crate) enum Lane {
 
 pub(crate) type Client = RaftTransportClient<Route>;
 
-/// Where the members of a region are, by the newest membership that this node has seen, which of them are silent, and when
-/// which of them followed this node.
+/// Per-peer state of a region: addresses from the latest known membership, reachability, and leadership
+/// confirmations.
 ///
-/// openraft makes a client once for each target and keeps it when the target moves.
+/// Addresses are tracked here because openraft creates one client per target and keeps it when the target's
+/// address changes.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses {
-    known: RwLock<BTreeMap<u64, String>>,
-    /// Those that did not answer the last time.
-    silent: watch::Sender<BTreeSet<u64>>,
+pub(crate) struct PeerStates {
+    endpoints: RwLock<BTreeMap<u64, String>>,
+    /// Members whose last heartbeat failed.
+    unresponsive: watch::Sender<BTreeSet<u64>>,
     pub(crate) followers: Followers,
-    pub(super) spares: OptionalPeers,
+    pub(super) optional_peers: OptionalPeers,
     pub(super) reversions: ReversionGuard,
-    /// Those that said that their disk is full or about to be.
-    short: Mutex<BTreeSet<u64>>,
-    /// Whether one of them said that this node is none of them any more. Ids are never used again, so that is for good.
+    /// Members that reported a full or nearly full disk.
+    short_of_space: Mutex<BTreeSet<u64>>,
+    /// Whether a member reported that this node was removed. This is permanent, because node IDs are never
+    /// reused.
     removed: AtomicBool,
 }
 
-impl Addresses {
-    pub(crate) fn learn(&self, membership: &StoredMembership) {
+impl PeerStates {
+    pub(crate) fn update_membership(&self, membership: &StoredMembership) {
         let addresses = membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = addresses;
-        self.spares.learn(membership.get_joint_config());
+        *self.endpoints.write().unwrap_or_else(PoisonError::into_inner) = addresses;
+        self.optional_peers.set_voters(membership.get_joint_config());
     }
 
-    /// Notes whether a member is silent; true if it was otherwise before.
-    pub(crate) fn note(&self, id: u64, silent: bool) -> bool {
-        self.silent.send_if_modified(|members| if silent { members.insert(id) } else { members.remove(&id) })
+    /// Records whether a member is unresponsive. Returns true if that changed.
+    pub(crate) fn set_unresponsive(&self, id: u64, unresponsive: bool) -> bool {
+        self.unresponsive
+            .send_if_modified(|members| if unresponsive { members.insert(id) } else { members.remove(&id) })
     }
 
-    /// Whether a member did not answer the last time.
-    pub(crate) fn is_silent(&self, id: u64) -> bool {
-        self.silent.borrow().contains(&id)
+    /// Whether the last heartbeat to a member failed.
+    pub(crate) fn is_unresponsive(&self, id: u64) -> bool {
+        self.unresponsive.borrow().contains(&id)
     }
 
-    /// Waits until a member answers.
-    pub(crate) async fn heard(&self, id: u64) {
-        // An error would say that this is gone, and with it whoever waits.
-        drop(self.silent.subscribe().wait_for(|members| !members.contains(&id)).await);
+    pub(crate) async fn wait_until_responsive(&self, id: u64) {
+        // This cannot fail, because `self` owns the sender.
+        drop(self.unresponsive.subscribe().wait_for(|members| !members.contains(&id)).await);
     }
 
-    /// Notes whether a member is short of space.
-    pub(crate) fn note_space(&self, id: u64, short: bool) {
-        let mut members = self.short.lock().unwrap_or_else(PoisonError::into_inner);
-        if short {
+    pub(crate) fn set_short_of_space(&self, id: u64, short_of_space: bool) {
+        let mut members = self.short_of_space.lock().unwrap_or_else(PoisonError::into_inner);
+        if short_of_space {
             members.insert(id)
         } else {
             members.remove(&id)
         };
     }
 
-    /// Notes that this node was removed; true if that is news.
-    pub(crate) fn note_removal(&self) -> bool {
+    /// Records that this node was removed from the cluster. Returns true the first time.
+    pub(crate) fn mark_removed(&self) -> bool {
         !self.removed.swap(true, Ordering::Relaxed)
     }
 
-    /// Whether this node was removed, as a member has said.
+    /// Whether a member has reported that this node was removed.
     pub(crate) fn was_removed(&self) -> bool {
         self.removed.load(Ordering::Relaxed)
     }
 
-    /// Whether a member was short of space the last time that it said anything.
-    pub(crate) fn is_short(&self, id: u64) -> bool {
-        self.short.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
+    /// Whether a member reported low disk space in its last heartbeat response.
+    pub(crate) fn is_short_of_space(&self, id: u64) -> bool {
+        self.short_of_space.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
     }
 
-    pub(crate) fn of(&self, id: u64) -> Option<String> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+    pub(crate) fn endpoint(&self, id: u64) -> Option<String> {
+        self.endpoints.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 }
 
@@ -123,17 +125,17 @@ impl Addresses {
 pub(crate) struct Channels {
     connector: Connector,
     connect_timeout: Duration,
-    open: Mutex<BTreeMap<(String, Lane), Route>>,
+    connections: Mutex<BTreeMap<(String, Lane), Route>>,
 }
 
 impl Channels {
     pub(crate) fn new(connector: Connector, timing: &Timing) -> Self {
-        // A pre-vote goes there and back within this time. A connection that takes longer has lost a packet, which TCP would repeat
-        // only after a second.
-        Self { connector, connect_timeout: timing.election_min, open: Mutex::default() }
+        // A pre-vote round trip fits in this time. A connection attempt that takes longer has lost a packet,
+        // which TCP would retransmit only after a second.
+        Self { connector, connect_timeout: timing.election_min, connections: Mutex::default() }
     }
 
-    /// A client for a peer; does not wait for the connection.
+    /// Returns a client for a peer without waiting for the connection.
     pub(crate) fn client(&self, endpoint: &str, lane: Lane) -> Result<Client, tonic::transport::Error> {
         let channel = self.channel(endpoint, lane)?;
         Ok(RaftTransportClient::new(channel)
@@ -142,15 +144,15 @@ impl Channels {
     }
 
     fn channel(&self, endpoint: &str, lane: Lane) -> Result<Route, tonic::transport::Error> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = open.get(&(endpoint.to_owned(), lane)) {
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(channel) = connections.get(&(endpoint.to_owned(), lane)) {
             return Ok(channel.clone());
         }
-        let channel = match self.connector.way(endpoint)? {
-            Way::Endpoint(endpoint) => Route::Channel(connect(*endpoint, self.connect_timeout)),
-            Way::Link(link) => Route::Link(link),
+        let channel = match self.connector.resolve(endpoint)? {
+            PeerTarget::Endpoint(endpoint) => Route::Channel(connect(*endpoint, self.connect_timeout)),
+            PeerTarget::Link(link) => Route::Link(link),
         };
-        open.insert((endpoint.to_owned(), lane), channel.clone());
+        connections.insert((endpoint.to_owned(), lane), channel.clone());
         Ok(channel)
     }
 }

@@ -1,7 +1,7 @@
-//! The network as openraft sees it: one [`Peer`] for each region, target and purpose.
+//! openraft's network implementation: one [`Peer`] per region, target and purpose.
 //!
-//! A failure to reach the peer is reported as unreachable, so that openraft waits longer and longer between its
-//! attempts; a late answer is reported as a timeout, so that it tries again at once.
+//! A failure to reach the peer is reported as unreachable, so that openraft backs off. A late response is
+//! reported as a timeout, so that openraft retries immediately.
 
 use std::{
     collections::hash_map::RandomState,
@@ -25,12 +25,12 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::{
     AppendEntries, AppendError, AppendResult,
     catch_ups::CatchUps,
-    channels::{Addresses, Channels, Client, Lane},
+    channels::{Channels, Client, Lane, PeerStates},
     decode_result, encode_append,
-    followers::Unanswered,
+    followers::InFlightRequests,
     optional_peers::Heartbeat,
     outgoing,
-    revocable::{Revoker, lend},
+    revocable::{Revoker, make_revocable},
 };
 use crate::{
     config::Timing,
@@ -41,21 +41,21 @@ use crate::{
     types::{LogId, Snapshot, TypeConfig, Vote, position},
 };
 
-/// First and longest pause after a snapshot that did not arrive. openraft asks for another one at once, and each of them
-/// costs a flush of the state machine.
-const SNAPSHOT_PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
+/// Initial and maximum backoff after a failed snapshot transfer. openraft retries immediately, and each
+/// attempt costs a flush of the state machine.
+const SNAPSHOT_BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
 
 type RpcError = RPCError<TypeConfig>;
 type AppendResults<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
 
-/// Makes clients for the peers of one region.
+/// Creates clients for the peers of one region.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     pub(crate) cluster_id: String,
     pub(crate) region_id: u64,
     pub(crate) node_id: u64,
     pub(crate) channels: Arc<Channels>,
-    pub(crate) addresses: Arc<Addresses>,
+    pub(crate) peers: Arc<PeerStates>,
     pub(crate) catch_ups: CatchUps,
     pub(crate) log: Arc<RegionLog>,
     pub(crate) timing: Timing,
@@ -64,20 +64,21 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn route(&self, to: u64) -> v1::Route {
-        let endpoint = Some(self.addresses.of(self.node_id).unwrap_or_default());
-        let (cluster_id, region_id) = (self.cluster_id.clone(), self.region_id);
+        let endpoint = Some(self.peers.endpoint(self.node_id).unwrap_or_default());
+        let cluster_id = self.cluster_id.clone();
+        let region_id = self.region_id;
         v1::Route { cluster_id, region_id, from: self.node_id, to, endpoint }
     }
 
     fn peer(&self, target: u64, node: &BasicNode, purpose: Purpose) -> Peer {
-        let pause = SNAPSHOT_PAUSES.0;
-        Peer { network: self.clone(), target, endpoint: node.addr.clone(), purpose, pause }
+        let snapshot_backoff = SNAPSHOT_BACKOFF_RANGE.0;
+        Peer { network: self.clone(), target, endpoint: node.addr.clone(), purpose, snapshot_backoff }
     }
 
-    /// Tells when a peer is lost and when it is there again, instead of at every heartbeat.
-    fn note(&self, target: u64, error: Option<&RpcError>) {
+    /// Records whether a peer responded, and logs only changes.
+    fn record_reachability(&self, target: u64, error: Option<&RpcError>) {
         let region_id = self.region_id;
-        match (self.addresses.note(target, error.is_some()), error) {
+        match (self.peers.set_unresponsive(target, error.is_some()), error) {
             (true, Some(error)) => tracing::warn!(region_id, target, %error, "a peer does not answer"),
             (true, None) => tracing::info!(region_id, target, "a peer answers again"),
             (false, _) => {}
@@ -94,12 +95,12 @@ impl Network {
         self.log.election.transfer_started(self.metrics.sync_latency.latest(), Instant::now());
     }
 
-    /// Whether a running election is still given time to finish.
+    /// Whether pre-votes are paused so that an ongoing election can finish.
     pub(super) fn withholds_pre_votes(&self) -> bool {
         self.log.election.is_paused(&self.timing, Instant::now())
     }
 
-    /// Asks the leader for a read index.
+    /// Requests a read index from the leader.
     pub(crate) async fn read_index(&self, leader: u64, endpoint: &str) -> Result<u64, Status> {
         let mut client = self
             .channels
@@ -107,9 +108,10 @@ impl Network {
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let request = v1::ReadIndexRequest { route: Some(self.route(leader)) };
         let call = client.read_index(request);
-        let answer = tokio::time::timeout(self.timing.election_max, call).await;
-        let answer = answer.map_err(|_late| Status::deadline_exceeded("the leader does not respond"))?;
-        answer.map(|response| response.into_inner().index)
+        let response = tokio::time::timeout(self.timing.election_max, call).await;
+        let response =
+            response.map_err(|_elapsed| Status::deadline_exceeded("the leader does not respond"))?;
+        response.map(|response| response.into_inner().index)
     }
 }
 
@@ -142,11 +144,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Peer {
     network: Network,
     target: u64,
-    /// Where the target was when openraft asked for this client.
+    /// The target's endpoint when openraft created this client.
     endpoint: String,
     purpose: Purpose,
-    /// After the next snapshot that does not arrive.
-    pause: Duration,
+    /// The delay after the next failed snapshot transfer.
+    snapshot_backoff: Duration,
 }
 
 fn unreachable(reason: impl ToString) -> RpcError {
@@ -155,8 +157,8 @@ fn unreachable(reason: impl ToString) -> RpcError {
 
 impl Peer {
     fn client(&self, lane: Lane) -> Result<Client, RpcError> {
-        let moved = self.network.addresses.of(self.target);
-        let endpoint = moved.as_ref().unwrap_or(&self.endpoint);
+        let latest_endpoint = self.network.peers.endpoint(self.target);
+        let endpoint = latest_endpoint.as_ref().unwrap_or(&self.endpoint);
         self.network.channels.client(endpoint, lane).map_err(unreachable)
     }
 
@@ -164,11 +166,11 @@ impl Peer {
         self.network.route(self.target)
     }
 
-    fn late(&self, action: RPCTypes, timeout: Duration) -> RpcError {
+    fn timeout_error(&self, action: RPCTypes, timeout: Duration) -> RpcError {
         RpcError::Timeout(Timeout { action, id: self.network.node_id, target: self.target, timeout })
     }
 
-    /// Runs a call within its deadline, which the peer is told as well.
+    /// Runs an RPC with a timeout, which is also sent to the peer as the gRPC deadline.
     async fn call<M, T, F>(
         &self,
         action: RPCTypes,
@@ -181,14 +183,14 @@ impl Peer {
     {
         let mut request = Request::new(message);
         request.set_timeout(timeout);
-        let answer = tokio::time::timeout(timeout, send(request)).await;
-        let answer = answer.map_err(|_late| self.late(action, timeout))?;
-        answer.map(Response::into_inner).map_err(|status| self.failed(action, timeout, &status))
+        let response = tokio::time::timeout(timeout, send(request)).await;
+        let response = response.map_err(|_elapsed| self.timeout_error(action, timeout))?;
+        response.map(Response::into_inner).map_err(|status| self.rpc_error(action, timeout, &status))
     }
 
-    fn failed(&self, action: RPCTypes, timeout: Duration, status: &Status) -> RpcError {
+    fn rpc_error(&self, action: RPCTypes, timeout: Duration, status: &Status) -> RpcError {
         match status.code() {
-            Code::DeadlineExceeded | Code::Cancelled => self.late(action, timeout),
+            Code::DeadlineExceeded | Code::Cancelled => self.timeout_error(action, timeout),
             _ => unreachable(format!("{action:?} at node {}: {status}", self.target)),
         }
     }
@@ -196,45 +198,50 @@ impl Peer {
     async fn heartbeat(&self, rpc: AppendEntries, timeout: Duration) -> Result<AppendResult, RpcError> {
         let mut client = self.client(Lane::Control)?;
         let term = rpc.vote.leader_id.term;
-        // A heartbeat names the last entry that the follower has acknowledged, which covers snapshots.
-        self.network.addresses.reversions.acknowledge(self.target, term, position(rpc.prev_log_id.as_ref()));
+        // A heartbeat carries the last log ID that the follower acknowledged, including through a snapshot.
+        self.network.peers.reversions.acknowledge(self.target, term, position(rpc.prev_log_id.as_ref()));
         let message = encode_append(rpc, Some(self.route()));
         let send = |request| async move { client.heartbeat(request).await };
-        let sent = Instant::now();
-        let answer = self.call(RPCTypes::AppendEntries, timeout, message, send).await;
-        let result = answer.and_then(|answer| {
-            self.network.addresses.note_space(self.target, answer.short_of_space);
-            self.answered(answer, term, Some(sent))
+        let sent_at = Instant::now();
+        let response = self.call(RPCTypes::AppendEntries, timeout, message, send).await;
+        let result = response.and_then(|response| {
+            self.network.peers.set_short_of_space(self.target, response.short_of_space);
+            self.handle_append_response(response, term, Some(sent_at))
         });
-        self.network.note(self.target, result.as_ref().err());
+        self.network.record_reachability(self.target, result.as_ref().err());
         result
     }
 
-    /// A heartbeat whose answer is held back if reads can do without this peer.
-    async fn beat(&self, rpc: AppendEntries, timeout: Duration) -> Result<AppendResult, RpcError> {
+    /// Sends a heartbeat, and delays returning its result if reads can reach a quorum without this peer.
+    async fn throttled_heartbeat(
+        &self,
+        rpc: AppendEntries,
+        timeout: Duration,
+    ) -> Result<AppendResult, RpcError> {
         let heartbeat =
-            Heartbeat { from: self.network.node_id, to: self.target, sent: Instant::now(), timeout };
+            Heartbeat { from: self.network.node_id, to: self.target, sent_at: Instant::now(), timeout };
         let result = self.heartbeat(rpc, timeout).await?;
         if result.is_ok()
-            && let Some(until) = self.network.addresses.spares.answered(heartbeat, Instant::now())
+            && let Some(until) = self.network.peers.optional_peers.record_response(heartbeat, Instant::now())
         {
             tokio::time::sleep_until(until).await;
         }
         Ok(result)
     }
 
-    /// Reads an answer to an append, and notes that the peer followed this node when it got it.
-    fn answered(
+    /// Decodes an append response, and records it as a leadership confirmation unless the peer has a higher
+    /// vote.
+    fn handle_append_response(
         &self,
-        answer: v1::AppendResponse,
+        response: v1::AppendResponse,
         term: u64,
-        sent: Option<Instant>,
+        sent_at: Option<Instant>,
     ) -> Result<AppendResult, RpcError> {
-        let rebuilding = answer.rebuilding;
-        let result = decode_result(answer).map_err(unreachable)?;
+        let rebuilding = response.rebuilding;
+        let result = decode_result(response).map_err(unreachable)?;
         self.check_reversion(&result, term, rebuilding)?;
-        if let (Some(sent), false) = (sent, matches!(result, Err(AppendError::HigherVote(_)))) {
-            self.network.addresses.followers.note(self.target, sent);
+        if let (Some(sent_at), false) = (sent_at, matches!(result, Err(AppendError::HigherVote(_)))) {
+            self.network.peers.followers.record_ack(self.target, sent_at);
         }
         Ok(result)
     }
@@ -245,14 +252,15 @@ impl Peer {
         term: u64,
         rebuilding: Option<bool>,
     ) -> Result<(), RpcError> {
-        let guard = &self.network.addresses.reversions;
+        let guard = &self.network.peers.reversions;
         let peer = self.target;
         match result {
             Ok(matching) => guard.acknowledge(peer, term, position(matching.as_ref())),
             Err(AppendError::Conflict { log_id, .. }) => {
-                let lost = position(Some(log_id));
-                if !guard.allows_conflict(peer, term, lost, rebuilding) {
-                    let reason = format!("node {peer} has lost acknowledged entry {lost} and must rejoin");
+                let lost_position = position(Some(log_id));
+                if !guard.allows_conflict(peer, term, lost_position, rebuilding) {
+                    let reason =
+                        format!("node {peer} has lost acknowledged entry {lost_position} and must rejoin");
                     return Err(unreachable(reason));
                 }
             }
@@ -261,40 +269,46 @@ impl Peer {
         Ok(())
     }
 
-    /// Ends the stream to a peer that is so far behind that the log would become too long: openraft purges nothing that it
-    /// sends, and goes on with a snapshot.
+    /// Fails the stream if the peer is so far behind that the log would grow too long. openraft does not
+    /// purge entries that it is sending; after the failure it falls back to a snapshot.
     ///
-    /// Ends one whose next entries are gone as well. openraft has given that up for a snapshot, and looks for newer orders
-    /// only when a stream has nothing to send (`replication/stream_state.rs`). A peer that has the snapshot agrees with every
-    /// old position, so the stream would send requests without entries for ever.
-    fn waited_for(&self, result: AppendResult) -> Result<AppendResult, RpcError> {
+    /// Also fails the stream if the peer's next entries are already purged. openraft has then switched to a
+    /// snapshot, but checks for new commands only when a stream has nothing to send
+    /// (`replication/stream_state.rs`). A peer that has the snapshot matches every old position, so the
+    /// stream would send empty requests forever.
+    fn fail_if_too_far_behind(&self, result: AppendResult) -> Result<AppendResult, RpcError> {
         let Network { catch_ups, log, .. } = &self.network;
         match result.as_ref().map(|log_id| position(log_id.as_ref())) {
-            Ok(has) if catch_ups.has_left_behind(has) || has < log.purged_position() => {
+            Ok(matched_position)
+                if catch_ups.is_below_cutoff(matched_position)
+                    || matched_position < log.purged_position() =>
+            {
                 Err(unreachable(format!("node {} is too far behind", self.target)))
             }
             _ => Ok(result),
         }
     }
 
-    async fn open_stream<S>(&self, term: u64, input: S) -> Result<Answers, RpcError>
+    async fn open_stream<S>(&self, term: u64, input: S) -> Result<AppendResponses, RpcError>
     where
         S: Stream<Item = AppendEntries> + OptionalSend + Unpin + 'static,
     {
         let mut client = self.client(Lane::Log)?;
-        let unanswered = Unanswered::default();
-        let sent = unanswered.clone();
+        let in_flight = InFlightRequests::default();
+        let send_times = in_flight.clone();
         let mut route = Some(self.route());
-        let (lender, input) = lend(input);
+        let (revoker, input) = make_revocable(input);
         let requests = input.map(move |request| {
-            sent.sent(Instant::now());
+            send_times.push(Instant::now());
             encode_append(request, route.take())
         });
         let stall_timeout = self.network.timing.append_stall_timeout;
-        let opened = tokio::time::timeout(stall_timeout, client.append(requests)).await;
-        let opened = opened.map_err(|_late| self.late(RPCTypes::AppendEntries, stall_timeout))?;
-        let opened = opened.map_err(|status| self.failed(RPCTypes::AppendEntries, stall_timeout, &status))?;
-        Ok(Answers { stream: opened.into_inner(), term, unanswered, _requests: lender })
+        let response = tokio::time::timeout(stall_timeout, client.append(requests)).await;
+        let response =
+            response.map_err(|_elapsed| self.timeout_error(RPCTypes::AppendEntries, stall_timeout))?;
+        let response =
+            response.map_err(|status| self.rpc_error(RPCTypes::AppendEntries, stall_timeout, &status))?;
+        Ok(AppendResponses { stream: response.into_inner(), term, in_flight, _requests: revoker })
     }
 
     /// Sends a snapshot; returns the peer's vote.
@@ -303,11 +317,11 @@ impl Peer {
         vote: Vote,
         snapshot: Snapshot,
     ) -> Result<Vote, StreamingError<TypeConfig>> {
-        let Network { addresses, catch_ups, timing, metrics, .. } = &self.network;
-        if addresses.is_silent(self.target) {
+        let Network { peers, catch_ups, timing, metrics, .. } = &self.network;
+        if peers.is_unresponsive(self.target) {
             return Err(unreachable(format!("node {} is silent", self.target)).into());
         }
-        let sending = catch_ups.begin(self.target, Instant::now());
+        let guard = catch_ups.begin_transfer(self.target, Instant::now());
         let transfer = outgoing::Transfer {
             client: self.client(Lane::Snapshot)?,
             route: self.route(),
@@ -315,24 +329,24 @@ impl Peer {
             id: RandomState::new().build_hasher().finish(),
             chunk_timeout: timing.snapshot_chunk_timeout,
             install_timeout: timing.snapshot_install_timeout,
-            sending: &sending,
+            guard: &guard,
         };
-        let theirs = transfer.send(snapshot).await.map_err(|error| NetworkError::new(&error))?;
-        if theirs == vote {
+        let peer_vote = transfer.send(snapshot).await.map_err(|error| NetworkError::new(&error))?;
+        if peer_vote == vote {
             metrics.snapshots_sent.inc();
         }
-        Ok(theirs)
+        Ok(peer_vote)
     }
 
-    /// Waits before another snapshot is made for the peer: until it answers, and longer each time.
-    async fn rest(&mut self) {
-        let pause = self.pause;
-        self.pause = (2 * pause).min(SNAPSHOT_PAUSES.1);
-        tokio::time::sleep(pause).await;
-        self.network.addresses.heard(self.target).await;
+    /// Backs off exponentially before the next snapshot attempt, then waits until the peer responds.
+    async fn wait_before_snapshot_retry(&mut self) {
+        let snapshot_backoff = self.snapshot_backoff;
+        self.snapshot_backoff = (2 * snapshot_backoff).min(SNAPSHOT_BACKOFF_RANGE.1);
+        tokio::time::sleep(snapshot_backoff).await;
+        self.network.peers.wait_until_responsive(self.target).await;
     }
 
-    async fn ask_vote(
+    async fn send_vote_request(
         &self,
         rpc: VoteRequest<TypeConfig>,
         timeout: Duration,
@@ -352,50 +366,50 @@ impl Peer {
                 false => client.request_vote(request).await,
             }
         };
-        let answer = self.call(RPCTypes::Vote, timeout, message, send).await?;
-        if answer.removed && self.network.addresses.note_removal() {
+        let response = self.call(RPCTypes::Vote, timeout, message, send).await?;
+        if response.removed && self.network.peers.mark_removed() {
             let region_id = self.network.region_id;
             tracing::error!(region_id, "this node has been removed from the cluster; it cannot be elected");
         }
-        let vote = answer.vote.ok_or_else(|| unreachable("a vote's answer is empty"))?;
-        Ok(VoteResponse::new(Vote::from(vote), answer.last_log_id.map(LogId::from), answer.granted))
+        let vote = response.vote.ok_or_else(|| unreachable("a vote's answer is empty"))?;
+        Ok(VoteResponse::new(Vote::from(vote), response.last_log_id.map(LogId::from), response.granted))
     }
 }
 
-/// How far an append stream is.
-enum Appending<S> {
-    /// It has had no request yet.
-    Not(S),
-    /// Requests go out, answers come in.
-    Open(Box<Answers>),
-    /// It is of no use any more.
-    Ended,
+enum AppendStreamState<S> {
+    /// Waiting for the first request.
+    Idle(S),
+    Open(Box<AppendResponses>),
+    /// Closed after an error or a rejected append.
+    Closed,
 }
 
-/// The answers on an append stream.
-struct Answers {
+/// The response side of an append stream.
+struct AppendResponses {
     stream: Streaming<v1::AppendResponse>,
     /// The leader's term.
     term: u64,
-    unanswered: Unanswered,
-    /// They end with the answers.
+    in_flight: InFlightRequests,
+    /// Ends the request stream when the responses are dropped.
     _requests: Revoker<AppendEntries>,
 }
 
-impl Answers {
-    /// The next answer; an error if none came for a whole timeout in which one was owed from the start.
+impl AppendResponses {
+    /// Returns the next response, or a timeout error if a request stays in flight for a whole stall timeout.
     async fn next(&mut self, peer: &Peer) -> Option<Result<AppendResult, RpcError>> {
-        let mut owed = false;
+        let mut was_pending = false;
         loop {
             let Network { metrics, timing, .. } = &peer.network;
             let stall_timeout = metrics.sync_latency.extend(timing.append_stall_timeout);
             match tokio::time::timeout(stall_timeout, self.stream.message()).await {
-                Ok(Ok(Some(answer))) => {
-                    let result = peer.answered(answer, self.term, self.unanswered.answered());
-                    return Some(result.and_then(|result| peer.waited_for(result)));
+                Ok(Ok(Some(response))) => {
+                    let result =
+                        peer.handle_append_response(response, self.term, self.in_flight.pop_oldest());
+                    return Some(result.and_then(|result| peer.fail_if_too_far_behind(result)));
                 }
-                // openraft would take the end for an answer, and send again what it has sent last, however old that is.
-                Ok(Ok(None)) if !self.unanswered.is_empty() => {
+                // openraft would treat a clean end of stream as a response and resend its last request,
+                // however old.
+                Ok(Ok(None)) if !self.in_flight.is_empty() => {
                     return Some(Err(unreachable(format!(
                         "node {} has left requests unanswered",
                         peer.target
@@ -403,12 +417,12 @@ impl Answers {
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => {
-                    return Some(Err(peer.failed(RPCTypes::AppendEntries, stall_timeout, &status)));
+                    return Some(Err(peer.rpc_error(RPCTypes::AppendEntries, stall_timeout, &status)));
                 }
-                Err(_late) if owed => {
-                    return Some(Err(peer.late(RPCTypes::AppendEntries, stall_timeout)));
+                Err(_elapsed) if was_pending => {
+                    return Some(Err(peer.timeout_error(RPCTypes::AppendEntries, stall_timeout)));
                 }
-                Err(_late) => owed = !self.unanswered.is_empty(),
+                Err(_elapsed) => was_pending = !self.in_flight.is_empty(),
             }
         }
     }
@@ -435,31 +449,31 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     {
         let peer = &*self;
         if self.purpose == Purpose::Heartbeat {
-            let answers = async move {
+            let responses = async move {
                 let Some(request) = input.next().await else { return stream::empty().boxed() };
-                // All of the time until the next one: an answer that is a little late still renews the lease.
-                let answer = peer.beat(request, option.hard_ttl()).await;
-                stream::iter([answer]).boxed()
+                // Wait until the next heartbeat is due: a slightly late response still renews the lease.
+                let response = peer.throttled_heartbeat(request, option.hard_ttl()).await;
+                stream::iter([response]).boxed()
             };
-            return answers.map(Ok).boxed();
+            return responses.map(Ok).boxed();
         }
-        let results = stream::unfold(Appending::Not(input), async move |state| {
-            let mut answers = match state {
-                Appending::Not(mut input) => {
-                    // openraft delays its first request after a failure, so nothing is dialled before it comes.
+        let results = stream::unfold(AppendStreamState::Idle(input), async move |state| {
+            let mut responses = match state {
+                AppendStreamState::Idle(mut input) => {
+                    // openraft backs off by delaying the first request, so do not connect before it arrives.
                     let first = input.next().await?;
                     let term = first.vote.leader_id.term;
                     match peer.open_stream(term, stream::iter([first]).chain(input)).await {
-                        Ok(answers) => Box::new(answers),
-                        Err(error) => return Some((Err(error), Appending::Ended)),
+                        Ok(responses) => Box::new(responses),
+                        Err(error) => return Some((Err(error), AppendStreamState::Closed)),
                     }
                 }
-                Appending::Open(answers) => answers,
-                Appending::Ended => return None,
+                AppendStreamState::Open(responses) => responses,
+                AppendStreamState::Closed => return None,
             };
-            let result = answers.next(peer).await?;
+            let result = responses.next(peer).await?;
             let ended = !matches!(result, Ok(Ok(_)));
-            Some((result, if ended { Appending::Ended } else { Appending::Open(answers) }))
+            Some((result, if ended { AppendStreamState::Closed } else { AppendStreamState::Open(responses) }))
         });
         future::ready(Ok(results.boxed())).boxed()
     }
@@ -474,7 +488,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let timeout = metrics.sync_latency.extend(log.election.vote_timeout(timing));
         let _pending = log.election.vote_requested(self.target);
         let started = Instant::now();
-        let response = self.ask_vote(rpc, timeout, false).await;
+        let response = self.send_vote_request(rpc, timeout, false).await;
         let waited = started.elapsed();
         if waited >= timing.election_min && matches!(response, Ok(_) | Err(RpcError::Timeout(_))) {
             tracing::warn!(
@@ -496,7 +510,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if self.network.withholds_pre_votes() || self.network.log.election.awaits_vote(self.target) {
             return Err(unreachable("the previous election may still succeed"));
         }
-        self.ask_vote(rpc, option.soft_ttl(), true).await
+        self.send_vote_request(rpc, option.soft_ttl(), true).await
     }
 
     async fn full_snapshot(
@@ -506,17 +520,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = async {
+        let transfer = async {
             match self.send_snapshot(vote, snapshot).await {
-                Ok(theirs) => Ok(SnapshotResponse::new(theirs)),
+                Ok(peer_vote) => Ok(SnapshotResponse::new(peer_vote)),
                 Err(error) => {
-                    self.rest().await;
+                    self.wait_before_snapshot_retry().await;
                     Err(error)
                 }
             }
         };
         tokio::select! {
-            sent = sending => sent,
+            result = transfer => result,
             closed = cancel => Err(StreamingError::Closed(closed)),
         }
     }
@@ -535,11 +549,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             last_log_id: rpc.last_log_id().map(Into::into),
         };
         let send = |request| async move { client.transfer_leader(request).await };
-        let answer =
+        let response =
             self.call(RPCTypes::TransferLeader, self.network.transfer_timeout(), message, send).await?;
-        match answer.rejected.is_empty() {
+        match response.rejected.is_empty() {
             true => Ok(Ok(())),
-            false => Err(unreachable(answer.rejected)),
+            false => Err(unreachable(response.rejected)),
         }
     }
 

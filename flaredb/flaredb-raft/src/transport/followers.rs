@@ -1,10 +1,10 @@
-//! Tracks when followers last confirmed this leader, which it must know to serve a read.
+//! Tracks when each follower last confirmed this node's leadership, which is required to serve a read.
 //!
-//! openraft keeps such times as well, but may credit an answer to a later request than the one that it answers: a request
-//! without entries ends where the append before it ends, and the answer to that append then counts for both
-//! (`replication/inflight_append_queue.rs`, `drain_acked`). A leader that was stopped for a while could take an answer
-//! from before for one to what it sent after. Here each answer counts for the very request that it answers, and reads
-//! wait for both.
+//! openraft tracks this too, but can attribute a response to a later request. An empty request has the same
+//! last log ID as the preceding append, so the response to that append acknowledges both
+//! (`replication/inflight_append_queue.rs`, `drain_acked`). A leader that was paused could then mistake an
+//! old response for a fresh confirmation. This module matches each response to its own request, and reads
+//! wait for both this check and openraft's.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -14,53 +14,55 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-/// For each peer, when the newest request was sent that it has answered as a follower.
+/// For each peer, the send time of the latest request that it acknowledged as a follower.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(watch::Sender<BTreeMap<u64, Instant>>);
 
 impl Followers {
-    /// A peer followed this node when it got a request, which was sent after `sent`.
-    pub(crate) fn note(&self, peer: u64, sent: Instant) {
-        self.0.send_modify(|followed| {
-            let newest = followed.entry(peer).or_insert(sent);
-            *newest = sent.max(*newest);
+    /// Records that `peer` acknowledged a request that was sent no earlier than `sent_at`.
+    pub(crate) fn record_ack(&self, peer: u64, sent_at: Instant) {
+        self.0.send_modify(|acks| {
+            let newest = acks.entry(peer).or_insert(sent_at);
+            *newest = sent_at.max(*newest);
         });
     }
 
-    /// Waits until a majority of each of `configs` (sets of voters, with `own` among them) is known to have followed after
-    /// `since`; false if that does not come true in time.
-    pub(crate) async fn majority_since(
+    /// Waits until a majority of each voter set in `configs` has acknowledged a request sent at or after
+    /// `since`. The local node always counts. Returns false on timeout.
+    pub(crate) async fn wait_for_majority_since(
         &self,
         since: Instant,
-        own: u64,
+        local_id: u64,
         configs: &[BTreeSet<u64>],
         timeout: Duration,
     ) -> bool {
-        let mut followed = self.0.subscribe();
-        let majority = followed.wait_for(|followed| {
-            is_majority(configs, |peer| peer == own || followed.get(&peer).is_some_and(|sent| *sent >= since))
+        let mut acks = self.0.subscribe();
+        let majority = acks.wait_for(|acks| {
+            is_majority(configs, |peer| {
+                peer == local_id || acks.get(&peer).is_some_and(|sent_at| *sent_at >= since)
+            })
         });
-        tokio::time::timeout(timeout, majority).await.is_ok_and(|followed| followed.is_ok())
+        tokio::time::timeout(timeout, majority).await.is_ok_and(|result| result.is_ok())
     }
 }
 
-/// Whether more than half of each set of voters count.
-pub(super) fn is_majority(configs: &[BTreeSet<u64>], counts: impl Fn(u64) -> bool) -> bool {
-    configs.iter().all(|voters| 2 * voters.iter().filter(|voter| counts(**voter)).count() > voters.len())
+/// Whether the predicate holds for a majority of each voter set.
+pub(super) fn is_majority(configs: &[BTreeSet<u64>], is_counted: impl Fn(u64) -> bool) -> bool {
+    configs.iter().all(|voters| 2 * voters.iter().filter(|voter| is_counted(**voter)).count() > voters.len())
 }
 
-/// When the requests of one stream were sent that have no answer yet. Answers come in the order of the requests.
+/// The send times of one stream's in-flight requests. Responses arrive in request order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Unanswered(Arc<Mutex<VecDeque<Instant>>>);
+pub(crate) struct InFlightRequests(Arc<Mutex<VecDeque<Instant>>>);
 
-impl Unanswered {
-    /// A request is about to be sent.
-    pub(crate) fn sent(&self, now: Instant) {
+impl InFlightRequests {
+    /// Records a request that is about to be sent.
+    pub(crate) fn push(&self, now: Instant) {
         self.times().push_back(now);
     }
 
-    /// An answer came: when its request was sent.
-    pub(crate) fn answered(&self) -> Option<Instant> {
+    /// Removes the oldest request when its response arrives, and returns its send time.
+    pub(crate) fn pop_oldest(&self) -> Option<Instant> {
         self.times().pop_front()
     }
 
@@ -77,34 +79,38 @@ impl Unanswered {
 mod tests {
     use super::*;
 
-    /// The requests of a leader to one follower: an append, and after a pause a request without entries that ends where
-    /// the append does. Both are on their way when the read begins.
+    /// The leader sends an append and, after a pause, an empty request with the same last log ID. Both are in
+    /// flight when the read starts.
     #[tokio::test]
-    async fn answer_to_an_append_does_not_count_for_the_request_without_entries_after_it() {
-        let (followers, unanswered) = (Followers::default(), Unanswered::default());
+    async fn append_response_does_not_acknowledge_later_empty_request() {
+        let followers = Followers::default();
+        let in_flight = InFlightRequests::default();
         let voters = [BTreeSet::from([1, 2, 3])];
-        let read = Instant::now();
-        unanswered.sent(read - Duration::from_secs(2));
-        unanswered.sent(read);
-        followers.note(2, unanswered.answered().unwrap());
+        let read_start = Instant::now();
+        in_flight.push(read_start - Duration::from_secs(2));
+        in_flight.push(read_start);
+        followers.record_ack(2, in_flight.pop_oldest().unwrap());
         assert!(
-            !followers.majority_since(read, 1, &voters, Duration::ZERO).await,
-            "the answer is an old one"
+            !followers.wait_for_majority_since(read_start, 1, &voters, Duration::ZERO).await,
+            "the response is to a request sent before the read"
         );
-        followers.note(2, unanswered.answered().unwrap());
-        assert!(followers.majority_since(read, 1, &voters, Duration::ZERO).await);
-        assert!(unanswered.is_empty());
+        followers.record_ack(2, in_flight.pop_oldest().unwrap());
+        assert!(followers.wait_for_majority_since(read_start, 1, &voters, Duration::ZERO).await);
+        assert!(in_flight.is_empty());
     }
 
     #[tokio::test]
-    async fn majority_is_one_of_each_set_of_voters() {
-        let (followers, read) = (Followers::default(), Instant::now());
-        assert!(followers.majority_since(read, 1, &[BTreeSet::from([1])], Duration::ZERO).await);
+    async fn joint_config_requires_both_majorities() {
+        let followers = Followers::default();
+        let read_start = Instant::now();
+        assert!(
+            followers.wait_for_majority_since(read_start, 1, &[BTreeSet::from([1])], Duration::ZERO).await
+        );
         let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4, 5])];
-        followers.note(2, read);
-        followers.note(4, read);
-        assert!(!followers.majority_since(read, 1, &joint, Duration::ZERO).await);
-        followers.note(5, read);
-        assert!(followers.majority_since(read, 1, &joint, Duration::ZERO).await);
+        followers.record_ack(2, read_start);
+        followers.record_ack(4, read_start);
+        assert!(!followers.wait_for_majority_since(read_start, 1, &joint, Duration::ZERO).await);
+        followers.record_ack(5, read_start);
+        assert!(followers.wait_for_majority_since(read_start, 1, &joint, Duration::ZERO).await);
     }
 }

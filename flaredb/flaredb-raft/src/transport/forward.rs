@@ -1,8 +1,8 @@
-//! One stream of proposals to the leader of a region, and how the leader answers it.
+//! Both ends of the stream on which a follower forwards proposals to a region's leader.
 //!
-//! What waits together travels in one message, and so do the outcomes that are there together. A stream that fails ends
-//! [`run`]: what it had taken is dropped without an answer, which says that nobody knows, and what it had not taken
-//! says by itself that it did not happen.
+//! Queued proposals are batched into one message, as are outcomes that are ready together. A stream failure
+//! ends [`run`]. Proposals that were already sent are then dropped without a response, which reports an
+//! unknown outcome; unsent ones report that they were not proposed.
 
 use std::{
     collections::BTreeMap,
@@ -22,113 +22,124 @@ use crate::{
     error::ProposeError,
     group::{
         Group, Leadership,
-        forward::{Queue, Sent, Unsent},
+        forward::{Queue, QueuedProposal, SentProposal},
     },
     proto::v1::{self, forwarded_outcome::Outcome},
 };
 
-/// Proposals of one message; their bytes are bounded too.
+/// Maximum number of proposals per message. Their total size is limited separately.
 const MESSAGE_PROPOSALS_MAX: usize = 256;
-/// Proposals of one stream under way at the leader.
-const UNDER_WAY_MAX: usize = 1024;
+/// Maximum number of proposals from one stream that the leader processes concurrently.
+const IN_FLIGHT_MAX: usize = 1024;
 
-type UnderWay = Arc<Mutex<BTreeMap<u64, Sent>>>;
+type InFlight = Arc<Mutex<BTreeMap<u64, SentProposal>>>;
 
-/// Where a stream goes, and who knows whether it still should.
-pub(crate) struct To<'a> {
+/// The leader to forward to, and a watch that reports leadership changes.
+pub(crate) struct ForwardTarget<'a> {
     pub(crate) leader: u64,
     pub(crate) endpoint: &'a str,
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
-/// Sends what waits in `queue` and hands out the outcomes, until another node leads, nobody can fill the queue any more,
+/// Forwards the proposals in `queue` and delivers their outcomes, until the leader changes, the queue closes
 /// or the stream fails.
-pub(crate) async fn run(network: &Network, to: To<'_>, queue: Queue) {
-    let (region_id, leader) = (network.region_id, to.leader);
-    if let Err(status) = exchange(network, to, queue).await {
+pub(crate) async fn run(network: &Network, target: ForwardTarget<'_>, queue: Queue) {
+    let region_id = network.region_id;
+    let leader = target.leader;
+    if let Err(status) = forward_proposals(network, target, queue).await {
         tracing::debug!(region_id, leader, %status, "a stream of forwarded proposals was lost");
     }
 }
 
-async fn exchange(network: &Network, to: To<'_>, queue: Queue) -> Result<(), Status> {
-    let To { leader, endpoint, leadership } = to;
+async fn forward_proposals(network: &Network, target: ForwardTarget<'_>, queue: Queue) -> Result<(), Status> {
+    let ForwardTarget { leader, endpoint, leadership } = target;
     let client = network.channels.client(endpoint, Lane::Log);
     let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-    let under_way = UnderWay::default();
+    let in_flight = InFlight::default();
     let route = Some(network.route(leader));
-    let mine = Arc::clone(&under_way);
-    let requests = Requests { queue, leader, leadership, held: None, route, next_id: 0, under_way: mine };
-    let answers = client.forward(stream::unfold(requests, Requests::next)).await?;
-    let mut answers = answers.into_inner();
-    while let Some(message) = answers.message().await? {
-        let mut under_way = under_way.lock().unwrap_or_else(PoisonError::into_inner);
+    let shared_in_flight = Arc::clone(&in_flight);
+    let requests = Requests {
+        queue,
+        leader,
+        leadership,
+        deferred: None,
+        route,
+        next_id: 0,
+        in_flight: shared_in_flight,
+    };
+    let responses = client.forward(stream::unfold(requests, Requests::next)).await?;
+    let mut responses = responses.into_inner();
+    while let Some(message) = responses.message().await? {
+        let mut in_flight = in_flight.lock().unwrap_or_else(PoisonError::into_inner);
         for v1::ForwardedOutcome { id, outcome } in message.outcomes {
-            if let Some(sent) = under_way.remove(&id) {
-                sent.answer(decode(outcome));
+            if let Some(responder) = in_flight.remove(&id) {
+                responder.respond(decode(outcome));
             }
         }
     }
     Ok(())
 }
 
-/// What goes out on a stream.
+/// The state of the outgoing request stream.
 struct Requests {
     queue: Queue,
     leader: u64,
     leadership: watch::Receiver<Leadership>,
-    /// Taken from the queue, and too large for the message before.
-    held: Option<Unsent>,
+    /// A dequeued proposal that did not fit into the previous message.
+    deferred: Option<QueuedProposal>,
     route: Option<v1::Route>,
     next_id: u64,
-    under_way: UnderWay,
+    in_flight: InFlight,
 }
 
 impl Requests {
     async fn next(mut self) -> Option<(v1::ForwardRequest, Self)> {
         loop {
-            let first = match self.held.take() {
-                Some(held) => held,
+            let first = match self.deferred.take() {
+                Some(deferred) => deferred,
                 None => self.recv().await?,
             };
-            let proposals = self.gather(first);
+            let proposals = self.collect_batch(first);
             if !proposals.is_empty() {
                 return Some((v1::ForwardRequest { route: self.route.take(), proposals }, self));
             }
         }
     }
 
-    /// What waits next; nothing once another node leads, so that the one that did is not kept from ending.
-    async fn recv(&mut self) -> Option<Unsent> {
+    /// Returns the next queued proposal. Closes the queue when the leader changes, so that this stream does
+    /// not block the old leader's shutdown.
+    async fn recv(&mut self) -> Option<QueuedProposal> {
         let leader = Some(self.leader);
         tokio::select! {
             next = self.queue.recv() => return next,
-            _changed = self.leadership.wait_for(|known| known.leader != leader) => {}
+            _changed = self.leadership.wait_for(|leadership| leadership.leader != leader) => {}
         }
         self.queue.close();
         self.queue.recv().await
     }
 
-    /// What waits, as far as it fits into one message.
-    fn gather(&mut self, first: Unsent) -> Vec<v1::ForwardedProposal> {
-        let (mut proposals, mut bytes) = (Vec::new(), 0_usize);
+    /// Dequeues as many proposals as fit into one message.
+    fn collect_batch(&mut self, first: QueuedProposal) -> Vec<v1::ForwardedProposal> {
+        let mut proposals = Vec::new();
+        let mut bytes = 0_usize;
         let mut next = Some(first);
-        while let Some(unsent) = next {
-            bytes = bytes.saturating_add(unsent.bytes());
+        while let Some(proposal) = next {
+            bytes = bytes.saturating_add(proposal.bytes());
             if !proposals.is_empty() && bytes > COMMAND_BYTES_MAX {
-                self.held = Some(unsent);
+                self.deferred = Some(proposal);
                 break;
             }
-            proposals.extend(self.send(unsent));
+            proposals.extend(self.register(proposal));
             next = if proposals.len() < MESSAGE_PROPOSALS_MAX { self.queue.try_recv().ok() } else { None };
         }
         proposals
     }
 
-    fn send(&mut self, unsent: Unsent) -> Option<v1::ForwardedProposal> {
-        let (command, sent) = unsent.take()?;
+    fn register(&mut self, proposal: QueuedProposal) -> Option<v1::ForwardedProposal> {
+        let (command, responder) = proposal.take()?;
         self.next_id += 1;
         let id = self.next_id;
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sent);
+        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).insert(id, responder);
         Some(v1::ForwardedProposal { id, command })
     }
 }
@@ -136,18 +147,18 @@ impl Requests {
 /// The outcomes of one stream.
 pub(crate) type Outcomes = Pin<Box<dyn Stream<Item = Result<v1::ForwardResponse, Status>> + Send>>;
 
-/// Proposes what comes on a stream, the first message of which is already here.
+/// Proposes the commands in `first` and the rest of the stream, and streams back their outcomes.
 pub(crate) fn propose_all(
     group: Group,
     first: v1::ForwardRequest,
     rest: Streaming<v1::ForwardRequest>,
 ) -> Outcomes {
-    // A message that cannot be read ends the stream; what was proposed before is answered.
+    // An unreadable message ends the stream, but earlier proposals still get their outcomes.
     let messages = stream::iter([Ok(first)]).chain(rest).take_while(|message| future::ready(message.is_ok()));
     let proposals = messages.filter_map(|message| future::ready(message.ok()));
     let proposals = proposals.flat_map(|message| stream::iter(message.proposals));
     let outcomes = proposals.map(move |proposal| propose(group.clone(), proposal));
-    let outcomes = outcomes.buffer_unordered(UNDER_WAY_MAX).ready_chunks(MESSAGE_PROPOSALS_MAX);
+    let outcomes = outcomes.buffer_unordered(IN_FLIGHT_MAX).ready_chunks(MESSAGE_PROPOSALS_MAX);
     outcomes.flat_map(|outcomes| stream::iter(pack(outcomes, COMMAND_BYTES_MAX))).map(Ok).boxed()
 }
 
@@ -176,10 +187,10 @@ async fn propose(group: Group, proposal: v1::ForwardedProposal) -> v1::Forwarded
 
 fn encode(outcome: Result<Bytes, ProposeError>) -> Outcome {
     let failure = match outcome {
-        Ok(answer) => return Outcome::Answer(answer),
+        Ok(response) => return Outcome::Answer(response),
         Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable) => v1::ForwardFailure::NotLeader,
         Err(ProposeError::NoSpace) => v1::ForwardFailure::NoSpace,
-        // The sender has checked the size; to be unsure is never wrong.
+        // The sender has already checked the size, and reporting an unknown outcome is always safe.
         Err(ProposeError::Indeterminate | ProposeError::Stopped | ProposeError::TooLarge { .. }) => {
             v1::ForwardFailure::Unspecified
         }
@@ -189,7 +200,7 @@ fn encode(outcome: Result<Bytes, ProposeError>) -> Outcome {
 
 fn decode(outcome: Option<Outcome>) -> Result<Bytes, ProposeError> {
     match outcome {
-        Some(Outcome::Answer(answer)) => Ok(answer),
+        Some(Outcome::Answer(response)) => Ok(response),
         Some(Outcome::Failure(failure)) => Err(match v1::ForwardFailure::try_from(failure) {
             Ok(v1::ForwardFailure::NotLeader) => ProposeError::Unavailable,
             Ok(v1::ForwardFailure::NoSpace) => ProposeError::NoSpace,

@@ -1,12 +1,13 @@
 //! Receives snapshots for one region, one at a time.
 //!
-//! Chunks go to a spool file; the replica is touched only when the last one has arrived and openraft agrees. A
-//! repeated chunk is answered and not stored again, so the sender may repeat whatever it is unsure of. A new
-//! transfer replaces an unfinished one.
+//! Chunks are written to a spool file. The replica changes only after the last chunk has arrived and openraft
+//! accepts the snapshot. A duplicate chunk is acknowledged but not stored again, so the sender can safely
+//! retry. A new transfer replaces an unfinished one.
 //!
-//! Installing goes on whether or not anybody waits for it, and no other transfer begins meanwhile: the disk would have to
-//! hold the data once more. A sender that asks is told after a moment that it takes longer; one of the first version
-//! knows only the answer at the end, and gets that one also when it repeats the last chunk.
+//! An installation continues even if the sender stops waiting. Other transfers are rejected meanwhile,
+//! because they would need disk space for another copy. A sender that supports polling (`asks`) gets an
+//! `installing` response after a short wait. A sender from the first release gets only the final response,
+//! also when it resends the last chunk.
 
 use std::{
     io,
@@ -24,7 +25,7 @@ use tonic::Status;
 
 use crate::{
     codec::HostState,
-    group::{Replica, metrics_of},
+    group::{Replica, current_metrics},
     machine::{
         SnapshotData,
         spool::{CHUNK_BYTES_MAX, SpoolWriter},
@@ -34,17 +35,18 @@ use crate::{
     types::{Raft, Snapshot, SnapshotMeta, Vote},
 };
 
-/// A sender that asks has an answer after this long, and in a quarter of the time that it waits for one.
-const ANSWERED_AFTER: Duration = Duration::from_secs(1);
+/// Maximum wait before responding to a polling sender. The wait is also capped at a quarter of the chunk
+/// timeout.
+const POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The snapshot that a region is receiving.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     dir: PathBuf,
     region_id: u64,
-    /// Numbers the spools: a chunk whose caller went away may still be written when the next transfer begins, and
-    /// its spool's file must not be the new one's.
-    spools: AtomicU64,
+    /// Gives each spool a unique file name: a write from a cancelled request may still be running when the
+    /// next transfer begins.
+    next_spool_number: AtomicU64,
     transfer: Mutex<Option<Transfer>>,
 }
 
@@ -52,7 +54,7 @@ pub(crate) struct Incoming {
 struct Transfer {
     id: u64,
     next_sequence: u64,
-    /// `None` when the last chunk has been handed over.
+    /// `None` once the installation has started, or after a failed write.
     spool: Option<SpoolWriter>,
     installation: Option<Installation>,
 }
@@ -60,37 +62,37 @@ struct Transfer {
 /// The replica's vote once the snapshot is installed.
 type Outcome = Result<Vote, Status>;
 
-/// Tells how installing has ended.
+/// Receives the outcome of an installation when it finishes.
 type Installation = watch::Receiver<Option<Outcome>>;
 
-fn broken(error: io::Error) -> Status {
+fn storage_error(error: io::Error) -> Status {
     Status::internal(format!("the snapshot cannot be stored: {error}"))
 }
 
 impl Incoming {
     pub(crate) fn new(dir: PathBuf, region_id: u64) -> Self {
-        Self { dir, region_id, spools: AtomicU64::new(0), transfer: Mutex::new(None) }
+        Self { dir, region_id, next_spool_number: AtomicU64::new(0), transfer: Mutex::new(None) }
     }
 
-    /// Takes one chunk of a snapshot for `replica`, which this belongs to.
-    pub(crate) async fn take(
+    /// Handles one snapshot chunk. `replica` must be the owner of `self`.
+    pub(crate) async fn receive_chunk(
         &self,
         replica: &Replica,
         chunk: v1::SnapshotChunk,
     ) -> Result<v1::SnapshotProgress, Status> {
         let vote = Vote::from(chunk.vote.ok_or_else(|| Status::invalid_argument("a chunk has no vote"))?);
-        let ours = metrics_of(&replica.raft).vote;
-        if ours > vote {
-            return Ok(v1::SnapshotProgress { vote: Some((&ours).into()), ..Default::default() });
+        let local_vote = current_metrics(&replica.raft).vote;
+        if local_vote > vote {
+            return Ok(v1::SnapshotProgress { vote: Some((&local_vote).into()), ..Default::default() });
         }
-        check(&chunk)?;
-        let patience = replica.network.timing.snapshot_chunk_timeout / 4;
-        let patience = chunk.asks.then_some(patience.min(ANSWERED_AFTER));
+        validate_chunk(&chunk)?;
+        let wait_max = replica.network.timing.snapshot_chunk_timeout / 4;
+        let wait_max = chunk.asks.then_some(wait_max.min(POLL_WAIT_MAX));
         let (next_sequence, installation) = self.store(replica, vote, chunk).await?;
         let progress =
             v1::SnapshotProgress { vote: Some((&vote).into()), next_sequence, ..Default::default() };
         let Some(installation) = installation else { return Ok(progress) };
-        match ended(installation, patience).await {
+        match wait_for_outcome(installation, wait_max).await {
             Some(outcome) => {
                 Ok(v1::SnapshotProgress { vote: Some((&outcome?).into()), installed: true, ..progress })
             }
@@ -98,7 +100,7 @@ impl Incoming {
         }
     }
 
-    /// Stores a chunk if it is the next one, and has the snapshot installed if it is the last.
+    /// Stores a chunk if it is the next in sequence, and starts the installation after the last one.
     async fn store(
         &self,
         replica: &Replica,
@@ -106,33 +108,34 @@ impl Incoming {
         chunk: v1::SnapshotChunk,
     ) -> Result<(u64, Option<Installation>), Status> {
         let mut slot = self.transfer.lock().await;
-        let transfer = self.transfer_of(&mut slot, &chunk)?;
+        let transfer = self.get_or_start_transfer(&mut slot, &chunk)?;
         if transfer.installation.is_none() && transfer.next_sequence == chunk.sequence {
             transfer.store(chunk.data).await?;
             if chunk.last {
-                transfer.install(replica, vote, chunk.state)?;
+                transfer.start_install(replica, vote, chunk.state)?;
             }
         }
         Ok((transfer.next_sequence, transfer.installation.clone()))
     }
 
-    /// The transfer that a chunk belongs to; begins a new one with its first chunk.
-    fn transfer_of<'a>(
+    /// Returns the transfer that a chunk belongs to, starting a new one if necessary.
+    fn get_or_start_transfer<'a>(
         &self,
         slot: &'a mut Option<Transfer>,
         chunk: &v1::SnapshotChunk,
     ) -> Result<&'a mut Transfer, Status> {
-        let known = slot.as_ref().filter(|transfer| transfer.id == chunk.transfer_id);
-        let restarted = known.is_some_and(|known| chunk.sequence == 0 && known.installation.is_none());
-        if known.is_none() && slot.as_ref().is_some_and(Transfer::is_installing) {
+        let existing = slot.as_ref().filter(|transfer| transfer.id == chunk.transfer_id);
+        let restarted =
+            existing.is_some_and(|existing| chunk.sequence == 0 && existing.installation.is_none());
+        if existing.is_none() && slot.as_ref().is_some_and(Transfer::is_installing) {
             return Err(Status::unavailable("another snapshot is being installed"));
         }
-        if known.is_none() || restarted {
-            // The old one goes first: two large snapshots need not fit on the disk at once.
+        if existing.is_none() || restarted {
+            // Delete the old spool first, so that two large snapshots need not fit on the disk together.
             *slot = None;
-            let number = self.spools.fetch_add(1, Ordering::Relaxed);
+            let number = self.next_spool_number.fetch_add(1, Ordering::Relaxed);
             let name = format!("region-{}-{number}.snapshot", self.region_id);
-            let spool = SpoolWriter::create(self.dir.join(name)).map_err(broken)?;
+            let spool = SpoolWriter::create(self.dir.join(name)).map_err(storage_error)?;
             let id = chunk.transfer_id;
             return Ok(slot.insert(Transfer {
                 id,
@@ -145,7 +148,7 @@ impl Incoming {
     }
 }
 
-fn check(chunk: &v1::SnapshotChunk) -> Result<(), Status> {
+fn validate_chunk(chunk: &v1::SnapshotChunk) -> Result<(), Status> {
     if chunk.data.len() > CHUNK_BYTES_MAX {
         return Err(Status::invalid_argument("a chunk is too large"));
     }
@@ -162,21 +165,26 @@ impl Transfer {
 
     async fn store(&mut self, data: Bytes) -> Result<(), Status> {
         let Some(mut spool) = self.spool.take() else { return Ok(()) };
-        // A failed write loses the spool; the sender is told to begin again.
-        let written = simulation::blocking(move || spool.write(&data).map(|()| spool)).await;
-        match written.map_err(io::Error::other).flatten() {
+        // A failed write drops the spool, so the sender must restart from the first chunk.
+        let result = simulation::blocking(move || spool.write(&data).map(|()| spool)).await;
+        match result.map_err(io::Error::other).flatten() {
             Ok(spool) => self.spool = Some(spool),
             Err(error) => {
                 self.next_sequence = 0;
-                return Err(broken(error));
+                return Err(storage_error(error));
             }
         }
         self.next_sequence += 1;
         Ok(())
     }
 
-    /// Begins to install what was received.
-    fn install(&mut self, replica: &Replica, vote: Vote, state: Option<v1::HostState>) -> Result<(), Status> {
+    /// Starts installing the received snapshot in a background task.
+    fn start_install(
+        &mut self,
+        replica: &Replica,
+        vote: Vote,
+        state: Option<v1::HostState>,
+    ) -> Result<(), Status> {
         let state = state.ok_or_else(|| Status::invalid_argument("the last chunk has no position"))?;
         let state =
             HostState::try_from(state).map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -186,7 +194,7 @@ impl Transfer {
         let raft = replica.raft.clone();
         replica.tasks.spawn(async move {
             let outcome = install(&raft, vote, state, spool).await;
-            // Whoever asks later finds it as well.
+            // The watch retains the outcome for later polls.
             done.send_replace(Some(outcome));
         });
         self.installation = Some(installation);
@@ -196,20 +204,21 @@ impl Transfer {
 
 async fn install(raft: &Raft, vote: Vote, state: HostState, spool: SpoolWriter) -> Outcome {
     let spool = simulation::blocking(move || spool.finish()).await;
-    let data = SnapshotData::Received(spool.map_err(io::Error::other).flatten().map_err(broken)?);
+    let data = SnapshotData::Received(spool.map_err(io::Error::other).flatten().map_err(storage_error)?);
     let meta = SnapshotMeta { last_log_id: state.last_applied, last_membership: state.membership };
-    let answer = raft.install_full_snapshot(vote, Snapshot { meta, snapshot: data }).await;
-    answer.map(|answer| answer.vote).map_err(|fatal| Status::unavailable(fatal.to_string()))
+    let response = raft.install_full_snapshot(vote, Snapshot { meta, snapshot: data }).await;
+    response.map(|response| response.vote).map_err(|fatal| Status::unavailable(fatal.to_string()))
 }
 
-/// How installing has ended; `None` if it has not within `patience`.
-async fn ended(mut installation: Installation, patience: Option<Duration>) -> Option<Outcome> {
+/// Waits for the outcome of an installation. Returns `None` if `wait_max` elapses first.
+async fn wait_for_outcome(mut installation: Installation, wait_max: Option<Duration>) -> Option<Outcome> {
     let outcome = async {
-        let ended = installation.wait_for(Option::is_some).await;
-        ended.map_or_else(|_dropped| Some(Err(Status::unavailable("the node stops"))), |ended| ended.clone())
+        let result = installation.wait_for(Option::is_some).await;
+        result
+            .map_or_else(|_dropped| Some(Err(Status::unavailable("the node stops"))), |result| result.clone())
     };
-    match patience {
-        Some(patience) => timeout(patience, outcome).await.unwrap_or_default(),
+    match wait_max {
+        Some(wait_max) => timeout(wait_max, outcome).await.unwrap_or_default(),
         None => outcome.await,
     }
 }

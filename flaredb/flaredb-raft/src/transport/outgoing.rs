@@ -1,8 +1,8 @@
 //! Sends one snapshot to one peer, chunk by chunk.
 //!
-//! One chunk is in memory at a time. A chunk that failed is sent again, which resumes the transfer where it
-//! stopped; a peer that has lost what it had gets the same view again from its start. A peer that has all of it takes as
-//! long as it needs to install it: it is asked now and then, and nothing is sent twice.
+//! Only one chunk is in memory at a time. A failed chunk is resent, which resumes the transfer. If the peer
+//! has lost its partial snapshot, the same view is sent again from the start. Once the peer has all chunks,
+//! it is polled for as long as the installation takes, and no data is resent.
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
-use super::{catch_ups::Sending, channels::Client};
+use super::{catch_ups::TransferGuard, channels::Client};
 use crate::{
     codec::{HostState, invalid},
     machine::{SNAPSHOT_CHUNK_BYTES, SnapshotData},
@@ -20,42 +20,42 @@ use crate::{
     types::{Snapshot, Vote},
 };
 
-/// Attempts to send one chunk before openraft is asked what to do.
+/// Attempts to send one chunk before the error is returned to openraft.
 const ATTEMPTS_MAX: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Times that a peer may lose what it had.
+/// How many times a transfer restarts after the peer has lost its partial snapshot.
 const RESTARTS_MAX: u32 = 3;
 
-/// Why a snapshot did not arrive.
+/// Why a snapshot transfer failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
-    /// This node's own state machine failed to read.
+    /// Reading from the local state machine failed.
     #[error("the snapshot cannot be read")]
     Read(#[source] io::Error),
-    /// The peer did not take a chunk.
+    /// The peer did not accept a chunk.
     #[error("the peer did not take the snapshot: {0}")]
     Peer(#[source] Box<Status>),
-    /// The peer wants chunks in an order that makes no sense.
+    /// The transfer needed more than [`RESTARTS_MAX`] restarts.
     #[error("the peer has lost the snapshot too often")]
     Lost,
 }
 
-/// One transfer.
+/// An outgoing snapshot transfer.
 pub(crate) struct Transfer<'a> {
     pub(crate) client: Client,
     pub(crate) route: v1::Route,
     pub(crate) vote: Vote,
     pub(crate) id: u64,
-    /// How long a chunk may take.
     pub(crate) chunk_timeout: Duration,
-    /// How long the last one may, with a peer that does not say that it is installing the snapshot.
+    /// Timeout for the last chunk, for peers that respond only after installing the snapshot.
     pub(crate) install_timeout: Duration,
-    /// Where progress is noted.
-    pub(crate) sending: &'a Sending,
+    /// Records progress, so that the log is retained for this peer.
+    pub(crate) guard: &'a TransferGuard,
 }
 
 impl Transfer<'_> {
-    /// Sends all of it; returns the peer's vote, newer than ours if we no longer lead.
+    /// Sends the whole snapshot and returns the peer's vote, which is higher than ours if this node is no
+    /// longer the leader.
     pub(crate) async fn send(self, snapshot: Snapshot) -> Result<Vote, TransferError> {
         let meta = snapshot.meta;
         let state = HostState { last_applied: meta.last_log_id, membership: meta.last_membership };
@@ -72,20 +72,21 @@ impl Transfer<'_> {
         Err(TransferError::Lost)
     }
 
-    /// Sends the chunks from the first to the last; `None` if the peer has lost what it had.
+    /// Sends all chunks in order. Returns `None` if the peer has lost its partial snapshot.
     async fn send_view(
         &self,
         view: &Arc<dyn SnapshotReader>,
         state: &v1::HostState,
     ) -> Result<Option<Vote>, TransferError> {
-        let (mut cursor, mut sequence) = (Some(Vec::new()), 0);
-        while let Some(at) = cursor {
-            let chunk = read(view, at).await.map_err(TransferError::Read)?;
+        let mut cursor = Some(Vec::new());
+        let mut sequence = 0;
+        while let Some(chunk_cursor) = cursor {
+            let chunk = read(view, chunk_cursor).await.map_err(TransferError::Read)?;
             cursor = chunk.next;
-            let message = self.message(sequence, chunk.data, cursor.is_none(), state);
+            let message = self.chunk_message(sequence, chunk.data, cursor.is_none(), state);
             sequence += 1;
-            let progress = self.deliver(message).await?;
-            let progress = self.until_installed(progress, sequence).await?;
+            let progress = self.send_chunk(message).await?;
+            let progress = self.poll_while_installing(progress, sequence).await?;
             let vote = progress.vote.map_or(self.vote, Vote::from);
             if vote > self.vote || progress.installed {
                 return Ok(Some(vote));
@@ -93,27 +94,34 @@ impl Transfer<'_> {
             if progress.next_sequence != sequence {
                 return Ok(None);
             }
-            self.sending.advanced(Instant::now());
+            self.guard.record_progress(Instant::now());
         }
         Ok(None)
     }
 
-    /// Asks a peer that is installing the snapshot until it has, or says something else.
-    async fn until_installed(
+    /// Polls the peer for as long as it reports that it is installing the snapshot.
+    async fn poll_while_installing(
         &self,
         mut progress: v1::SnapshotProgress,
         end: u64,
     ) -> Result<v1::SnapshotProgress, TransferError> {
         while progress.installing {
-            self.sending.advanced(Instant::now());
-            // The chunk behind the last one: a peer that was started again takes it for no part of a snapshot.
-            progress =
-                self.deliver(self.message(end, Bytes::new(), false, &v1::HostState::default())).await?;
+            self.guard.record_progress(Instant::now());
+            // Poll with the sequence number after the last chunk, which a restarted peer cannot mistake for
+            // snapshot data.
+            let poll = self.chunk_message(end, Bytes::new(), false, &v1::HostState::default());
+            progress = self.send_chunk(poll).await?;
         }
         Ok(progress)
     }
 
-    fn message(&self, sequence: u64, data: Bytes, last: bool, state: &v1::HostState) -> v1::SnapshotChunk {
+    fn chunk_message(
+        &self,
+        sequence: u64,
+        data: Bytes,
+        last: bool,
+        state: &v1::HostState,
+    ) -> v1::SnapshotChunk {
         v1::SnapshotChunk {
             route: Some(self.route.clone()),
             vote: Some((&self.vote).into()),
@@ -127,12 +135,12 @@ impl Transfer<'_> {
         }
     }
 
-    /// Sends one chunk until the peer has it.
-    async fn deliver(&self, message: v1::SnapshotChunk) -> Result<v1::SnapshotProgress, TransferError> {
+    /// Sends one chunk, retrying transient errors.
+    async fn send_chunk(&self, message: v1::SnapshotChunk) -> Result<v1::SnapshotProgress, TransferError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            match self.attempt(message.clone()).await {
+            match self.try_send_chunk(message.clone()).await {
                 Ok(progress) => return Ok(progress),
                 Err(status) if attempt < ATTEMPTS_MAX && is_transient(&status) => {
                     tracing::debug!(%status, attempt, "a snapshot chunk is sent again");
@@ -143,19 +151,20 @@ impl Transfer<'_> {
         }
     }
 
-    async fn attempt(&self, message: v1::SnapshotChunk) -> Result<v1::SnapshotProgress, Status> {
-        // A peer of the first version says nothing before it has installed the snapshot, not even to heartbeats. One that is
-        // gone is noticed by its connection.
-        let patience = if message.last { self.install_timeout } else { self.chunk_timeout };
+    async fn try_send_chunk(&self, message: v1::SnapshotChunk) -> Result<v1::SnapshotProgress, Status> {
+        // A peer from the first release does not respond, even to heartbeats, until it has installed the
+        // snapshot. A dead peer is detected when its connection fails.
+        let timeout = if message.last { self.install_timeout } else { self.chunk_timeout };
         let mut request = Request::new(message);
-        request.set_timeout(patience);
-        let (mut client, sent) = (self.client.clone(), Instant::now());
-        let mut answer = pin!(client.install_snapshot(request));
+        request.set_timeout(timeout);
+        let mut client = self.client.clone();
+        let sent_at = Instant::now();
+        let mut response = pin!(client.install_snapshot(request));
         loop {
-            match tokio::time::timeout(self.chunk_timeout, &mut answer).await {
-                Ok(answer) => return answer.map(tonic::Response::into_inner),
-                Err(_late) if sent.elapsed() < patience => self.sending.advanced(Instant::now()),
-                Err(_late) => return Err(Status::deadline_exceeded("the peer does not respond")),
+            match tokio::time::timeout(self.chunk_timeout, &mut response).await {
+                Ok(response) => return response.map(tonic::Response::into_inner),
+                Err(_elapsed) if sent_at.elapsed() < timeout => self.guard.record_progress(Instant::now()),
+                Err(_elapsed) => return Err(Status::deadline_exceeded("the peer does not respond")),
             }
         }
     }

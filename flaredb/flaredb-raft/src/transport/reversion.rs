@@ -1,16 +1,16 @@
 //! Lets a follower's log revert only while its replica is being rebuilt.
 //!
-//! A follower that lacks entries which it acknowledged may have forgotten votes too, so it must not count again
-//! before it has rejoined (see [`crate::group::empty_replica`]). openraft can refuse a reversion only by a debug
-//! assertion in the leader. So it is configured to accept all of them, and the transport hides the ones that are
-//! not allowed: to openraft, such a follower is unreachable.
+//! A follower that lacks entries which it acknowledged may have forgotten votes too, so it must not count
+//! again before it has rejoined (see [`crate::group::empty_replica`]). openraft can refuse a reversion only
+//! by a debug assertion in the leader. So it is configured to accept all of them, and the transport hides the
+//! ones that are not allowed: to openraft, such a follower is unreachable.
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// What each follower has acknowledged to this leader: the term, and the log position in that term.
+/// The highest `(term, log position)` that each follower has acknowledged to this leader.
 #[derive(Debug, Default)]
 pub(super) struct ReversionGuard(Mutex<BTreeMap<u64, (u64, u64)>>);
 
@@ -23,8 +23,8 @@ impl ReversionGuard {
 
     /// Whether a follower may report that it lacks the entry at `position`.
     ///
-    /// Earlier releases do not say whether they are `rebuilding`. They are trusted, or a replaced disk would
-    /// never be filled.
+    /// Earlier releases do not report `rebuilding`. Their conflicts are allowed; otherwise they could never
+    /// recover from a disk replacement.
     pub(super) fn allows_conflict(
         &self,
         peer: u64,
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_rebuilding_or_older_follower_may_lack_acknowledged_entries() {
+    fn only_rebuilding_or_legacy_follower_may_revert() {
         let guard = ReversionGuard::default();
         guard.acknowledge(2, 7, 100);
         guard.acknowledge(2, 7, 90);

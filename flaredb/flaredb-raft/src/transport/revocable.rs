@@ -1,8 +1,8 @@
-//! Requests that are lent to the HTTP/2 stack, and taken back when nobody waits for their answers any more.
+//! A request stream that can be revoked from the HTTP/2 stack when its responses are no longer read.
 //!
-//! hyper sends the body of a request on after its answer was dropped, for as long as the peer listens. openraft makes the
-//! requests of one stream and of the next from the same state (`replication/stream_state.rs`): a stream that lives on would
-//! take the first request of the next one, and send it where nobody hears the answer.
+//! hyper keeps sending a request body after the response is dropped, for as long as the peer reads it.
+//! openraft generates the requests of successive streams from shared state (`replication/stream_state.rs`),
+//! so a lingering stream would steal the next stream's first request, and the response to it would be lost.
 
 use std::{
     pin::Pin,
@@ -12,17 +12,17 @@ use std::{
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 
-/// Ends the stream that it has lent, with all that the stream holds, when it is dropped.
+/// On drop, ends the paired [`Revocable`] and drops its inner stream.
 #[derive(Debug)]
 pub(crate) struct Revoker<T>(Arc<Mutex<Slot<T>>>);
 
-/// A stream that can be taken back.
+/// A stream that ends when its [`Revoker`] is dropped.
 #[derive(Debug)]
 pub(crate) struct Revocable<T>(Arc<Mutex<Slot<T>>>);
 
 struct Slot<T> {
     stream: Option<BoxStream<'static, T>>,
-    /// Who waits for the next item.
+    /// The task that is waiting for the next item.
     reader: Option<Waker>,
 }
 
@@ -32,13 +32,15 @@ impl<T> std::fmt::Debug for Slot<T> {
     }
 }
 
-/// Lends a stream until the lender is dropped.
-pub(crate) fn lend<T>(stream: impl Stream<Item = T> + Send + 'static) -> (Revoker<T>, Revocable<T>) {
+/// Wraps a stream so that it ends when the returned [`Revoker`] is dropped.
+pub(crate) fn make_revocable<T>(
+    stream: impl Stream<Item = T> + Send + 'static,
+) -> (Revoker<T>, Revocable<T>) {
     let slot = Arc::new(Mutex::new(Slot { stream: Some(stream.boxed()), reader: None }));
     (Revoker(Arc::clone(&slot)), Revocable(slot))
 }
 
-fn open<T>(slot: &Mutex<Slot<T>>) -> MutexGuard<'_, Slot<T>> {
+fn lock<T>(slot: &Mutex<Slot<T>>) -> MutexGuard<'_, Slot<T>> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -46,7 +48,7 @@ impl<T> Stream for Revocable<T> {
     type Item = T;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut slot = open(&self.0);
+        let mut slot = lock(&self.0);
         let Some(stream) = &mut slot.stream else { return Poll::Ready(None) };
         let next = stream.poll_next_unpin(context);
         if next.is_pending() {
@@ -59,7 +61,7 @@ impl<T> Stream for Revocable<T> {
 impl<T> Drop for Revoker<T> {
     fn drop(&mut self) {
         let (stream, reader) = {
-            let mut slot = open(&self.0);
+            let mut slot = lock(&self.0);
             (slot.stream.take(), slot.reader.take())
         };
         drop(stream);
@@ -77,21 +79,23 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn stream_ends_with_all_it_holds_when_its_lender_does() {
-        let held = Arc::new(());
-        let holder = Arc::clone(&held);
-        let items = stream::iter(1..=2).chain(stream::pending()).inspect(move |_| drop(Arc::clone(&holder)));
-        let (lender, mut lent) = lend(items);
-        assert_eq!((lent.next().await, lent.next().await), (Some(1), Some(2)));
+    async fn dropping_revoker_ends_and_frees_stream() {
+        let resource = Arc::new(());
+        let captured_resource = Arc::clone(&resource);
+        let items = stream::iter(1..=2)
+            .chain(stream::pending())
+            .inspect(move |_| drop(Arc::clone(&captured_resource)));
+        let (revoker, mut revocable) = make_revocable(items);
+        assert_eq!((revocable.next().await, revocable.next().await), (Some(1), Some(2)));
         let mut reader = JoinSet::new();
-        reader.spawn(async move { (lent.next().await, lent) });
-        while open(&lender.0).reader.is_none() {
+        reader.spawn(async move { (revocable.next().await, revocable) });
+        while lock(&revoker.0).reader.is_none() {
             tokio::task::yield_now().await;
         }
-        drop(lender);
-        assert_eq!(Arc::strong_count(&held), 1, "it is gone at once");
-        let (next, mut lent) = reader.join_next().await.unwrap().unwrap();
-        assert_eq!(next, None, "whoever waits is told");
-        assert_eq!(lent.next().now_or_never(), Some(None));
+        drop(revoker);
+        assert_eq!(Arc::strong_count(&resource), 1, "the inner stream is dropped immediately");
+        let (next, mut revocable) = reader.join_next().await.unwrap().unwrap();
+        assert_eq!(next, None, "the waiting reader sees the end of the stream");
+        assert_eq!(revocable.next().now_or_never(), Some(None));
     }
 }

@@ -15,7 +15,7 @@ use tonic::{
 
 use crate::simulation::{Link, LinkError};
 
-/// The way to one peer. Clones share it.
+/// The channel to one peer. Clones share it.
 #[derive(Clone)]
 pub(crate) enum Route {
     Channel(Channel),

@@ -1,4 +1,4 @@
-//! A cluster in one process, whose nodes can be stopped, lose power and come back.
+//! An in-process test cluster whose nodes can be stopped, lose power and restart.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +24,8 @@ pub(crate) use photon_testkit::wait_for;
 pub(crate) const REGION: u64 = 1;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A free port at an address of this process's own. The port of a killed node is free, and its leader goes on calling it: a node of another
-/// test that got it would join the wrong cluster.
+/// Binds an unused port on a loopback address that is unique to this process. The leader keeps calling a
+/// killed node's port, so another test's node that reused it would join the wrong cluster.
 async fn listen() -> TcpListener {
     // Under plain `cargo test`, all tests share the address.
     static USED: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
@@ -39,8 +39,7 @@ async fn listen() -> TcpListener {
     }
 }
 
-/// A node that runs.
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     pub(crate) node: Node,
     pub(crate) group: Group,
     pub(crate) metrics: Metrics,
@@ -48,26 +47,26 @@ pub(crate) struct Running {
     server: JoinHandle<()>,
 }
 
-/// What of a node outlives its process.
-pub(crate) struct Machine {
+/// The state of a node that survives restarts.
+pub(crate) struct NodeState {
     pub(crate) journal: Journal,
     pub(crate) address: SocketAddr,
     dir: PathBuf,
 }
 
-/// Some nodes, by id.
+/// The nodes of a test cluster, by ID.
 pub(crate) struct Cluster {
     id: &'static str,
     dir: TempDir,
-    pub(crate) machines: BTreeMap<u64, Machine>,
-    pub(crate) running: BTreeMap<u64, Running>,
+    pub(crate) node_states: BTreeMap<u64, NodeState>,
+    pub(crate) running: BTreeMap<u64, RunningNode>,
     entries_kept: u64,
     adjust: fn(&mut NodeConfig),
 }
 
 impl Cluster {
-    /// Nodes without members yet.
-    pub(crate) async fn empty(nodes: std::ops::RangeInclusive<u64>) -> Self {
+    /// Starts nodes without initializing their membership.
+    pub(crate) async fn uninitialized(nodes: std::ops::RangeInclusive<u64>) -> Self {
         Self::named("test", nodes, 10_000).await
     }
 
@@ -76,49 +75,50 @@ impl Cluster {
         nodes: std::ops::RangeInclusive<u64>,
         entries_kept: u64,
     ) -> Self {
-        Self::adjusted(id, nodes, entries_kept, |_config| {}).await
+        Self::with_config(id, nodes, entries_kept, |_config| {}).await
     }
 
-    /// Nodes without members yet, whose configuration differs in what `adjust` does.
-    pub(crate) async fn adjusted(
+    /// Starts uninitialized nodes, applying `adjust` to each one's configuration.
+    pub(crate) async fn with_config(
         id: &'static str,
         nodes: std::ops::RangeInclusive<u64>,
         entries_kept: u64,
         adjust: fn(&mut NodeConfig),
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (machines, running) = (BTreeMap::new(), BTreeMap::new());
-        let mut cluster = Self { id, dir, machines, running, entries_kept, adjust };
+        let node_states = BTreeMap::new();
+        let running = BTreeMap::new();
+        let mut cluster = Self { id, dir, node_states, running, entries_kept, adjust };
         for node in nodes {
             cluster.add(node).await;
         }
         cluster
     }
 
-    /// Nodes that are one region's members.
-    pub(crate) async fn of(nodes: std::ops::RangeInclusive<u64>) -> Self {
-        let cluster = Self::empty(nodes).await;
+    /// Starts nodes and initializes one region with all of them as members.
+    pub(crate) async fn start(nodes: std::ops::RangeInclusive<u64>) -> Self {
+        let cluster = Self::uninitialized(nodes).await;
         cluster.initialize().await;
         cluster
     }
 
     pub(crate) async fn initialize(&self) {
-        let forming =
+        let bootstraps =
             self.running.values().map(|running| running.group.form(self.members().into_iter().collect()));
-        try_join_all(forming).await.unwrap();
-        // A leader that answers reads has committed its first entry.
+        try_join_all(bootstraps).await.unwrap();
+        // A leader that serves reads has committed its first entry.
         self.group(self.leader().await).read_index().await.unwrap();
     }
 
     pub(crate) fn members(&self) -> Vec<(u64, String)> {
-        self.machines.iter().map(|(id, machine)| (*id, machine.address.to_string())).collect()
+        self.node_states.iter().map(|(id, state)| (*id, state.address.to_string())).collect()
     }
 
     pub(crate) async fn add(&mut self, id: u64) {
         let listener = listen().await;
         let address = listener.local_addr().unwrap();
         let dir = self.dir.path().join(id.to_string());
-        self.machines.insert(id, Machine { journal: Journal::default(), address, dir });
+        self.node_states.insert(id, NodeState { journal: Journal::default(), address, dir });
         self.run(id, listener).await.unwrap();
     }
 
@@ -140,7 +140,7 @@ impl Cluster {
             },
             checkpoint: CheckpointConfig { entries_kept: self.entries_kept, ..CheckpointConfig::default() },
             fatal: FatalHook::new(|error| panic!("fatal: {error}")),
-            ..NodeConfig::new(self.id, id, self.machines[&id].dir.clone())
+            ..NodeConfig::new(self.id, id, self.node_states[&id].dir.clone())
         };
         (self.adjust)(&mut config);
         config
@@ -150,8 +150,8 @@ impl Cluster {
         let config = self.config(id);
         let metrics = config.metrics.clone();
         let node = Node::open(config).await?;
-        let group = node.region(REGION, Arc::new(self.machines[&id].journal.clone())).await?;
-        // Without it an answer may wait 40 ms for the acknowledgement of the one before.
+        let group = node.region(REGION, Arc::new(self.node_states[&id].journal.clone())).await?;
+        // Without `TCP_NODELAY`, a response may wait 40 ms for the ACK of the previous one.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let (stop, stopped) = oneshot::channel::<()>();
         let server = tonic::transport::Server::builder().add_service(node.service());
@@ -160,49 +160,49 @@ impl Cluster {
         });
         #[expect(clippy::disallowed_methods, reason = "joined when the node is stopped")]
         let server = tokio::spawn(async { serving.await.unwrap() });
-        self.running.insert(id, Running { node, group, metrics, stop: Some(stop), server });
+        self.running.insert(id, RunningNode { node, group, metrics, stop: Some(stop), server });
         Ok(())
     }
 
-    /// Ends a node as a kill does: nobody is told, connections break, nothing is flushed.
+    /// Simulates a crash: connections break without notice, and unflushed state is lost.
     pub(crate) async fn kill(&mut self, id: u64) {
         let mut running = self.running.remove(&id).unwrap();
         running.server.abort();
         drop(running.stop.take());
         running.node.shutdown().await;
-        self.machines[&id].journal.lose_unflushed();
+        self.node_states[&id].journal.lose_unflushed();
     }
 
-    /// Stops a node for good and returns what it was opened with.
-    pub(crate) async fn stop_and_config(&mut self, id: u64) -> NodeConfig {
+    /// Kills a node and returns its configuration.
+    pub(crate) async fn kill_and_get_config(&mut self, id: u64) -> NodeConfig {
         self.kill(id).await;
         self.config(id)
     }
 
     /// Replaces the disk of a stopped node by an empty one.
     pub(crate) fn replace_disk(&mut self, id: u64) {
-        let machine = self.machines.get_mut(&id).unwrap();
-        machine.journal = Journal::default();
-        std::fs::remove_dir_all(&machine.dir).unwrap();
+        let state = self.node_states.get_mut(&id).unwrap();
+        state.journal = Journal::default();
+        std::fs::remove_dir_all(&state.dir).unwrap();
     }
 
-    /// Lets a node look for its region as servers do at each start.
-    pub(crate) fn form(&self, id: u64) -> JoinHandle<Result<(), InitializeError>> {
-        #[expect(clippy::disallowed_methods, reason = "it ends with its node")]
+    /// Starts bootstrapping or joining the region on a node, as a server does at startup.
+    pub(crate) fn spawn_form(&self, id: u64) -> JoinHandle<Result<(), InitializeError>> {
+        #[expect(clippy::disallowed_methods, reason = "the task ends when its node stops")]
         tokio::spawn(self.group(id).form(self.members().into_iter().collect()))
     }
 
     pub(crate) async fn restart(&mut self, id: u64) {
-        let address = self.machines[&id].address;
+        let address = self.node_states[&id].address;
         let listener = wait_for("the address is free", async || TcpListener::bind(address).await.ok()).await;
         self.run(id, listener).await.unwrap();
     }
 
-    /// Starts a stopped node at another address and returns it.
-    pub(crate) async fn move_machine(&mut self, id: u64) -> String {
+    /// Restarts a stopped node at a new address and returns that address.
+    pub(crate) async fn restart_at_new_address(&mut self, id: u64) -> String {
         let listener = listen().await;
         let address = listener.local_addr().unwrap();
-        self.machines.get_mut(&id).unwrap().address = address;
+        self.node_states.get_mut(&id).unwrap().address = address;
         self.run(id, listener).await.unwrap();
         address.to_string()
     }
@@ -211,18 +211,19 @@ impl Cluster {
         &self.running[&id].group
     }
 
-    /// The leader that all running nodes agree on.
+    /// Waits until all running nodes agree on a leader, and returns its ID.
     pub(crate) async fn leader(&self) -> u64 {
         wait_for("there is a leader", async || {
-            let leads = |id: &u64| self.group(*id).status().role == Role::Leader;
-            let leader = self.running.keys().copied().find(leads)?;
-            let agreed = self.running.keys().filter(|id| self.group(**id).status().leader == Some(leader));
-            (agreed.count() == self.running.len()).then_some(leader)
+            let is_leader = |id: &u64| self.group(*id).status().role == Role::Leader;
+            let leader = self.running.keys().copied().find(is_leader)?;
+            let agreeing_nodes =
+                self.running.keys().filter(|id| self.group(**id).status().leader == Some(leader));
+            (agreeing_nodes.count() == self.running.len()).then_some(leader)
         })
         .await
     }
 
-    /// Proposes until somebody takes it; only what surely did not happen is proposed again.
+    /// Proposes a command to the leader, retrying only if it was definitely rejected.
     pub(crate) async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, ProposeError> {
         let command = command.into();
         let started = Instant::now();
@@ -230,20 +231,20 @@ impl Cluster {
             let leader = self.leader().await;
             match self.group(leader).propose(command.clone()).await {
                 Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable) => {
-                    assert!(started.elapsed() < TIMEOUT, "nobody takes a proposal");
+                    assert!(started.elapsed() < TIMEOUT, "no leader accepted the proposal");
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }
 
     pub(crate) fn commands(&self, id: u64) -> Vec<Bytes> {
-        self.machines[&id].journal.commands()
+        self.node_states[&id].journal.commands()
     }
 
-    /// Waits until all running nodes have applied the same, and returns it.
-    pub(crate) async fn converged(&self) -> Vec<Bytes> {
+    /// Waits until all running nodes have applied the same commands, and returns them.
+    pub(crate) async fn wait_for_convergence(&self) -> Vec<Bytes> {
         let leader = self.leader().await;
         let index = self.group(leader).read_index().await.unwrap();
         let started = Instant::now();

@@ -1,4 +1,4 @@
-//! What must hold when nodes stop, lose power and come back.
+//! Tests safety and availability when nodes stop, lose power and restart.
 
 use std::{
     collections::BTreeSet,
@@ -12,8 +12,8 @@ use tokio::{net::TcpListener, task::JoinSet};
 use crate::cluster::{Cluster, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn single_node_serves_at_once_and_remembers() {
-    let mut cluster = Cluster::of(1..=1).await;
+async fn single_node_replays_log_after_crash() {
+    let mut cluster = Cluster::start(1..=1).await;
     for number in 0..10 {
         cluster.propose(format!("{number}")).await.unwrap();
     }
@@ -21,13 +21,13 @@ async fn single_node_serves_at_once_and_remembers() {
     assert!(cluster.commands(1).is_empty(), "nothing was flushed");
     cluster.restart(1).await;
     let expected: Vec<Bytes> = (0..10).map(|number| Bytes::from(format!("{number}"))).collect();
-    assert_eq!(cluster.converged().await, expected);
+    assert_eq!(cluster.wait_for_convergence().await, expected);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn acknowledged_commands_survive_the_leader_once_and_in_one_order() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn acknowledged_commands_survive_leader_crashes() {
+    let mut cluster = Cluster::start(1..=3).await;
     let mut acknowledged = Vec::new();
     for round in 0..3 {
         for number in 0..30 {
@@ -43,14 +43,14 @@ async fn acknowledged_commands_survive_the_leader_once_and_in_one_order() {
         acknowledged.push(command);
         photon_testkit::budget::time("failover", started.elapsed(), Duration::from_secs(2));
         cluster.restart(leader).await;
-        assert_eq!(cluster.converged().await, acknowledged);
+        assert_eq!(cluster.wait_for_convergence().await, acknowledged);
     }
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn power_cut_of_all_nodes_loses_nothing_acknowledged() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn cluster_power_loss_keeps_acknowledged_commands() {
+    let mut cluster = Cluster::start(1..=3).await;
     let mut acknowledged = Vec::new();
     for round in 0..2 {
         for number in 0..20 {
@@ -64,14 +64,14 @@ async fn power_cut_of_all_nodes_loses_nothing_acknowledged() {
         for id in 1..=3 {
             cluster.restart(id).await;
         }
-        assert_eq!(cluster.converged().await, acknowledged);
+        assert_eq!(cluster.wait_for_convergence().await, acknowledged);
     }
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_command_is_applied_twice_when_the_leader_falls_under_load() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn leader_crash_under_load_applies_no_command_twice() {
+    let mut cluster = Cluster::start(1..=3).await;
     cluster.propose("first").await.unwrap();
     let leader = cluster.leader().await;
     let mut writers = JoinSet::new();
@@ -82,9 +82,9 @@ async fn no_command_is_applied_twice_when_the_leader_falls_under_load() {
             for number in 0.. {
                 let command = Bytes::from(format!("{writer}/{number}"));
                 let outcome = group.propose(command.clone()).await;
-                let ended = outcome.is_err();
+                let is_error = outcome.is_err();
                 outcomes.push((command, outcome));
-                if ended {
+                if is_error {
                     return outcomes;
                 }
             }
@@ -95,7 +95,7 @@ async fn no_command_is_applied_twice_when_the_leader_falls_under_load() {
     cluster.kill(leader).await;
     let outcomes = writers.join_all().await.concat();
     cluster.restart(leader).await;
-    let commands = cluster.converged().await;
+    let commands = cluster.wait_for_convergence().await;
     let unique: BTreeSet<&Bytes> = commands.iter().collect();
     assert_eq!(unique.len(), commands.len(), "a command was applied twice");
     for (command, outcome) in &outcomes {
@@ -111,8 +111,8 @@ async fn no_command_is_applied_twice_when_the_leader_falls_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn every_replica_reads_what_was_just_acknowledged() {
-    let cluster = Cluster::of(1..=3).await;
+async fn every_replica_reads_latest_acknowledged_write() {
+    let cluster = Cluster::start(1..=3).await;
     for number in 0..50 {
         let command = Bytes::from(format!("{number}"));
         cluster.propose(command.clone()).await.unwrap();
@@ -126,7 +126,7 @@ async fn every_replica_reads_what_was_just_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn minority_serves_neither_writes_nor_linearizable_reads() {
-    let mut cluster = Cluster::of(1..=3).await;
+    let mut cluster = Cluster::start(1..=3).await;
     cluster.propose("before").await.unwrap();
     let leader = cluster.leader().await;
     for id in (1..=3).filter(|id| *id != leader) {
@@ -141,28 +141,28 @@ async fn minority_serves_neither_writes_nor_linearizable_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn dead_peer_is_not_dialled_in_a_loop_while_others_write() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn dead_peer_is_redialled_with_backoff() {
+    let mut cluster = Cluster::start(1..=3).await;
     let leader = cluster.leader().await;
     let dead = (1..=3).find(|id| *id != leader).unwrap();
     cluster.kill(dead).await;
-    let address = cluster.machines[&dead].address;
+    let address = cluster.node_states[&dead].address;
     let listener = wait_for("the address is free", async || TcpListener::bind(address).await.ok()).await;
     let mut dials = 0;
-    let counting = async {
-        // Each is closed at once, as by a machine whose process is gone.
+    let count_dials = async {
+        // Close each connection immediately, like a host whose server has died.
         while listener.accept().await.is_ok() {
             dials += 1;
         }
     };
-    let writing = async {
+    let write_load = async {
         loop {
             cluster.propose("more").await.unwrap();
         }
     };
-    let both = futures::future::join(counting, writing);
+    let both = futures::future::join(count_dials, write_load);
     assert!(tokio::time::timeout(Duration::from_secs(1), both).await.is_err());
-    // Ten heartbeats, and appends after pauses that grow to half a second.
+    // Expect ten heartbeats, plus appends with a backoff of up to half a second.
     assert!(dials < 40, "{dials} in a second");
     cluster.shutdown().await;
 }

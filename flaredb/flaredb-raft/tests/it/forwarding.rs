@@ -1,4 +1,4 @@
-//! What must hold of proposals that are made where nobody leads.
+//! Tests proposals that followers forward to the leader.
 
 use std::collections::BTreeSet;
 
@@ -10,23 +10,23 @@ use crate::cluster::{Cluster, wait_for};
 
 type Outcomes = Vec<(Bytes, Result<Bytes, ProposeError>)>;
 
-/// Proposes one command after the other at a node, until one has no answer or there are `commands_max`.
+/// Proposes up to `commands_max` commands sequentially at one node, stopping at the first error.
 async fn write(group: flaredb_raft::Group, writer: u64, commands_max: usize) -> Outcomes {
     let mut outcomes = Vec::new();
     for number in 0..commands_max {
         let command = Bytes::from(format!("{writer}/{number}"));
         let outcome = group.propose_anywhere(command.clone()).await;
-        let ended = outcome.is_err();
+        let is_error = outcome.is_err();
         outcomes.push((command, outcome));
-        if ended {
+        if is_error {
             break;
         }
     }
     outcomes
 }
 
-/// Checks that acknowledged commands are there, refused ones are not, and none is there twice.
-fn check(outcomes: &Outcomes, applied: &[Bytes]) {
+/// Asserts that acknowledged commands were applied, rejected ones were not, and none was applied twice.
+fn assert_outcomes_match(outcomes: &Outcomes, applied: &[Bytes]) {
     let unique: BTreeSet<&Bytes> = applied.iter().collect();
     assert_eq!(unique.len(), applied.len(), "a command was applied twice");
     for (command, outcome) in outcomes {
@@ -39,36 +39,36 @@ fn check(outcomes: &Outcomes, applied: &[Bytes]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn proposal_at_any_node_is_applied_once_and_answered_as_the_leader_would() {
-    let cluster = Cluster::of(1..=3).await;
+async fn proposal_at_any_node_is_applied_once() {
+    let cluster = Cluster::start(1..=3).await;
     let expected = cluster.propose("first").await.unwrap();
     for id in 1..=3 {
-        let answer = cluster.group(id).propose_anywhere(format!("at {id}").into()).await.unwrap();
-        assert_eq!(answer.len(), expected.len(), "an answer of another kind at node {id}");
+        let response = cluster.group(id).propose_anywhere(format!("at {id}").into()).await.unwrap();
+        assert_eq!(response.len(), expected.len(), "unexpected response length at node {id}");
     }
     let expected = ["first", "at 1", "at 2", "at 3"].map(Bytes::from);
-    assert_eq!(cluster.converged().await, expected);
+    assert_eq!(cluster.wait_for_convergence().await, expected);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn many_proposals_of_all_nodes_are_each_applied_once() {
-    let cluster = Cluster::of(1..=3).await;
+async fn concurrent_proposals_from_all_nodes_are_applied_once() {
+    let cluster = Cluster::start(1..=3).await;
     let mut writers = JoinSet::new();
     for writer in 0..24 {
         writers.spawn(write(cluster.group(writer % 3 + 1).clone(), writer, 20));
     }
     let outcomes = writers.join_all().await.concat();
-    assert!(outcomes.iter().all(|(_, outcome)| outcome.is_ok()), "nobody had a reason to fail");
-    let applied = cluster.converged().await;
+    assert!(outcomes.iter().all(|(_, outcome)| outcome.is_ok()), "a proposal failed in a healthy cluster");
+    let applied = cluster.wait_for_convergence().await;
     assert_eq!(applied.len(), 24 * 20);
-    check(&outcomes, &applied);
+    assert_outcomes_match(&outcomes, &applied);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_forwarded_proposal_is_lost_or_applied_twice_when_the_leader_falls() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn leader_crash_neither_loses_nor_duplicates_forwarded_proposals() {
+    let mut cluster = Cluster::start(1..=3).await;
     let leader = cluster.leader().await;
     let mut writers = JoinSet::new();
     for id in (1..=3).filter(|id| *id != leader) {
@@ -80,20 +80,20 @@ async fn no_forwarded_proposal_is_lost_or_applied_twice_when_the_leader_falls() 
     cluster.kill(leader).await;
     let outcomes = writers.join_all().await.concat();
     cluster.restart(leader).await;
-    check(&outcomes, &cluster.converged().await);
+    assert_outcomes_match(&outcomes, &cluster.wait_for_convergence().await);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn proposal_that_finds_no_leader_is_made_when_there_is_one() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn forwarded_proposal_waits_for_new_leader() {
+    let mut cluster = Cluster::start(1..=3).await;
     cluster.propose("before").await.unwrap();
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
-    let other = (1..=3).find(|id| *id != leader).unwrap();
-    // Nothing is under way to the leader that is gone, so this was never sent there.
-    cluster.group(other).propose_anywhere("after".into()).await.unwrap();
+    let survivor = (1..=3).find(|id| *id != leader).unwrap();
+    // No stream to the dead leader is open, so this proposal is never sent there.
+    cluster.group(survivor).propose_anywhere("after".into()).await.unwrap();
     cluster.restart(leader).await;
-    assert_eq!(cluster.converged().await, ["before", "after"].map(Bytes::from));
+    assert_eq!(cluster.wait_for_convergence().await, ["before", "after"].map(Bytes::from));
     cluster.shutdown().await;
 }

@@ -16,13 +16,13 @@ struct State {
     commands: Vec<Bytes>,
 }
 
-/// Remembers commands. Clones are the same journal, as two handles on one disk.
+/// Records applied commands. Clones share the same state, like two handles to one disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     live: Arc<Mutex<State>>,
     flushed: Arc<Mutex<State>>,
-    /// Whether snapshots are kept from being installed.
-    held: Arc<(Mutex<bool>, Condvar)>,
+    /// Whether snapshot installations are blocked.
+    install_blocked: Arc<(Mutex<bool>, Condvar)>,
 }
 
 impl Journal {
@@ -31,13 +31,13 @@ impl Journal {
         self.live.lock().unwrap().commands.clone()
     }
 
-    /// Keeps snapshots from being installed, as a slow disk would, or lets them.
+    /// Blocks or unblocks snapshot installations, to simulate a slow disk.
     pub(crate) fn hold_installations(&self, hold: bool) {
-        *self.held.0.lock().unwrap() = hold;
-        self.held.1.notify_all();
+        *self.install_blocked.0.lock().unwrap() = hold;
+        self.install_blocked.1.notify_all();
     }
 
-    /// A power cut: what has not been flushed is gone.
+    /// Simulates a power loss by discarding unflushed state.
     pub(crate) fn lose_unflushed(&self) {
         let flushed = self.flushed.lock().unwrap().clone();
         *self.live.lock().unwrap() = flushed;
@@ -95,14 +95,14 @@ impl SnapshotReader for View {
     }
 
     fn read(&self, mut cursor: &[u8], bytes_max: usize) -> io::Result<SnapshotChunk> {
-        let mut at = if cursor.is_empty() { 0 } else { usize::try_from(cursor.get_u64()).unwrap() };
+        let mut index = if cursor.is_empty() { 0 } else { usize::try_from(cursor.get_u64()).unwrap() };
         let mut data = BytesMut::new();
-        while let Some(command) = self.0.commands.get(at).filter(|_| data.len() < bytes_max) {
+        while let Some(command) = self.0.commands.get(index).filter(|_| data.len() < bytes_max) {
             data.put_u32(u32::try_from(command.len()).unwrap());
             data.put_slice(command);
-            at += 1;
+            index += 1;
         }
-        let next = (at < self.0.commands.len()).then(|| (at as u64).to_be_bytes().to_vec());
+        let next = (index < self.0.commands.len()).then(|| (index as u64).to_be_bytes().to_vec());
         Ok(SnapshotChunk { data: data.freeze(), next })
     }
 }
@@ -122,8 +122,8 @@ impl SnapshotWriter for Installation {
     }
 
     fn finish(self: Box<Self>, applied: Applied) -> io::Result<()> {
-        let (held, changed) = &*self.journal.held;
-        drop(changed.wait_while(held.lock().unwrap(), |held| *held).unwrap());
+        let (blocked, condvar) = &*self.journal.install_blocked;
+        drop(condvar.wait_while(blocked.lock().unwrap(), |blocked| *blocked).unwrap());
         let state = State { applied, commands: self.commands };
         *self.journal.live.lock().unwrap() = state.clone();
         *self.journal.flushed.lock().unwrap() = state;

@@ -1,6 +1,7 @@
-//! Clusters of real nodes in one process: real gRPC over loopback, real logs in temporary folders.
+//! Integration tests on in-process clusters, with real gRPC over loopback and real logs in temporary
+//! directories.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a helper that fails is a test that fails")]
+#![expect(clippy::unwrap_used, clippy::panic, reason = "test helpers panic to fail the test")]
 
 mod catching_up;
 mod cluster;

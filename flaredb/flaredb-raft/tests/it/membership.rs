@@ -1,11 +1,11 @@
-//! How a region's members change, and how a new one gets what the log no longer has.
+//! Tests membership changes, and catch-up of new members from snapshots.
 
 use bytes::Bytes;
 use flaredb_raft::{ChangeError, InitializeError, Role};
 
 use crate::cluster::{Cluster, wait_for};
 
-async fn caught_up(cluster: &Cluster, id: u64) {
+async fn wait_until_caught_up(cluster: &Cluster, id: u64) {
     wait_for("the new node has caught up", async || {
         let leader = cluster.leader().await;
         let status = cluster.group(leader).status();
@@ -15,8 +15,8 @@ async fn caught_up(cluster: &Cluster, id: u64) {
     .await;
 }
 
-/// One node that has applied 300 commands, more than one chunk of a snapshot, and has purged most of them.
-async fn with_a_purged_log() -> Cluster {
+/// Starts a single node that has applied 300 commands (more than one snapshot chunk) and purged most of them.
+async fn cluster_with_purged_log() -> Cluster {
     let cluster = Cluster::named("test", 1..=1, 0).await;
     cluster.initialize().await;
     let body = vec![b'x'; 10_000];
@@ -31,44 +31,44 @@ async fn with_a_purged_log() -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn learner_behind_a_purged_log_gets_a_snapshot() {
-    let mut cluster = with_a_purged_log().await;
+    let mut cluster = cluster_with_purged_log().await;
     cluster.add(2).await;
-    let endpoint = cluster.machines[&2].address.to_string();
+    let endpoint = cluster.node_states[&2].address.to_string();
     cluster.group(1).add_learner(2, endpoint).await.unwrap();
-    caught_up(&cluster, 2).await;
+    wait_until_caught_up(&cluster, 2).await;
     cluster.propose("after").await.unwrap();
-    let commands = cluster.converged().await;
+    let commands = cluster.wait_for_convergence().await;
     assert_eq!(commands.len(), 301);
     assert_eq!(cluster.group(2).status().role, Role::Learner);
-    // What a snapshot brought is durable without the leader.
+    // The installed snapshot survives a crash.
     cluster.kill(2).await;
     assert!(cluster.commands(2).len() >= 256);
     cluster.restart(2).await;
-    assert_eq!(cluster.converged().await, commands);
+    assert_eq!(cluster.wait_for_convergence().await, commands);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn log_behind_a_snapshot_stays_until_the_learner_has_it_although_others_write() {
-    let mut cluster = with_a_purged_log().await;
+async fn log_after_snapshot_is_retained_for_learner_under_load() {
+    let mut cluster = cluster_with_purged_log().await;
     cluster.add(2).await;
-    let endpoint = cluster.machines[&2].address.to_string();
+    let endpoint = cluster.node_states[&2].address.to_string();
     cluster.group(1).add_learner(2, endpoint).await.unwrap();
-    let behind = async || {
+    let write_and_check_learner = async || {
         cluster.propose("meanwhile").await.unwrap();
         cluster.group(1).checkpoint().await.unwrap();
         let status = cluster.group(1).status();
         let member = status.members.iter().find(|member| member.id == 2)?;
         member.matched_index.filter(|&index| index > status.purged_index.max(300)).map(drop)
     };
-    wait_for("the learner has the snapshot and some of the log", behind).await;
-    caught_up(&cluster, 2).await;
+    wait_for("the learner has the snapshot and some of the log", write_and_check_learner).await;
+    wait_until_caught_up(&cluster, 2).await;
     assert_eq!(cluster.running[&1].metrics.snapshots_sent.get(), 1);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn purged_log_does_not_lose_what_was_not_flushed() {
+async fn purge_keeps_unflushed_entries() {
     let mut cluster = Cluster::named("test", 1..=1, 0).await;
     cluster.initialize().await;
     for number in 0..600 {
@@ -84,37 +84,37 @@ async fn purged_log_does_not_lose_what_was_not_flushed() {
     cluster.kill(1).await;
     cluster.restart(1).await;
     let expected: Vec<Bytes> = (0..600).map(|number| Bytes::from(format!("{number}"))).collect();
-    assert_eq!(cluster.converged().await, expected);
+    assert_eq!(cluster.wait_for_convergence().await, expected);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn learner_that_has_never_answered_is_not_promoted_however_short_the_log_is() {
-    let mut cluster = Cluster::of(1..=1).await;
+async fn unresponsive_learner_is_not_promoted() {
+    let mut cluster = Cluster::start(1..=1).await;
     cluster.propose("before").await.unwrap();
     cluster.add(2).await;
     cluster.kill(2).await;
     let group = cluster.group(1).clone();
-    group.add_learner(2, cluster.machines[&2].address.to_string()).await.unwrap();
-    let refused = group.promote(2).await;
-    assert!(matches!(refused, Err(ChangeError::Lagging { id: 2, .. })), "{refused:?}");
+    group.add_learner(2, cluster.node_states[&2].address.to_string()).await.unwrap();
+    let result = group.promote(2).await;
+    assert!(matches!(result, Err(ChangeError::Lagging { id: 2, .. })), "{result:?}");
     cluster.propose("the quorum is intact").await.unwrap();
     cluster.restart(2).await;
-    caught_up(&cluster, 2).await;
+    wait_until_caught_up(&cluster, 2).await;
     group.promote(2).await.unwrap();
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn status_shows_a_change_as_soon_as_it_is_answered() {
-    let mut cluster = Cluster::of(1..=1).await;
+async fn status_reflects_membership_change_immediately() {
+    let mut cluster = Cluster::start(1..=1).await;
     cluster.propose("before").await.unwrap();
     cluster.add(2).await;
     cluster.kill(2).await;
     let group = cluster.group(1).clone();
     let ids = || group.status().members.iter().map(|member| member.id).collect::<Vec<_>>();
     for id in 2..100 {
-        group.add_learner(id, cluster.machines[&2].address.to_string()).await.unwrap();
+        group.add_learner(id, cluster.node_states[&2].address.to_string()).await.unwrap();
         assert_eq!(ids(), [1, id]);
         group.remove(id).await.unwrap();
         assert_eq!(ids(), [1]);
@@ -124,46 +124,43 @@ async fn status_shows_a_change_as_soon_as_it_is_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn dead_node_is_replaced_by_a_new_one() {
-    let mut cluster = Cluster::of(1..=3).await;
+    let mut cluster = Cluster::start(1..=3).await;
     cluster.propose("before").await.unwrap();
     let leader = cluster.leader().await;
     let dead = if leader == 3 { 2 } else { 3 };
     cluster.kill(dead).await;
 
     cluster.add(4).await;
-    let endpoint = cluster.machines[&4].address.to_string();
+    let endpoint = cluster.node_states[&4].address.to_string();
     let group = cluster.group(leader).clone();
     group.add_learner(4, endpoint).await.unwrap();
-    caught_up(&cluster, 4).await;
+    wait_until_caught_up(&cluster, 4).await;
     group.promote(4).await.unwrap();
     group.remove(dead).await.unwrap();
 
     let voters: Vec<u64> = group.status().members.iter().filter(|m| m.voter).map(|m| m.id).collect();
     let expected: Vec<u64> = (1..=4).filter(|id| *id != dead).collect();
     assert_eq!(voters, expected);
-    // The new node counts: without another old one there is still a quorum.
+    // The new node counts towards the quorum, which survives the loss of another old node.
     let other = expected.iter().copied().find(|id| *id != leader && *id != 4).unwrap();
     cluster.kill(other).await;
     cluster.propose("after").await.unwrap();
-    assert_eq!(cluster.converged().await, ["before", "after"]);
+    assert_eq!(cluster.wait_for_convergence().await, ["before", "after"]);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn leader_hands_over_to_the_node_that_was_named() {
-    let cluster = Cluster::of(1..=3).await;
-    let old = cluster.leader().await;
-    let named = (1..=3).find(|id| *id != old).unwrap();
-    assert_eq!(cluster.group(old).transfer_leader(Some(named)).await, Ok(named));
-    assert_eq!(cluster.leader().await, named);
+async fn leadership_transfers_to_requested_node() {
+    let cluster = Cluster::start(1..=3).await;
+    let old_leader = cluster.leader().await;
+    let target = (1..=3).find(|id| *id != old_leader).unwrap();
+    assert_eq!(cluster.group(old_leader).transfer_leader(Some(target)).await, Ok(target));
+    assert_eq!(cluster.leader().await, target);
     cluster.propose("after").await.unwrap();
-    let refused = cluster.group(old).transfer_leader(None).await;
-    assert!(
-        matches!(refused, Err(ChangeError::NotLeader { id: Some(id), .. }) if id == named),
-        "{refused:?}"
-    );
+    let result = cluster.group(old_leader).transfer_leader(None).await;
+    assert!(matches!(result, Err(ChangeError::NotLeader { id: Some(id), .. }) if id == target), "{result:?}");
     assert_eq!(
-        cluster.group(named).transfer_leader(Some(9)).await,
+        cluster.group(target).transfer_leader(Some(9)).await,
         Err(ChangeError::UnknownMember { id: 9 })
     );
     cluster.shutdown().await;
@@ -171,35 +168,36 @@ async fn leader_hands_over_to_the_node_that_was_named() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn removal_without_a_quorum_completes_when_the_quorum_returns() {
-    let mut cluster = Cluster::of(1..=3).await;
-    let old = cluster.leader().await;
-    let [leaving, away] = [1, 2, 3].into_iter().filter(|id| *id != old).collect::<Vec<_>>()[..] else {
-        panic!("three nodes")
-    };
-    // Without the other node, the removal is begun and cannot be finished.
-    cluster.kill(away).await;
-    assert_eq!(cluster.group(old).remove(leaving).await, Err(ChangeError::Indeterminate));
+    let mut cluster = Cluster::start(1..=3).await;
+    let old_leader = cluster.leader().await;
+    let followers: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != old_leader).collect();
+    let [leaving, offline] = followers[..] else { panic!("expected two followers") };
+    // While the remaining follower is down, the removal starts but cannot commit.
+    cluster.kill(offline).await;
+    assert_eq!(cluster.group(old_leader).remove(leaving).await, Err(ChangeError::Indeterminate));
     cluster.kill(leaving).await;
-    cluster.restart(away).await;
-    wait_for("the removal arrives", async || (cluster.group(away).status().members.len() == 2).then_some(()))
-        .await;
-    let members: Vec<u64> = cluster.group(away).status().members.iter().map(|m| m.id).collect();
+    cluster.restart(offline).await;
+    wait_for("the removal is replicated", async || {
+        (cluster.group(offline).status().members.len() == 2).then_some(())
+    })
+    .await;
+    let members: Vec<u64> = cluster.group(offline).status().members.iter().map(|m| m.id).collect();
     assert_eq!(members, [1, 2, 3].into_iter().filter(|id| *id != leaving).collect::<Vec<_>>());
     cluster.propose("after").await.unwrap();
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn leader_that_is_to_remove_itself_hands_over_and_its_successor_removes_it() {
-    let cluster = Cluster::of(1..=3).await;
+async fn leader_hands_over_instead_of_removing_itself() {
+    let cluster = Cluster::start(1..=3).await;
     cluster.propose("before").await.unwrap();
     let leader = cluster.leader().await;
     let Err(ChangeError::NotLeader { id: Some(successor), .. }) = cluster.group(leader).remove(leader).await
     else {
-        panic!("the leader removes itself")
+        panic!("expected a redirect to the successor")
     };
     assert_ne!(successor, leader);
-    wait_for("the successor removes it", async || cluster.group(successor).remove(leader).await.ok()).await;
+    wait_for("the old leader is removed", async || cluster.group(successor).remove(leader).await.ok()).await;
     cluster.group(successor).propose("after".into()).await.unwrap();
     assert_eq!(cluster.group(successor).status().members.len(), 2);
     cluster.shutdown().await;
@@ -207,32 +205,32 @@ async fn leader_that_is_to_remove_itself_hands_over_and_its_successor_removes_it
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_is_initialized_once() {
-    let cluster = Cluster::of(1..=1).await;
-    let again = cluster.group(1).initialize(cluster.members()).await;
-    assert_eq!(again, Err(InitializeError::AlreadyInitialized));
+    let cluster = Cluster::start(1..=1).await;
+    let result = cluster.group(1).initialize(cluster.members()).await;
+    assert_eq!(result, Err(InitializeError::AlreadyInitialized));
     assert!(cluster.group(1).is_initialized());
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stranger_is_neither_promoted_nor_removed() {
-    let cluster = Cluster::of(1..=1).await;
+async fn unknown_node_cannot_be_promoted_or_removed() {
+    let cluster = Cluster::start(1..=1).await;
     assert_eq!(cluster.group(1).promote(5).await, Err(ChangeError::UnknownMember { id: 5 }));
     assert_eq!(cluster.group(1).remove(5).await, Err(ChangeError::UnknownMember { id: 5 }));
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn member_that_moved_is_reached_where_it_is_now() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn member_is_reached_at_updated_endpoint() {
+    let mut cluster = Cluster::start(1..=3).await;
     let leader = cluster.leader().await;
     let moved = (1..=3).find(|id| *id != leader).unwrap();
     cluster.kill(moved).await;
     cluster.propose("while it was away").await.unwrap();
-    let endpoint = cluster.move_machine(moved).await;
+    let endpoint = cluster.restart_at_new_address(moved).await;
     cluster.group(leader).set_endpoint(moved, endpoint.clone()).await.unwrap();
-    assert_eq!(cluster.converged().await, ["while it was away"]);
-    wait_for("the member knows where it is", async || {
+    assert_eq!(cluster.wait_for_convergence().await, ["while it was away"]);
+    wait_for("the member sees its new endpoint", async || {
         let members = cluster.group(moved).status().members;
         members.into_iter().find(|member| member.id == moved && member.endpoint == endpoint)
     })

@@ -1,19 +1,19 @@
-//! A follower that silently loses acknowledged entries must rejoin before it counts again.
+//! A follower that silently loses acknowledged entries must rejoin before it counts towards a quorum again.
 
 use std::{fs, process::Command};
 
 use crate::cluster::{Cluster, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn follower_started_from_an_old_copy_rejoins_before_it_gets_entries() {
-    let mut cluster = Cluster::of(1..=3).await;
+async fn reverted_follower_rejoins_before_receiving_entries() {
+    let mut cluster = Cluster::start(1..=3).await;
     cluster.propose("copied").await.unwrap();
-    cluster.converged().await;
+    cluster.wait_for_convergence().await;
     let leader = cluster.leader().await;
     let reverted = leader % 3 + 1;
     let third = reverted % 3 + 1;
 
-    let dir = cluster.stop_and_config(reverted).await.dir;
+    let dir = cluster.kill_and_get_config(reverted).await.dir;
     let copy = dir.with_extension("copy");
     assert!(Command::new("cp").arg("-a").arg(&dir).arg(&copy).status().unwrap().success());
     cluster.restart(reverted).await;
@@ -35,7 +35,7 @@ async fn follower_started_from_an_old_copy_rejoins_before_it_gets_entries() {
     assert!(cluster.group(reverted).is_recovering_tail(), "a restart forgot the loss");
 
     cluster.restart(third).await;
-    assert_eq!(cluster.converged().await, ["copied", "forgotten"]);
+    assert_eq!(cluster.wait_for_convergence().await, ["copied", "forgotten"]);
     assert_eq!(cluster.leader().await, leader);
     cluster.kill(leader).await;
     cluster.propose("it counts again").await.unwrap();

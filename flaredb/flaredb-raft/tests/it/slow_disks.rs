@@ -76,7 +76,7 @@ fn set_sync_ms(config: &mut NodeConfig, sync_ms: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn cluster_with_500_ms_syncs_bootstraps_transfers_and_fails_over() {
-    let mut cluster = Cluster::adjusted("test", 1..=3, 10_000, |config| set_sync_ms(config, 500)).await;
+    let mut cluster = Cluster::with_config("test", 1..=3, 10_000, |config| set_sync_ms(config, 500)).await;
     cluster.initialize().await;
     let first = cluster.leader().await;
     let second = first % 3 + 1;
@@ -95,6 +95,6 @@ async fn cluster_with_500_ms_syncs_bootstraps_transfers_and_fails_over() {
 
     cluster.kill(second).await;
     cluster.propose("after").await.unwrap();
-    assert_eq!(cluster.converged().await, ["before", "after"]);
+    assert_eq!(cluster.wait_for_convergence().await, ["before", "after"]);
     cluster.shutdown().await;
 }

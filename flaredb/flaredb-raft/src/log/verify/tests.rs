@@ -40,7 +40,7 @@ fn body(index: u64) -> Vec<u8> {
 }
 
 /// The files that a killed process leaves after `ENTRIES` appends and then `more`.
-fn killed_after(more: impl FnOnce(&Engine, &TempDir)) -> TempDir {
+fn crashed_log_after(more: impl FnOnce(&Engine, &TempDir)) -> TempDir {
     let dir = TempDir::new().unwrap();
     let engine = open(&dir).unwrap();
     for index in 1..=ENTRIES {
@@ -54,8 +54,8 @@ fn killed_after(more: impl FnOnce(&Engine, &TempDir)) -> TempDir {
     copy
 }
 
-fn killed() -> TempDir {
-    killed_after(|_, _| {})
+fn crashed_log() -> TempDir {
+    crashed_log_after(|_, _| {})
 }
 
 fn contents(dir: &TempDir) -> Vec<(PathBuf, Vec<u8>)> {
@@ -76,7 +76,7 @@ fn edit(dir: &TempDir, index: u64, change: impl FnOnce(&mut Vec<u8>, usize)) {
     panic!("no file contains entry {index}");
 }
 
-fn flip(dir: &TempDir, index: u64) {
+fn flip_bit(dir: &TempDir, index: u64) {
     edit(dir, index, |bytes, offset| bytes[offset] ^= 1);
 }
 
@@ -100,8 +100,8 @@ fn assert_refused(dir: &TempDir) {
 #[test]
 fn damage_before_valid_batches_is_refused() {
     for index in [1, ENTRIES / 2, ENTRIES - 1] {
-        let dir = killed();
-        flip(&dir, index);
+        let dir = crashed_log();
+        flip_bit(&dir, index);
         assert_refused(&dir);
         fs::remove_file(dir.path().join("watermarks")).unwrap();
         assert_refused(&dir);
@@ -111,19 +111,19 @@ fn damage_before_valid_batches_is_refused() {
 #[test]
 fn damage_beyond_a_stale_watermark_is_refused() {
     let mut stale = Vec::new();
-    let dir = killed_after(|engine, dir| {
+    let dir = crashed_log_after(|engine, dir| {
         stale = fs::read(dir.path().join("watermarks")).unwrap();
         append(engine, ENTRIES + 1, &body(ENTRIES + 1));
         append(engine, ENTRIES + 2, &body(ENTRIES + 2));
     });
     fs::write(dir.path().join("watermarks"), stale).unwrap();
-    flip(&dir, ENTRIES + 1);
+    flip_bit(&dir, ENTRIES + 1);
     assert_refused(&dir);
 }
 
 #[test]
 fn missing_newest_file_is_refused() {
-    let dir = killed();
+    let dir = crashed_log();
     let newest = list_queue(dir.path(), LogQueue::Append).unwrap().pop().unwrap();
     fs::remove_file(newest.build_file_path(dir.path())).unwrap();
     assert_refused(&dir);
@@ -131,8 +131,8 @@ fn missing_newest_file_is_refused() {
 
 #[test]
 fn bad_final_batch_is_saved_and_stays_marked() {
-    let dir = killed();
-    flip(&dir, ENTRIES);
+    let dir = crashed_log();
+    flip_bit(&dir, ENTRIES);
     for _start in 0..2 {
         assert_eq!(open(&dir).unwrap().last_index(1), Some(ENTRIES - 1));
         let saved = fs::read(dir.path().join(UNVERIFIED_TAIL)).unwrap();
@@ -142,7 +142,7 @@ fn bad_final_batch_is_saved_and_stays_marked() {
 
 #[test]
 fn zeroed_final_batch_is_noticed() {
-    let dir = killed();
+    let dir = crashed_log();
     edit(&dir, ENTRIES, |bytes, offset| bytes[batch_start(offset)..].fill(0));
     assert_eq!(open(&dir).unwrap().last_index(1), Some(ENTRIES - 1));
     assert!(has_tail(&dir));
@@ -150,13 +150,13 @@ fn zeroed_final_batch_is_noticed() {
 
 #[test]
 fn kill_in_a_recycled_file_leaves_no_tail() {
-    let dir = killed_after(|engine, _| {
+    let dir = crashed_log_after(|engine, _| {
         for index in ENTRIES + 1..=150 {
             append(engine, index, &body(index));
             let mut batch = LogBatch::default();
             batch.add_command(1, Command::Compact { index });
             engine.write(&mut batch, true).unwrap();
-            engine.collect().unwrap();
+            engine.collect_garbage().unwrap();
         }
     });
     edit(&dir, 150, |bytes, offset| assert!(bytes[offset + 400..].contains(&b'x'), "not recycled"));
@@ -167,7 +167,7 @@ fn kill_in_a_recycled_file_leaves_no_tail() {
 #[test]
 fn value_that_imitates_a_batch_does_not_turn_a_torn_write_into_damage() {
     let mut before_write = Vec::new();
-    let dir = killed_after(|engine, dir| {
+    let dir = crashed_log_after(|engine, dir| {
         before_write = fs::read(dir.path().join("watermarks")).unwrap();
         let mut value = body(ENTRIES + 1);
         edit(dir, ENTRIES, |bytes, offset| {
@@ -176,20 +176,20 @@ fn value_that_imitates_a_batch_does_not_turn_a_torn_write_into_damage() {
         append(engine, ENTRIES + 1, &value);
     });
     fs::write(dir.path().join("watermarks"), before_write).unwrap();
-    flip(&dir, ENTRIES + 1);
+    flip_bit(&dir, ENTRIES + 1);
     assert_eq!(open(&dir).unwrap().last_index(1), Some(ENTRIES));
 }
 
 #[test]
 fn damaged_end_of_the_rewrite_queue_is_refused() {
-    let dir = killed_after(|engine, _| {
+    let dir = crashed_log_after(|engine, _| {
         append(engine, ENTRIES + 1, &[0; 8 << 10]);
         for _file in 0..4 {
             let mut batch = LogBatch::default();
             batch.put(2, b"filler".to_vec(), vec![0; 8 << 10]).unwrap();
             engine.write(&mut batch, true).unwrap();
         }
-        engine.collect().unwrap();
+        engine.collect_garbage().unwrap();
     });
     let newest = list_queue(dir.path(), LogQueue::Rewrite).unwrap().pop().unwrap();
     let path = newest.build_file_path(dir.path());
@@ -201,7 +201,7 @@ fn damaged_end_of_the_rewrite_queue_is_refused() {
 
 #[test]
 fn empty_file_of_a_failed_rotation_is_ignored() {
-    let dir = killed();
+    let dir = crashed_log();
     let mut next = list_queue(dir.path(), LogQueue::Append).unwrap().pop().unwrap();
     next.seq += 1;
     fs::write(next.build_file_path(dir.path()), "").unwrap();
@@ -211,23 +211,23 @@ fn empty_file_of_a_failed_rotation_is_ignored() {
 
 #[test]
 fn accepted_loss_cuts_the_log_once() {
-    let dir = killed();
-    flip(&dir, 5);
+    let dir = crashed_log();
+    flip_bit(&dir, 5);
     fs::write(dir.path().join(ACCEPT_LOSS), "").unwrap();
     assert_eq!(open(&dir).unwrap().last_index(1), Some(4));
     let saved = fs::read(dir.path().join(UNVERIFIED_TAIL)).unwrap();
     assert!(String::from_utf8_lossy(&saved).contains("entry 0030"));
-    flip(&dir, 2);
+    flip_bit(&dir, 2);
     assert_refused(&dir);
 }
 
 #[test]
 fn open_log_is_verified() {
     for index in [1, ENTRIES] {
-        killed_after(|engine, dir| {
+        crashed_log_after(|engine, dir| {
             let verify_all = || (0..10).try_for_each(|turn| engine.verify_file(turn));
             verify_all().unwrap();
-            flip(dir, index);
+            flip_bit(dir, index);
             assert!(description(&verify_all().unwrap_err()).is_some());
         });
     }
@@ -243,7 +243,7 @@ proptest! {
         length in 1_usize..4096,
         fill in prop_oneof![Just(0_u8), any::<u8>()],
     ) {
-        let dir = killed();
+        let dir = crashed_log();
         let mut files = contents(&dir);
         files.retain(|(_, bytes)| !bytes.is_empty());
         let (path, bytes) = file.get_mut(&mut files);
