@@ -13,13 +13,13 @@ const WARNING_PERCENT: u64 = 80;
 const FIX: &str =
     "find the largest project with `photon project show`, and delete some of its data; or raise that limit";
 
-/// Keeps the warning current.
+/// Periodically updates `condition` with a warning about nearly full namespaces.
 pub(crate) async fn monitor(node: Arc<Node>, condition: Condition) {
     loop {
         let mut problems = Vec::new();
         for region in node.regions.iter() {
             for namespace in &region.state.namespaces() {
-                problems.extend(problem(namespace, &region.budget));
+                problems.extend(usage_warning(namespace, &region.budget));
             }
         }
         match problems.is_empty() {
@@ -30,7 +30,7 @@ pub(crate) async fn monitor(node: Arc<Node>, condition: Condition) {
     }
 }
 
-fn problem(namespace: &NamespaceInfo, budget: &Budget) -> Option<String> {
+fn usage_warning(namespace: &NamespaceInfo, budget: &Budget) -> Option<String> {
     let (percent, limit) = nearest_limit(&[
         (namespace.keys, namespace.keys_max, "its key quota"),
         (namespace.bytes, namespace.bytes_max, "its byte quota"),

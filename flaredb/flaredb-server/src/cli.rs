@@ -1,7 +1,7 @@
-//! The command line of `flaredb`: the server itself, and an operator's verbs against a running cluster.
+//! The `flaredb` command line: the server, and operator commands for a running cluster.
 //!
-//! Data goes to stdout, talk to stderr. A verb that fails says what failed, why, and what to do next; its exit code
-//! tells the kind: 64 usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
+//! Data goes to stdout and messages to stderr. A failed command prints what failed, why, and what to do next.
+//! Exit codes: 64 usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
 
 mod archive;
 mod connect;
@@ -30,7 +30,7 @@ struct Cli {
     #[command(flatten)]
     options: Options,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -56,7 +56,7 @@ struct Options {
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run a node.
     Serve(photon_runtime::ServeArgs),
     /// Show each node's role, term, progress and readiness problems. Exits with 5 if any is not ready.
@@ -68,11 +68,11 @@ enum Verb {
     Member {
         /// Subcommand. Default: list.
         #[command(subcommand)]
-        verb: Option<member::Verb>,
+        command: Option<member::MemberCommand>,
     },
     /// Create, list and delete namespaces.
     #[command(alias = "namespaces", subcommand)]
-    Namespace(namespace::Verb),
+    Namespace(namespace::NamespaceCommand),
     /// Read one record.
     Get(data::Get),
     /// Write one record.
@@ -85,7 +85,7 @@ enum Verb {
     Watch(watch::Watch),
     /// Save a cluster snapshot, or restore one into a new cluster.
     #[command(subcommand)]
-    Snapshot(snapshot::Verb),
+    Snapshot(snapshot::SnapshotCommand),
     /// Print a shell completion script, e.g. `flaredb completions bash > /etc/bash_completion.d/flaredb`.
     Completions {
         /// Target shell.
@@ -94,48 +94,51 @@ enum Verb {
     /// Write man pages to a directory, e.g. `flaredb man /usr/local/share/man/man1`.
     Man {
         /// Output directory.
+        // The field name appears in `--help`.
         folder: PathBuf,
     },
 }
 
-/// The whole `main` of the binary.
+/// The entry point of the `flaredb` binary.
 #[must_use]
 pub fn main() -> ExitCode {
     match Cli::try_parse() {
         Err(error) => failure::usage(&error),
-        Ok(Cli { verb: Verb::Serve(args), .. }) => photon_runtime::run_with::<FlareDb>(args),
-        Ok(Cli { verb, options }) => operate(verb, &options),
+        Ok(Cli { command: Command::Serve(args), .. }) => photon_runtime::run_with::<FlareDb>(args),
+        Ok(Cli { command, options }) => run_client_command(command, &options),
     }
 }
 
-fn operate(verb: Verb, options: &Options) -> ExitCode {
-    match run(perform(verb, options)) {
+fn run_client_command(command: Command, options: &Options) -> ExitCode {
+    match block_on(dispatch(command, options)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error),
     }
 }
 
-/// A verb is one conversation; one thread is enough.
-fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+/// Runs a client command on a single-threaded runtime.
+fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-async fn perform(verb: Verb, options: &Options) -> anyhow::Result<()> {
-    match verb {
-        // Taken by `main` before; it runs a runtime of its own.
-        Verb::Serve(_) => Ok(()),
-        Verb::Completions { shell } => Ok(completions(shell, Cli::command())?),
-        Verb::Man { folder } => Ok(manual(&folder, Cli::command())?),
-        Verb::Status => status::status(options).await,
-        Verb::Doctor => doctor::run(options).await,
-        Verb::Member { verb } => member::run(verb.unwrap_or(member::Verb::List), options).await,
-        Verb::Namespace(verb) => namespace::run(verb, options).await,
-        Verb::Get(get) => get.run(options).await,
-        Verb::Put(put) => put.run(options).await,
-        Verb::Delete(delete) => delete.run(options).await,
-        Verb::Scan(scan) => scan.run(options).await,
-        Verb::Watch(watch) => watch.run(options).await,
-        Verb::Snapshot(verb) => snapshot::run(verb, options).await,
+async fn dispatch(command: Command, options: &Options) -> anyhow::Result<()> {
+    match command {
+        // Handled in `main`, because the server creates its own runtime.
+        Command::Serve(_) => Ok(()),
+        Command::Completions { shell } => Ok(completions(shell, Cli::command())?),
+        Command::Man { folder: dir } => Ok(manual(&dir, Cli::command())?),
+        Command::Status => status::status(options).await,
+        Command::Doctor => doctor::run(options).await,
+        Command::Member { command } => {
+            member::run(command.unwrap_or(member::MemberCommand::List), options).await
+        }
+        Command::Namespace(command) => namespace::run(command, options).await,
+        Command::Get(get) => get.run(options).await,
+        Command::Put(put) => put.run(options).await,
+        Command::Delete(delete) => delete.run(options).await,
+        Command::Scan(scan) => scan.run(options).await,
+        Command::Watch(watch) => watch.run(options).await,
+        Command::Snapshot(command) => snapshot::run(command, options).await,
     }
 }
 
@@ -144,20 +147,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn words_of_the_other_programs_are_understood() {
-        for words in [
+    fn command_aliases_are_accepted() {
+        for args in [
             &["member", "list"][..],
             &["members", "list"],
             &["members"],
             &["snapshot", "verify", "file"],
             &["snapshot", "status", "file"],
         ] {
-            assert!(Cli::try_parse_from(["flaredb"].iter().chain(words)).is_ok(), "{words:?}");
+            assert!(Cli::try_parse_from(["flaredb"].iter().chain(args)).is_ok(), "{args:?}");
         }
     }
 }

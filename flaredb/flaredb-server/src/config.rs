@@ -1,5 +1,5 @@
-//! FlareDB's own part of the configuration: the bounds of its database. Who the node is, its peers and its timing are
-//! what every node has, see [`flaredb_node::config`].
+//! FlareDB's configuration. The storage limits are defined here; node identity, peers and Raft timing come
+//! from [`flaredb_node::config`].
 
 use std::time::Duration;
 
@@ -11,89 +11,94 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::Retention;
 
-/// Twice the longest time for which the clients of ours can be told to try.
+/// Twice the longest retry period that our clients can be configured with.
 const IDEMPOTENCY_AGE_MS: u64 = 600_000;
 
-/// With less, the database would do nothing but flush and merge its files.
+/// With less memory, the database would spend all its time flushing and compacting.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 
 /// The whole configuration of a `flaredb serve` process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Where to listen, and the bounds of a request.
+    /// Listen addresses and request limits.
     pub server: ServerConfig,
     /// The node's certificate.
     pub tls: TlsConfig,
-    /// Whose tokens and certificates count.
+    /// Which tokens and certificates are accepted.
     pub auth: AuthConfig,
-    /// What is logged, and how.
+    /// Log filter and format.
     pub log: LogConfig,
-    /// Who this node is.
+    /// This node's ID, endpoint and data directory.
     pub node: NodeConfig,
-    /// Which cluster it belongs to.
+    /// The cluster that this node belongs to.
     pub cluster: ClusterConfig,
-    /// Bounds of the database.
+    /// Storage limits and retention.
     pub storage: StorageConfig,
-    /// Timing of the consensus.
+    /// Raft timing.
     pub raft: RaftConfig,
-    /// Where the node is registered, so that others find it.
+    /// Registration of this node for service discovery.
     pub registry: RegistryConfig,
 }
 
-/// Bounds of the database.
+/// Storage limits and retention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Memory for caches and for writes that are not in the database's files yet. The process takes some 100 MiB
-    /// more, and what the requests take that are under way.
+    /// Memory for caches and write buffers. The process uses about 100 MiB more, plus the memory of in-flight
+    /// requests.
     pub memory_bytes: u64,
-    /// Writes that may be under way at once; more wait.
+    /// Maximum number of in-flight writes; further writes are queued.
     pub proposals_max: u32,
-    /// How long they wait at most, before they are refused with RESOURCE_EXHAUSTED.
+    /// How long a write may be queued before it is rejected with RESOURCE_EXHAUSTED.
     pub proposal_wait_ms: u64,
-    /// Bytes of the writes that are under way or wait; more are refused with RESOURCE_EXHAUSTED at once.
+    /// Maximum total size of in-flight and queued writes; further writes are rejected immediately with
+    /// RESOURCE_EXHAUSTED.
     pub proposals_bytes_max: u64,
-    /// Watches that may be open at once; more are refused with RESOURCE_EXHAUSTED.
+    /// Maximum number of open watches; further watches are rejected with RESOURCE_EXHAUSTED.
     pub watches_max: u32,
-    /// Revisions of a namespace that history keeps.
+    /// Number of revisions retained per namespace.
     pub history_revisions_max: u64,
-    /// History younger than this is kept whatever its number.
+    /// Revisions younger than this are retained even beyond `history_revisions_max`.
     pub history_age_min_ms: u64,
-    /// History older than this goes whatever its number.
+    /// Revisions older than this are compacted even within `history_revisions_max`.
     pub history_age_max_ms: u64,
-    /// Bytes of a namespace's superseded records that history keeps; the oldest go beyond that, whatever their age.
+    /// Maximum size of a namespace's superseded records. Beyond it, the oldest are compacted regardless of
+    /// age.
     pub history_bytes_max: u64,
-    /// How long the ids of commits are remembered, so that a commit that is sent again takes effect once. At least as long
-    /// as any client goes on sending one.
+    /// How long the idempotency IDs of commits are retained, so that a retried commit takes effect once. Must
+    /// cover the longest retry period of any client.
     pub idempotency_age_ms: u64,
-    /// Ids of a namespace that are remembered at most; the oldest go sooner beyond that.
+    /// Maximum number of idempotency IDs per namespace. Beyond it, the oldest expire early.
     pub idempotency_ids_max: u64,
-    /// How often the leader looks for history to forget.
+    /// Interval at which the leader checks for history to compact.
     pub history_check_ms: u64,
-    /// Bytes of the disk that stay free: below them nothing new is written, so that what is under way and the node's
-    /// own votes always have room. As many are held by a file, out of everybody else's reach. 0 keeps no reserve.
+    /// New writes are rejected below this much free disk space, so that in-flight writes and the node's own
+    /// votes can always be stored. A reserve file of the same size protects space from other processes. 0
+    /// disables the reserve.
     pub space_low_bytes: u64,
-    /// A namespace with so many bytes of keys and values stops growing.
+    /// Maximum total size of a namespace's keys and values.
     pub namespace_bytes_max: u64,
-    /// How often the leader has the replicas compare a part of what they hold.
+    /// Interval between audits, in which the replicas compare a range of their data.
     pub audit_interval_ms: u64,
-    /// Bytes of rows in such a part; the next one goes on behind it.
+    /// Bytes of rows compared per audit. The next audit continues where the last one ended.
     pub audit_bytes_max: u64,
-    /// How often, at the latest, the state is flushed, so that the log before it can go.
+    /// Maximum interval between checkpoints, which flush the state so that the log can be purged.
     pub checkpoint_interval_ms: u64,
-    /// Log entries that stay after that, for followers that were away; one that was away for longer gets a snapshot.
+    /// Log entries retained after a checkpoint for lagging followers. A follower that is further behind gets
+    /// a snapshot.
     pub log_entries_kept: u64,
-    /// Bytes of them: fewer entries stay where they are large.
+    /// Maximum total size of the log entries retained after a checkpoint.
     pub log_bytes_kept: u64,
-    /// How long a deleted record of an Eventual namespace is remembered, so that a late older write stays dead.
+    /// How long tombstones of an Eventual namespace are retained, so that a delayed older write cannot
+    /// resurrect a record.
     pub tombstone_retention_ms: u64,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        // openraft tells every step of an election and every unanswered heartbeat; the Raft host tells who leads and
-        // who is silent.
+        // openraft logs every election step and failed heartbeat. The Raft host already logs leader changes
+        // and unresponsive peers.
         let log = LogConfig { filter: "info,openraft=error".to_owned(), ..LogConfig::default() };
         Self {
             server: ServerConfig::default(),
@@ -143,12 +148,11 @@ impl HasCommon for Config {
 }
 
 impl StorageConfig {
-    /// The part of the memory that holds the newest entries of the log, for peers and for `apply`.
+    /// The share of memory that caches the newest log entries, for replication and `apply`.
     pub(crate) fn log_cache_bytes(&self) -> u64 {
         self.memory_bytes / 10
     }
 
-    /// The bounds of writes.
     pub(crate) fn write_limits(&self) -> WriteLimits {
         WriteLimits {
             proposals_max: self.proposals_max,
@@ -171,16 +175,16 @@ impl StorageConfig {
 }
 
 impl Config {
-    /// The bounds of the database, as the rest of the configuration needs them.
+    /// The effective storage settings: idempotency IDs are retained for at least the request timeout.
     pub(crate) fn storage(&self) -> StorageConfig {
         let idempotency_age_ms = self.storage.idempotency_age_ms.max(self.server.request_timeout_ms);
         StorageConfig { idempotency_age_ms, ..self.storage.clone() }
     }
 
-    /// Checks what the types do not say.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// The first field that is wrong, what was found and what would be accepted.
+    /// [`ConfigError`] for the first invalid field, with its value and the accepted values.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.node.check(&self.cluster)?;
         self.check_storage()?;
@@ -204,24 +208,25 @@ impl Config {
             ("storage.checkpoint_interval_ms", storage.checkpoint_interval_ms),
         ];
         if let Some((field, _)) = counts.into_iter().find(|&(_, count)| count == 0) {
-            return Err(wrong(field, "0", "at least 1"));
+            return Err(invalid_field(field, "0", "at least 1"));
         }
         if storage.memory_bytes < MEMORY_BYTES_MIN {
             let accepted = format!("at least {MEMORY_BYTES_MIN}");
-            return Err(wrong("storage.memory_bytes", &storage.memory_bytes.to_string(), &accepted));
+            return Err(invalid_field("storage.memory_bytes", &storage.memory_bytes.to_string(), &accepted));
         }
         if storage.history_age_min_ms > storage.history_age_max_ms {
             let accepted = format!("at most storage.history_age_max_ms ({})", storage.history_age_max_ms);
-            return Err(wrong(
+            return Err(invalid_field(
                 "storage.history_age_min_ms",
                 &storage.history_age_min_ms.to_string(),
                 &accepted,
             ));
         }
-        // A call that is cut off by its deadline is sent again under the same id. The default follows by itself.
+        // A request that times out is retried with the same ID. Values from the default upwards are accepted,
+        // because `storage()` raises them to the timeout.
         if storage.idempotency_age_ms < self.server.request_timeout_ms.min(IDEMPOTENCY_AGE_MS) {
             let accepted = format!("at least server.request_timeout_ms ({})", self.server.request_timeout_ms);
-            return Err(wrong(
+            return Err(invalid_field(
                 "storage.idempotency_age_ms",
                 &storage.idempotency_age_ms.to_string(),
                 &accepted,
@@ -231,7 +236,7 @@ impl Config {
     }
 }
 
-fn wrong(field: &str, found: &str, accepted: &str) -> ConfigError {
+fn invalid_field(field: &str, found: &str, accepted: &str) -> ConfigError {
     ConfigError::invalid(field, found, accepted)
 }
 
@@ -240,11 +245,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_remembered_for_as_long_as_calls_may_take() {
+    fn idempotency_age_covers_request_timeout() {
         let mut config = Config::default();
         config.storage.idempotency_age_ms = config.server.request_timeout_ms - 1;
-        let refused = config.check_storage().unwrap_err().to_string();
-        assert!(refused.contains("storage.idempotency_age_ms"), "{refused}");
+        let message = config.check_storage().unwrap_err().to_string();
+        assert!(message.contains("storage.idempotency_age_ms"), "{message}");
         config = Config::default();
         config.server.request_timeout_ms = 3 * IDEMPOTENCY_AGE_MS;
         config.check_storage().unwrap();

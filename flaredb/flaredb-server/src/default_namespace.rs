@@ -15,22 +15,22 @@ use flaredb_proto::{
 
 use crate::{
     region::{self, Region, Route},
-    status::Refusal,
+    status::RequestError,
 };
 
 /// The id of `default` while it is not stored.
 pub(crate) const PLACEHOLDER: NamespaceId = NamespaceId(0);
 
 /// Returns the stored namespace, or else the placeholder.
-pub(crate) fn describe(region: &Region) -> Result<NamespaceInfo, Refusal> {
+pub(crate) fn describe(region: &Region) -> Result<NamespaceInfo, RequestError> {
     // Read the placeholder first: its revision must predate a concurrent first write.
     let placeholder = region.state.placeholder_namespace(DEFAULT_NAMESPACE);
-    let placeholder = placeholder.map_err(|error| Refusal::unreadable(DEFAULT_NAMESPACE, error))?;
+    let placeholder = placeholder.map_err(|error| RequestError::from_read_error(DEFAULT_NAMESPACE, error))?;
     Ok(region.state.namespace(DEFAULT_NAMESPACE).unwrap_or(placeholder))
 }
 
 /// Stores the namespace, unless a concurrent request already has.
-pub(crate) async fn create(region: &Region, route: Route) -> Result<NamespaceInfo, Refusal> {
+pub(crate) async fn create(region: &Region, route: Route) -> Result<NamespaceInfo, RequestError> {
     let request = CreateNamespaceRequest {
         name: DEFAULT_NAMESPACE.to_owned(),
         mode: NamespaceMode::Strong.into(),
@@ -38,12 +38,14 @@ pub(crate) async fn create(region: &Region, route: Route) -> Result<NamespaceInf
     };
     match region.propose_via(route, Command::CreateNamespace(request)).await {
         Ok(Outcome::Refused(refused)) if refused.reason() != Reason::NamespaceExists => {
-            return Err(region::refused(DEFAULT_NAMESPACE, &refused));
+            return Err(region::command_error(DEFAULT_NAMESPACE, &refused));
         }
         Ok(_) => {}
         // The caller's own write has not been proposed, so it is safe to retry.
-        Err(Refusal::Indeterminate) => {
-            return Err(Refusal::Unavailable("the leader did not respond; nothing was written".to_owned()));
+        Err(RequestError::Indeterminate) => {
+            return Err(RequestError::Unavailable(
+                "the leader did not respond; nothing was written".to_owned(),
+            ));
         }
         Err(error) => return Err(error),
     }
@@ -51,16 +53,16 @@ pub(crate) async fn create(region: &Region, route: Route) -> Result<NamespaceInf
     describe(region)
 }
 
-/// Returns the only page of the placeholder.
-pub(crate) fn scan(placeholder: &NamespaceInfo, request: &ScanRequest) -> Result<ScanResponse, Refusal> {
+/// Scans the placeholder, which yields a single empty page.
+pub(crate) fn scan(placeholder: &NamespaceInfo, request: &ScanRequest) -> Result<ScanResponse, RequestError> {
     let requested = request.revision;
     let revision = placeholder.revision;
     if requested > revision {
-        return Err(Refusal::FutureRevision { requested, newest: revision });
+        return Err(RequestError::FutureRevision { requested, newest: revision });
     }
     // A scan that began before the namespace was deleted must not end as if it were complete.
     if (1..revision).contains(&requested) {
-        return Err(Refusal::TooOld { requested, oldest: placeholder.oldest_revision });
+        return Err(RequestError::TooOld { requested, oldest: placeholder.oldest_revision });
     }
     Ok(ScanResponse { revision, folds: request.fold.is_some(), ..ScanResponse::default() })
 }

@@ -1,94 +1,107 @@
-//! Decides which revisions and tombstones a namespace may forget.
+//! Decides which revisions and idempotency IDs of a namespace can be compacted.
 //!
-//! Pure: the time comes in as an argument. A revision is kept while it is among the newest `revisions_max` or
-//! younger than `age_min`, whichever keeps more, and never beyond `age_max`, nor beyond the newest `bytes_max`. Revisions
-//! carry no time of their own (replicas apply without a clock), so the leader notes how far each namespace was at each
-//! check; a new leader starts with no notes and therefore forgets later, never sooner.
+//! This module is pure: the time is an argument. A revision is retained while it is among the newest
+//! `revisions_max` or younger than `age_min`, but never beyond `age_max` or the newest `bytes_max`. Revisions
+//! have no timestamps, because replicas apply them without a clock, so the leader samples each namespace's
+//! revision at every check. A new leader starts without samples, which can only delay compaction.
 //!
-//! Ids of commits are small and have to last for as long as somebody may send a commit again, so they have an age of
-//! their own.
+//! Idempotency IDs are small and must last as long as a client may retry a commit, so they have their own
+//! retention.
 
 use std::{collections::VecDeque, time::Duration};
 
-/// Notes kept for a namespace; beyond them the oldest go, which only makes compaction by age later.
-const NOTES_MAX: usize = 4_096;
+/// Maximum number of samples per namespace. Dropping the oldest only delays compaction by age.
+const SAMPLES_MAX: usize = 4_096;
 
-/// Nobody writes so many revisions between two checks.
-const LEAP: u64 = 1 << 32;
+/// A larger increase between two checks cannot come from ordinary writes.
+const REVISION_JUMP_THRESHOLD: u64 = 1 << 32;
 
 /// How much history is retained.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retention {
-    /// The newest revisions that are kept whatever their age, up to `age_max`.
+    /// Number of newest revisions that are retained until `age_max`.
     pub(crate) revisions_max: u64,
-    /// Younger revisions are kept whatever their number, so that a watch survives a short absence.
+    /// Younger revisions are retained regardless of their count, so that a watch survives a short
+    /// disconnection.
     pub(crate) age_min: Duration,
-    /// Older revisions go whatever their number.
+    /// Older revisions are compacted regardless of their count.
     pub(crate) age_max: Duration,
-    /// What is superseded beyond so many bytes goes whatever its number and age: the disk is not endless.
+    /// Maximum size of superseded records. Overrides the count and age limits.
     pub(crate) bytes_max: u64,
-    /// Ids of younger revisions are kept, also when their revisions are forgotten.
+    /// How long idempotency IDs are retained, even after their revisions are compacted.
     pub(crate) ids_age: Duration,
-    /// As long as there are no more revisions than this.
+    /// Idempotency IDs are retained for at most this many revisions.
     pub(crate) ids_max: u64,
 }
 
-/// What one leader has seen of one namespace's revision over time.
+/// The leader's samples of one namespace's revision over time.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
-    /// (uptime, revision), both rising.
-    notes: VecDeque<(Duration, u64)>,
-    /// The revision from which on numbers were counted one by one: a restore or a move leaps over many.
-    counted_from: u64,
+pub(crate) struct RevisionTimeline {
+    /// `(uptime, revision)` pairs, increasing in both.
+    samples: VecDeque<(Duration, u64)>,
+    /// Revisions are consecutive from this one on. A restore or a move skips many numbers.
+    consecutive_from: u64,
 }
 
-impl Progress {
-    /// Notes that the namespace is at `revision` now. Equal revisions are noted once: the first time counts.
-    pub(crate) fn note(&mut self, now: Duration, revision: u64) {
-        let last = self.notes.back().map(|&(_, last)| last);
+impl RevisionTimeline {
+    /// Records the namespace's current revision. Only the first sample of each revision is kept.
+    pub(crate) fn record(&mut self, now: Duration, revision: u64) {
+        let last = self.samples.back().map(|&(_, last)| last);
         if last.is_some_and(|last| last >= revision) {
             return;
         }
-        if last.is_none_or(|last| revision - last > LEAP) {
-            self.counted_from = revision;
+        if last.is_none_or(|last| revision - last > REVISION_JUMP_THRESHOLD) {
+            self.consecutive_from = revision;
         }
-        self.notes.push_back((now, revision));
-        if self.notes.len() > NOTES_MAX {
-            self.notes.pop_front();
+        self.samples.push_back((now, revision));
+        if self.samples.len() > SAMPLES_MAX {
+            self.samples.pop_front();
         }
     }
 
-    /// The revision up to which (inclusive) history may go now, if there is any to forget.
+    /// Returns the revision up to which (inclusive) history can be compacted, or `None` if there is nothing
+    /// to compact.
     ///
     /// `oldest` is the oldest revision that is still retained.
-    pub(crate) fn forget_up_to(&mut self, now: Duration, oldest: u64, keep: Retention) -> Option<u64> {
-        let (_, newest) = *self.notes.back()?;
-        let aged_out = self.revision_at(now.checked_sub(keep.age_max));
-        let beyond_count = newest.saturating_sub(keep.revisions_max);
-        let old_enough = self.revision_at(now.checked_sub(keep.age_min));
+    pub(crate) fn compaction_target(
+        &mut self,
+        now: Duration,
+        oldest: u64,
+        retention: Retention,
+    ) -> Option<u64> {
+        let (_, newest) = *self.samples.back()?;
+        let aged_out = self.revision_at(now.checked_sub(retention.age_max));
+        let beyond_count = newest.saturating_sub(retention.revisions_max);
+        let old_enough = self.revision_at(now.checked_sub(retention.age_min));
         let target = aged_out.max(beyond_count.min(old_enough));
-        self.drop_notes_before(now.checked_sub(keep.age_max.max(keep.ids_age)));
+        self.drop_samples_before(now.checked_sub(retention.age_max.max(retention.ids_age)));
         (target > 0 && target >= oldest).then_some(target)
     }
 
-    /// The revision up to which (inclusive) ids may go, once their revisions have; 0: none.
-    pub(crate) fn forget_ids_up_to(&self, now: Duration, keep: Retention) -> u64 {
-        let newest = self.notes.back().map_or(0, |&(_, newest)| newest);
-        let beyond_count = newest.checked_sub(keep.ids_max).filter(|beyond| *beyond >= self.counted_from);
-        self.revision_at(now.checked_sub(keep.ids_age)).max(beyond_count.unwrap_or_default())
+    /// Returns the revision up to which (inclusive) idempotency IDs can be dropped once their revisions are
+    /// compacted, or 0 if none can.
+    pub(crate) fn id_expiry_target(&self, now: Duration, retention: Retention) -> u64 {
+        let newest = self.samples.back().map_or(0, |&(_, newest)| newest);
+        let beyond_count =
+            newest.checked_sub(retention.ids_max).filter(|revision| *revision >= self.consecutive_from);
+        self.revision_at(now.checked_sub(retention.ids_age)).max(beyond_count.unwrap_or_default())
     }
 
     /// The last revision known to have existed at `moment`; 0 when none is known.
     fn revision_at(&self, moment: Option<Duration>) -> u64 {
         let Some(moment) = moment else { return 0 };
-        self.notes.iter().rev().find(|&&(at, _)| at <= moment).map_or(0, |&(_, revision)| revision)
+        self.samples
+            .iter()
+            .rev()
+            .find(|&&(sampled_at, _)| sampled_at <= moment)
+            .map_or(0, |&(_, revision)| revision)
     }
 
-    /// Keeps the youngest of the expired notes: it still says what existed at that moment.
-    fn drop_notes_before(&mut self, moment: Option<Duration>) {
+    /// Drops expired samples except the newest, which is still needed to find the revision at `moment`.
+    fn drop_samples_before(&mut self, moment: Option<Duration>) {
         let Some(moment) = moment else { return };
-        while self.notes.get(1).is_some_and(|&(at, _)| at <= moment) {
-            self.notes.pop_front();
+        while self.samples.get(1).is_some_and(|&(sampled_at, _)| sampled_at <= moment) {
+            self.samples.pop_front();
         }
     }
 }
@@ -97,7 +110,7 @@ impl Progress {
 mod tests {
     use super::*;
 
-    const KEEP: Retention = Retention {
+    const RETENTION: Retention = Retention {
         revisions_max: 100,
         age_min: Duration::from_secs(60),
         age_max: Duration::from_secs(3_600),
@@ -111,56 +124,64 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_revisions_and_the_youngest_are_both_kept() {
-        let mut progress = Progress::default();
-        progress.note(at(0), 500);
-        progress.note(at(30), 1_000);
-        assert_eq!(progress.forget_up_to(at(30), 1, KEEP), None, "everything is younger than a minute");
-        assert_eq!(progress.forget_up_to(at(61), 1, KEEP), Some(500), "only 500 is known to be a minute old");
-        assert_eq!(progress.forget_up_to(at(91), 501, KEEP), Some(900), "the newest 100 stay");
+    fn revisions_are_retained_by_count_or_min_age() {
+        let mut timeline = RevisionTimeline::default();
+        timeline.record(at(0), 500);
+        timeline.record(at(30), 1_000);
+        assert_eq!(
+            timeline.compaction_target(at(30), 1, RETENTION),
+            None,
+            "everything is younger than a minute"
+        );
+        assert_eq!(
+            timeline.compaction_target(at(61), 1, RETENTION),
+            Some(500),
+            "only 500 is known to be a minute old"
+        );
+        assert_eq!(timeline.compaction_target(at(91), 501, RETENTION), Some(900), "the newest 100 stay");
     }
 
     #[test]
-    fn old_revisions_go_even_when_they_are_few() {
-        let mut progress = Progress::default();
-        progress.note(at(0), 5);
-        progress.note(at(1_800), 8);
-        assert_eq!(progress.forget_up_to(at(3_599), 1, KEEP), None);
-        assert_eq!(progress.forget_up_to(at(3_600), 1, KEEP), Some(5));
-        assert_eq!(progress.forget_up_to(at(5_400), 6, KEEP), Some(8));
+    fn max_age_overrides_revision_count() {
+        let mut timeline = RevisionTimeline::default();
+        timeline.record(at(0), 5);
+        timeline.record(at(1_800), 8);
+        assert_eq!(timeline.compaction_target(at(3_599), 1, RETENTION), None);
+        assert_eq!(timeline.compaction_target(at(3_600), 1, RETENTION), Some(5));
+        assert_eq!(timeline.compaction_target(at(5_400), 6, RETENTION), Some(8));
     }
 
     #[test]
-    fn what_is_already_forgotten_is_not_proposed_again() {
-        let mut progress = Progress::default();
-        progress.note(at(0), 500);
-        assert_eq!(progress.forget_up_to(at(61), 1, KEEP), Some(400));
-        assert_eq!(progress.forget_up_to(at(71), 401, KEEP), None);
+    fn compacted_range_is_not_proposed_again() {
+        let mut timeline = RevisionTimeline::default();
+        timeline.record(at(0), 500);
+        assert_eq!(timeline.compaction_target(at(61), 1, RETENTION), Some(400));
+        assert_eq!(timeline.compaction_target(at(71), 401, RETENTION), None);
     }
 
     #[test]
-    fn a_leader_without_notes_forgets_nothing() {
-        assert_eq!(Progress::default().forget_up_to(at(9_999), 1, KEEP), None);
+    fn nothing_is_compacted_without_samples() {
+        assert_eq!(RevisionTimeline::default().compaction_target(at(9_999), 1, RETENTION), None);
     }
 
     #[test]
-    fn ids_outlive_the_revisions_that_are_forgotten_for_their_number() {
-        let mut progress = Progress::default();
-        progress.note(at(0), 500);
-        progress.note(at(100), 9_000);
-        assert_eq!(progress.forget_up_to(at(200), 1, KEEP), Some(8_900));
-        assert_eq!(progress.forget_ids_up_to(at(200), KEEP), 0, "nothing is ten minutes old");
-        assert_eq!(progress.forget_ids_up_to(at(600), KEEP), 500);
-        progress.note(at(601), 50_000);
-        assert_eq!(progress.forget_ids_up_to(at(601), KEEP), 40_000, "more than can be kept");
-        progress.note(at(602), 1 << 50);
-        assert_eq!(progress.forget_ids_up_to(at(602), KEEP), 500, "a leap makes nothing old");
+    fn idempotency_ids_outlive_compacted_revisions() {
+        let mut timeline = RevisionTimeline::default();
+        timeline.record(at(0), 500);
+        timeline.record(at(100), 9_000);
+        assert_eq!(timeline.compaction_target(at(200), 1, RETENTION), Some(8_900));
+        assert_eq!(timeline.id_expiry_target(at(200), RETENTION), 0, "nothing is ten minutes old");
+        assert_eq!(timeline.id_expiry_target(at(600), RETENTION), 500);
+        timeline.record(at(601), 50_000);
+        assert_eq!(timeline.id_expiry_target(at(601), RETENTION), 40_000, "ids_max is exceeded");
+        timeline.record(at(602), 1 << 50);
+        assert_eq!(timeline.id_expiry_target(at(602), RETENTION), 500, "a revision jump expires no IDs");
     }
 
     #[test]
-    fn notes_are_bounded() {
-        let mut progress = Progress::default();
-        (0..10_000).for_each(|second| progress.note(at(second), second + 1));
-        assert_eq!(progress.notes.len(), NOTES_MAX);
+    fn samples_are_bounded() {
+        let mut timeline = RevisionTimeline::default();
+        (0..10_000).for_each(|second| timeline.record(at(second), second + 1));
+        assert_eq!(timeline.samples.len(), SAMPLES_MAX);
     }
 }

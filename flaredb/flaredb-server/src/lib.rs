@@ -1,19 +1,21 @@
-//! FlareDB's server: Raft over flaredb-engine, behind gRPC, as one process for each node.
+//! The FlareDB server: one process per node, which replicates flaredb-engine with Raft and serves it over
+//! gRPC.
 //!
-//! What is joined here comes from elsewhere: the state machine from flaredb-engine, consensus and its log from
-//! flaredb-raft, what a node needs beside them from flaredb-node, the process (config, TLS, identity, authorization, drain) from photon-runtime. This crate's own part
-//! is the meaning of a request: which namespace, which region, which mode, linearizable or local, and what the caller
-//! is told when it cannot be done.
+//! The state machine comes from flaredb-engine, consensus and its log from flaredb-raft, shared node
+//! infrastructure from flaredb-node, and the process scaffolding (config, TLS, identity, authorization,
+//! drain) from photon-runtime. This crate handles requests: it resolves the namespace, region and mode,
+//! chooses a linearizable or local read, and maps failures to errors for the caller.
 //!
 //! # Invariants
-//! - A Strong read is answered only after a read index, at whichever replica; "I am the leader" is never enough.
-//! - A write is answered as failed only if it did not happen. Where that is not known, the answer says so.
-//! - A watcher gets every revision whole, once and in order, or an error; never a gap.
-//! - Everything that waits is bounded: proposals, watches, batches, pages, chunks.
+//! - Any replica serves a Strong read only after obtaining a read index. Believing itself to be the leader is
+//!   never enough.
+//! - A write is reported as failed only if it did not happen. An unknown outcome is reported as unknown.
+//! - A watcher receives every revision completely, once and in order, or an error. There are no gaps.
+//! - All queues and buffers are bounded: proposals, watches, batches, pages and chunks.
 //!
-//! # What it refuses to do
-//! It does not forward streams to the leader or resend a write whose outcome is unknown, it does not open a data
-//! folder of another node or cluster, and it does not go on after a failed fsync.
+//! # Deliberate restrictions
+//! The server does not forward streams to the leader, resend a write whose outcome is unknown, open the data
+//! directory of another node or cluster, or continue after a failed fsync.
 
 mod budget;
 mod capacity;

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-/// Serves RocksDB's allocations too. A write makes some dozens of small ones, many of which another thread frees. It is
-/// built without huge pages: to clear 2 MiB for each buffer of some hundred KiB costs more than they spare.
+/// Also serves RocksDB's allocations. A write needs dozens of small allocations, many of which another thread
+/// frees. Huge pages are disabled: zeroing 2 MiB for each buffer of a few hundred KiB costs more than they
+/// save.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -9,33 +9,33 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::Clock,
-    clocks::Clocks,
+    clocks::ClockAgreement,
     config::Config,
     region::{FIRST_REGION, FlareCommands, Region, Regions},
 };
 
-/// One node.
+/// The state shared by a node's request handlers and background tasks.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// Its folder, opened.
+    /// The open data directory.
     pub(crate) host: Host,
-    /// Where it is reached.
+    /// The advertised endpoint.
     pub(crate) endpoint: String,
-    /// What it hosts.
+    /// The regions hosted on this node.
     pub(crate) regions: Regions,
-    /// Stamps writes.
+    /// Issues timestamps for writes.
     pub(crate) clock: Clock,
-    /// Whether most clocks of the cluster agree.
-    pub(crate) clocks: Clocks,
-    /// Bounds the open watches.
+    /// Whether a majority of the cluster's clocks agree.
+    pub(crate) clock_agreement: ClockAgreement,
+    /// Limits the number of open watches.
     pub(crate) watches: Admission,
-    /// Those of its clients and of the other nodes.
+    /// Connections from clients and peers.
     pub(crate) connections: Connections,
-    /// Ends the open watches.
+    /// Cancels the open watches.
     pub(crate) stop: CancellationToken,
-    /// What it serves with.
+    /// The server's TLS configuration.
     pub(crate) tls: Option<Arc<photon_runtime::Tls>>,
-    /// What it needs to be ready, and what of it is missing.
+    /// The node's readiness conditions.
     pub(crate) health: Health,
 }
 
@@ -48,10 +48,8 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// Opens the node's folder and starts its part in consensus.
-    ///
-    /// # Errors
-    /// [`OpenError`]; nothing of another node's or cluster's data is touched.
+    /// Opens the data directory and starts Raft. Fails without modifying the data if it belongs to another
+    /// node or cluster.
     pub(crate) async fn open(
         config: &Config,
         connector: Connector,
@@ -66,7 +64,7 @@ impl Node {
             endpoint: config.node.endpoint.clone(),
             regions: Regions::new([Arc::new(region)]),
             clock: Clock::default(),
-            clocks: Clocks::default(),
+            clock_agreement: ClockAgreement::default(),
             watches: Admission::new("watches", config.storage.watches_max),
             connections: context.connections.clone(),
             stop: context.shutdown.draining().child_token(),

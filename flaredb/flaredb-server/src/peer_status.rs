@@ -1,4 +1,4 @@
-//! Asks another node for its status.
+//! Fetches the status of another node.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::node::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The status of the node at `endpoint`; `None` if none answers there.
+/// Returns the status of the node at `endpoint`, or `None` if the call fails or times out.
 pub(crate) async fn peer_status(node: &Node, endpoint: &str) -> Option<StatusResponse> {
-    let asked = async {
+    let call = async {
         let channel = flaredb_node::dial(node.tls.as_ref())(endpoint)?.connect().await?;
         Ok::<_, BoxError>(ClusterClient::new(channel).status(StatusRequest {}).await?.into_inner())
     };
-    let answer = timeout(TIMEOUT, asked).await.ok()?;
-    answer.inspect_err(|error| tracing::debug!(endpoint, %error, "a node gives no status")).ok()
+    let result = timeout(TIMEOUT, call).await.ok()?;
+    result.inspect_err(|error| tracing::debug!(endpoint, %error, "a node gives no status")).ok()
 }

@@ -1,14 +1,14 @@
-//! One region of this node: its replica of the state, its Raft group, and the rules for using the two together.
+//! A region on this node: its replica of the state, its Raft group, and the rules for using the two together.
 //!
-//! Writes are proposals, bounded in number. Strong reads ask the group for a read index and then read the replica
-//! directly, so that they never queue behind applies. Everything here belongs to one region; what belongs to the
-//! node is in [`crate::node`].
+//! Writes are Raft proposals, and the number in flight is bounded. Strong reads obtain a read index from the
+//! group and then read the replica directly, so that they never queue behind applies. This module holds
+//! per-region state only; node-wide state is in [`crate::node`].
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 use flaredb_engine::{Applied, EngineError, Entry, NamespaceInfo, REUSED_IDEMPOTENCY_ID};
-use flaredb_node::{Closed, Commands, Host, Hosted, NotProposed};
+use flaredb_node::{Commands, Host, Hosted, NotProposed, SpaceError};
 use flaredb_proto::{
     DEFAULT_NAMESPACE,
     v1::{
@@ -23,10 +23,10 @@ use crate::{
     budget::{self, Budget},
     default_namespace::{self, PLACEHOLDER},
     session::Session,
-    status::{Refusal, mode_name},
+    status::{RequestError, mode_name},
 };
 
-/// The region that holds every namespace until there are more.
+/// The id of the first region, which currently holds all namespaces.
 pub(crate) const FIRST_REGION: u64 = 1;
 
 /// One region on this node.
@@ -44,7 +44,7 @@ impl Deref for Region {
     }
 }
 
-/// What a region's replica makes of FlareDB's commands.
+/// Applies FlareDB's commands to a region's replica.
 #[derive(Debug)]
 pub(crate) struct FlareCommands(pub(crate) flaredb_engine::Region);
 
@@ -60,16 +60,17 @@ impl Commands for FlareCommands {
 
     fn makes_room(&self, command: &[u8]) -> bool {
         let command = FlareRequest::decode(command).ok().and_then(|request| request.command);
-        command.is_some_and(|command| makes_room(&command) || budget::is_deletion(&self.0, &command))
+        command.is_some_and(|command| reclaims_space(&command) || budget::is_deletion(&self.0, &command))
     }
 
-    /// A Strong namespace of FlareDB's has no aux rows; the only one of ChainFire's has.
+    /// Distinguishes FlareDB's data from ChainFire's: ChainFire's single Strong namespace has aux rows,
+    /// FlareDB's have none.
     fn owns_state(&self) -> bool {
-        let is_ours = |info: &NamespaceInfo| {
+        let is_flaredb_namespace = |info: &NamespaceInfo| {
             info.mode != NamespaceMode::Strong
                 || self.0.aux_rows(info.id, &[], &[u8::MAX], 1).is_ok_and(|rows| rows.is_empty())
         };
-        self.0.namespaces().iter().all(is_ours)
+        self.0.namespaces().iter().all(is_flaredb_namespace)
     }
 }
 
@@ -78,22 +79,23 @@ impl Commands for FlareCommands {
 pub(crate) struct Regions(BTreeMap<u64, Arc<Region>>);
 
 impl Regions {
-    /// The regions given.
     pub(crate) fn new(regions: impl IntoIterator<Item = Arc<Region>>) -> Self {
         Self(regions.into_iter().map(|region| (region.id, region)).collect())
     }
 
     /// The region that holds a namespace. Today the first one holds all.
-    pub(crate) fn of_namespace(&self, _name: &str) -> Result<&Arc<Region>, Refusal> {
+    pub(crate) fn for_namespace(&self, _name: &str) -> Result<&Arc<Region>, RequestError> {
         self.first()
     }
 
     /// The region that holds the namespaces' own records and the membership.
-    pub(crate) fn first(&self) -> Result<&Arc<Region>, Refusal> {
-        self.0.get(&FIRST_REGION).ok_or_else(|| Refusal::Unavailable("this node hosts no region".to_owned()))
+    pub(crate) fn first(&self) -> Result<&Arc<Region>, RequestError> {
+        self.0
+            .get(&FIRST_REGION)
+            .ok_or_else(|| RequestError::Unavailable("this node hosts no region".to_owned()))
     }
 
-    /// All of them, by id.
+    /// Iterates over the regions in id order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Region>> {
         self.0.values()
     }
@@ -108,17 +110,17 @@ pub(crate) enum Route {
     Forward,
 }
 
-/// What a write came to.
+/// The outcome of a write.
 #[derive(Debug)]
-pub(crate) enum Written {
-    /// It took effect, at this revision or with this timestamp.
+pub(crate) enum WriteOutcome {
+    /// The write was applied at this revision (Strong) or with this timestamp (Eventual).
     Done(u64),
-    /// Compares did not hold, and nothing was changed.
+    /// At least one compare failed, and nothing was changed.
     Conflicts(Vec<Conflict>),
 }
 
 impl Region {
-    /// What is hosted, as FlareDB understands it.
+    /// Wraps a hosted region and adds FlareDB's space budget.
     pub(crate) fn new(hosted: Arc<Hosted>, host: &Host, namespace_bytes_max: u64) -> Self {
         Self {
             hosted,
@@ -126,22 +128,21 @@ impl Region {
         }
     }
 
-    /// What is hosted, for what goes on beside the requests.
+    /// Returns the underlying hosted region, for background tasks.
     pub(crate) fn hosted(&self) -> &Arc<Hosted> {
         &self.hosted
     }
 
     /// Proposes a command and waits for its outcome.
     ///
-    /// # Errors
-    /// Any [`Refusal`]; only [`Refusal::Indeterminate`] leaves open whether it happened.
-    pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, Refusal> {
+    /// Only [`RequestError::Indeterminate`] leaves it unknown whether the command was applied.
+    pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, RequestError> {
         self.propose_via(Route::Local, command).await
     }
 
     /// Like [`Region::propose`], by the given route.
-    pub(crate) async fn propose_via(&self, route: Route, command: Command) -> Result<Outcome, Refusal> {
-        self.submit(route, makes_room(&command), command).await
+    pub(crate) async fn propose_via(&self, route: Route, command: Command) -> Result<Outcome, RequestError> {
+        self.submit(route, reclaims_space(&command), command).await
     }
 
     async fn propose_in(
@@ -149,64 +150,68 @@ impl Region {
         route: Route,
         namespace: &NamespaceInfo,
         command: Command,
-    ) -> Result<Outcome, Refusal> {
-        let admitted = self.budget.admit(&self.state, namespace, &command);
+    ) -> Result<Outcome, RequestError> {
+        let admission = self.budget.admit(&self.state, namespace, &command);
         // The leader applies no budget to forwarded writes, so this node's decision is final for them.
-        if admitted.is_err() && route == Route::Local {
+        if admission.is_err() && route == Route::Local {
             self.check_leader()?;
         }
-        self.submit(route, admitted?, command).await
+        self.submit(route, admission?, command).await
     }
 
-    async fn submit(&self, route: Route, makes_room: bool, command: Command) -> Result<Outcome, Refusal> {
+    async fn submit(
+        &self,
+        route: Route,
+        frees_space: bool,
+        command: Command,
+    ) -> Result<Outcome, RequestError> {
         let request = FlareRequest { command: Some(command) };
         let bytes = request.encoded_len();
         let encode = || request.encode_to_vec().into();
         let response = match route {
-            Route::Local => self.proposals.propose(makes_room, bytes, encode).await?,
-            Route::Forward => Box::pin(self.proposals.propose_anywhere(makes_room, bytes, encode)).await?,
+            Route::Local => self.proposals.propose(frees_space, bytes, encode).await?,
+            Route::Forward => Box::pin(self.proposals.propose_anywhere(frees_space, bytes, encode)).await?,
         };
-        let response = FlareResponse::decode(response).map_err(|error| Refusal::Storage(Box::new(error)))?;
-        response.outcome.ok_or_else(|| unexpected("a proposal"))
+        let response =
+            FlareResponse::decode(response).map_err(|error| RequestError::Storage(Box::new(error)))?;
+        response.outcome.ok_or_else(|| unexpected_outcome("a proposal"))
     }
 
-    /// Writes to a namespace of the given mode. `command` is made for the id that the name has at the moment.
-    ///
-    /// # Errors
-    /// As [`Region::propose`].
+    /// Writes to a namespace of the given mode. `command` builds the command from the namespace's current id.
     pub(crate) async fn write(
         &self,
         route: Route,
         name: &str,
         mode: NamespaceMode,
         command: impl Fn(u32) -> Command,
-    ) -> Result<Written, Refusal> {
-        let mut namespace = self.writable(route, name, mode).await?;
+    ) -> Result<WriteOutcome, RequestError> {
+        let mut namespace = self.writable_namespace(route, name, mode).await?;
         let mut outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
         if is_refused(&outcome, Reason::NoSuchNamespace) {
-            // The name may have got another id that this replica had not applied yet; nothing was written.
+            // The namespace may have been recreated with a new id that this replica has not applied yet.
+            // Nothing was written, so a retry is safe.
             self.read_index().await?;
-            namespace = self.writable(route, name, mode).await?;
+            namespace = self.writable_namespace(route, name, mode).await?;
             outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
         }
         if is_refused(&outcome, Reason::Moved) {
-            // This replica may not have applied yet where they went.
+            // This replica may not have applied the move yet, and needs it to report the destination.
             self.read_index().await?;
-            check_here(&self.known(name)?)?;
-            return Err(Refusal::Unavailable(format!(
+            check_not_moved(&self.local_namespace(name)?)?;
+            return Err(RequestError::Unavailable(format!(
                 "the records of namespace {name:?} have just come back"
             )));
         }
-        self.written(&namespace, outcome)
+        self.write_outcome(&namespace, outcome)
     }
 
-    /// Returns the stored namespace that takes a write of this mode.
-    async fn writable(
+    /// Returns the namespace for a write and checks its mode. Creates the default namespace on first use.
+    async fn writable_namespace(
         &self,
         route: Route,
         name: &str,
         mode: NamespaceMode,
-    ) -> Result<NamespaceInfo, Refusal> {
+    ) -> Result<NamespaceInfo, RequestError> {
         let mut namespace = self.namespace(name).await?;
         if namespace.id == PLACEHOLDER && namespace.mode == mode {
             namespace = Box::pin(default_namespace::create(self, route)).await?;
@@ -215,80 +220,78 @@ impl Region {
         Ok(namespace)
     }
 
-    /// The namespace of that name, known here or to the leader.
-    ///
-    /// # Errors
-    /// [`Refusal::NoNamespace`] once a leader has confirmed it.
-    pub(crate) async fn namespace(&self, name: &str) -> Result<NamespaceInfo, Refusal> {
+    /// Looks up a namespace. On a local miss, catches up with the leader before returning
+    /// [`RequestError::NoNamespace`].
+    pub(crate) async fn namespace(&self, name: &str) -> Result<NamespaceInfo, RequestError> {
         if let Some(namespace) = self.state.namespace(name) {
             return Ok(namespace);
         }
         self.read_index().await?;
-        self.known(name)
+        self.local_namespace(name)
     }
 
-    /// A Strong namespace whose records are here, as of now: what is read from the replica after this is linearizable.
+    /// Waits for a read index and returns a Strong namespace. Subsequent reads from the replica are
+    /// linearizable.
     ///
-    /// # Errors
-    /// When no leader with a quorum answers, the namespace is none of that mode, or its records are elsewhere.
-    pub(crate) async fn serving(&self, name: &str) -> Result<NamespaceInfo, Refusal> {
-        let namespace = self.strong(name).await?;
-        check_here(&namespace)?;
+    /// Fails if there is no leader with a quorum, or if the namespace is not Strong or has moved to another
+    /// store.
+    pub(crate) async fn readable_namespace(&self, name: &str) -> Result<NamespaceInfo, RequestError> {
+        let namespace = self.strong_namespace(name).await?;
+        check_not_moved(&namespace)?;
         Ok(namespace)
     }
 
-    /// As [`Region::serving`], wherever the records are.
-    ///
-    /// # Errors
-    /// When no leader with a quorum answers, or the namespace is none of that mode.
-    pub(crate) async fn strong(&self, name: &str) -> Result<NamespaceInfo, Refusal> {
+    /// Like [`Region::readable_namespace`], but also accepts a namespace that has moved.
+    pub(crate) async fn strong_namespace(&self, name: &str) -> Result<NamespaceInfo, RequestError> {
         self.read_index().await?;
-        let namespace = self.known(name)?;
+        let namespace = self.local_namespace(name)?;
         check_mode(&namespace, NamespaceMode::Strong)?;
         Ok(namespace)
     }
 
-    /// Waits until this replica holds everything that was acknowledged anywhere before the call.
+    /// Waits until this replica has applied every write that any node acknowledged before the call.
     ///
-    /// # Errors
-    /// [`Refusal::Unavailable`] without a leader and its quorum.
-    pub(crate) async fn read_index(&self) -> Result<u64, Refusal> {
+    /// Returns [`RequestError::Unavailable`] if there is no leader with a quorum.
+    pub(crate) async fn read_index(&self) -> Result<u64, RequestError> {
         self.group.read_index().await.map_err(read_failed)
     }
 
-    /// Refuses what only the leader does, and says who that is.
-    ///
-    /// # Errors
-    /// [`Refusal::NotLeader`].
-    pub(crate) fn check_leader(&self) -> Result<(), Refusal> {
-        let known = self.group.watch_leadership().borrow().clone();
-        if known.role == Role::Leader {
+    /// Returns [`RequestError::NotLeader`], with the leader's id and endpoint if known, unless this node is
+    /// the leader.
+    pub(crate) fn check_leader(&self) -> Result<(), RequestError> {
+        let leadership = self.group.watch_leadership().borrow().clone();
+        if leadership.role == Role::Leader {
             return Ok(());
         }
-        let (id, endpoint) = (known.leader.unwrap_or_default(), known.endpoint.unwrap_or_default());
-        Err(Refusal::NotLeader { id, endpoint })
+        let id = leadership.leader.unwrap_or_default();
+        let endpoint = leadership.endpoint.unwrap_or_default();
+        Err(RequestError::NotLeader { id, endpoint })
     }
 
-    /// A token for what this replica holds now.
+    /// Returns a session token for this replica's applied index.
     pub(crate) fn session(&self) -> Session {
         Session { region: self.id, index: self.state.applied().index }
     }
 
-    /// The namespace of that name, as this replica knows it.
-    pub(crate) fn known(&self, name: &str) -> Result<NamespaceInfo, Refusal> {
+    /// Looks up a namespace in the local replica, which may be stale.
+    pub(crate) fn local_namespace(&self, name: &str) -> Result<NamespaceInfo, RequestError> {
         match self.state.namespace(name) {
             Some(namespace) => Ok(namespace),
             None if name == DEFAULT_NAMESPACE => default_namespace::describe(self),
-            None => Err(Refusal::NoNamespace(name.to_owned())),
+            None => Err(RequestError::NoNamespace(name.to_owned())),
         }
     }
 
-    fn written(&self, namespace: &NamespaceInfo, outcome: Outcome) -> Result<Written, Refusal> {
+    fn write_outcome(
+        &self,
+        namespace: &NamespaceInfo,
+        outcome: Outcome,
+    ) -> Result<WriteOutcome, RequestError> {
         match outcome {
-            Outcome::Done(version) => Ok(Written::Done(version)),
-            Outcome::Conflicts(found) => Ok(Written::Conflicts(found.conflicts)),
-            Outcome::Refused(refused) => Err(refusal(namespace, &refused)),
-            Outcome::Namespace(_) => Err(unexpected("a write")),
+            Outcome::Done(version) => Ok(WriteOutcome::Done(version)),
+            Outcome::Conflicts(list) => Ok(WriteOutcome::Conflicts(list.conflicts)),
+            Outcome::Refused(refused) => Err(write_error(namespace, &refused)),
+            Outcome::Namespace(_) => Err(unexpected_outcome("a write")),
         }
     }
 }
@@ -297,68 +300,70 @@ pub(crate) fn is_refused(outcome: &Outcome, reason: Reason) -> bool {
     matches!(outcome, Outcome::Refused(refused) if refused.reason() == reason)
 }
 
-/// Refuses a namespace that is not in `mode`.
-pub(crate) fn check_mode(namespace: &NamespaceInfo, mode: NamespaceMode) -> Result<(), Refusal> {
+/// Fails unless the namespace is in `mode`.
+pub(crate) fn check_mode(namespace: &NamespaceInfo, mode: NamespaceMode) -> Result<(), RequestError> {
     if namespace.mode == mode {
         return Ok(());
     }
     Err(wrong_mode(namespace))
 }
 
-/// Refuses a namespace whose records are elsewhere.
-pub(crate) fn check_here(namespace: &NamespaceInfo) -> Result<(), Refusal> {
-    match namespace.away() {
+/// Fails if the namespace's records have moved to another store.
+pub(crate) fn check_not_moved(namespace: &NamespaceInfo) -> Result<(), RequestError> {
+    match namespace.blocking_move() {
         None => Ok(()),
-        Some(to) => Err(Refusal::Moved { namespace: namespace.name.clone(), to: to.clone() }),
+        Some(to) => Err(RequestError::Moved { namespace: namespace.name.clone(), to: to.clone() }),
     }
 }
 
-fn wrong_mode(namespace: &NamespaceInfo) -> Refusal {
-    Refusal::WrongMode { namespace: namespace.name.clone(), mode: mode_name(namespace.mode) }
+fn wrong_mode(namespace: &NamespaceInfo) -> RequestError {
+    RequestError::WrongMode { namespace: namespace.name.clone(), mode: mode_name(namespace.mode) }
 }
 
-/// Why the state machine did not apply a command about the namespace of that name.
-pub(crate) fn refused(name: &str, refused: &Refused) -> Refusal {
+/// Converts the state machine's rejection of a command on namespace `name` into a request error.
+pub(crate) fn command_error(name: &str, refused: &Refused) -> RequestError {
     match refused.reason() {
-        Reason::NoSuchNamespace => Refusal::NoNamespace(name.to_owned()),
-        Reason::NamespaceExists => Refusal::NamespaceExists(name.to_owned()),
-        Reason::Invalid => Refusal::invalid("command", refused.message.clone(), "a well-formed command"),
-        _ => Refusal::NotNow(refused.message.clone()),
+        Reason::NoSuchNamespace => RequestError::NoNamespace(name.to_owned()),
+        Reason::NamespaceExists => RequestError::NamespaceExists(name.to_owned()),
+        Reason::Invalid => RequestError::invalid("command", refused.message.clone(), "a well-formed command"),
+        _ => RequestError::FailedPrecondition(refused.message.clone()),
     }
 }
 
-/// Why the state machine did not apply a write to a namespace.
-fn refusal(namespace: &NamespaceInfo, refused: &Refused) -> Refusal {
+/// Converts the state machine's rejection of a write into a request error.
+fn write_error(namespace: &NamespaceInfo, refused: &Refused) -> RequestError {
     match refused.reason() {
         Reason::WrongMode => wrong_mode(namespace),
         Reason::OutsideKeyPrefix => {
             let prefix = String::from_utf8_lossy(&namespace.key_prefix);
-            Refusal::invalid("key", refused.message.clone(), format!("keys that start with {prefix:?}"))
+            RequestError::invalid("key", refused.message.clone(), format!("keys that start with {prefix:?}"))
         }
-        Reason::Invalid if refused.message == REUSED_IDEMPOTENCY_ID => {
-            Refusal::invalid("idempotency_id", REUSED_IDEMPOTENCY_ID, "a new id, or the same request again")
-        }
-        Reason::QuotaExceeded => quota(namespace, &refused.message),
-        Reason::StaleTs => Refusal::invalid(
+        Reason::Invalid if refused.message == REUSED_IDEMPOTENCY_ID => RequestError::invalid(
+            "idempotency_id",
+            REUSED_IDEMPOTENCY_ID,
+            "a new id, or the same request again",
+        ),
+        Reason::QuotaExceeded => quota_error(namespace, &refused.message),
+        Reason::StaleTs => RequestError::invalid(
             "ts",
             refused.message.clone(),
             "a timestamp within the retention of deleted records",
         ),
-        _ => self::refused(&namespace.name, refused),
+        _ => self::command_error(&namespace.name, refused),
     }
 }
 
-fn quota(namespace: &NamespaceInfo, message: &str) -> Refusal {
+fn quota_error(namespace: &NamespaceInfo, message: &str) -> RequestError {
     let (quota, limit) = if message.starts_with("keys") {
         ("keys", namespace.keys_max)
     } else {
         ("bytes", namespace.bytes_max)
     };
-    Refusal::Quota { namespace: namespace.name.clone(), quota, limit }
+    RequestError::Quota { namespace: namespace.name.clone(), quota, limit }
 }
 
-/// Commands that are small and let something be forgotten, or go elsewhere: how an operator gets room back.
-fn makes_room(command: &Command) -> bool {
+/// True for the small commands that an operator uses to reclaim space by deleting or moving data.
+fn reclaims_space(command: &Command) -> bool {
     match command {
         Command::BeginImport(begin) => begin.anew,
         Command::DeleteNamespace(_)
@@ -369,38 +374,38 @@ fn makes_room(command: &Command) -> bool {
     }
 }
 
-impl From<NotProposed> for Refusal {
+impl From<NotProposed> for RequestError {
     fn from(error: NotProposed) -> Self {
         match error {
-            NotProposed::Quarantined | NotProposed::Closed(Closed::HandingOver) => {
+            NotProposed::Quarantined | NotProposed::Closed(SpaceError::HandingOver) => {
                 Self::NotLeader { id: 0, endpoint: String::new() }
             }
-            NotProposed::Closed(Closed::NoRoom(why)) => Self::NoSpace(why),
+            NotProposed::Closed(SpaceError::NoRoom(reason)) => Self::NoSpace(reason),
             NotProposed::Busy(busy) => busy.into(),
             NotProposed::Failed(error) => proposal_failed(error),
         }
     }
 }
 
-fn proposal_failed(error: ProposeError) -> Refusal {
+fn proposal_failed(error: ProposeError) -> RequestError {
     match error {
         ProposeError::NotLeader { id, endpoint } => {
-            Refusal::NotLeader { id: id.unwrap_or_default(), endpoint: endpoint.unwrap_or_default() }
+            RequestError::NotLeader { id: id.unwrap_or_default(), endpoint: endpoint.unwrap_or_default() }
         }
-        ProposeError::Unavailable => Refusal::NotLeader { id: 0, endpoint: String::new() },
-        ProposeError::Indeterminate | ProposeError::Stopped => Refusal::Indeterminate,
-        ProposeError::NoSpace => Refusal::NoSpace(error.to_string()),
+        ProposeError::Unavailable => RequestError::NotLeader { id: 0, endpoint: String::new() },
+        ProposeError::Indeterminate | ProposeError::Stopped => RequestError::Indeterminate,
+        ProposeError::NoSpace => RequestError::NoSpace(error.to_string()),
         ProposeError::TooLarge { bytes, bytes_max } => {
-            Refusal::invalid("request", format!("{bytes} bytes"), format!("at most {bytes_max} bytes"))
+            RequestError::invalid("request", format!("{bytes} bytes"), format!("at most {bytes_max} bytes"))
         }
     }
 }
 
-fn read_failed(error: ReadError) -> Refusal {
-    Refusal::Unavailable(error.to_string())
+fn read_failed(error: ReadError) -> RequestError {
+    RequestError::Unavailable(error.to_string())
 }
 
-/// The state machine answered what it never answers to that.
-pub(crate) fn unexpected(what: &str) -> Refusal {
-    Refusal::Storage(format!("the state machine gave {what} an answer of another kind").into())
+/// Returns the error for a state machine response of the wrong kind.
+pub(crate) fn unexpected_outcome(operation: &str) -> RequestError {
+    RequestError::Storage(format!("the state machine gave {operation} an answer of another kind").into())
 }

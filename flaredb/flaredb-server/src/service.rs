@@ -1,8 +1,8 @@
-//! The gRPC services: each request is let in, checked, routed to its region and answered.
+//! The gRPC services. Each request is authorized, validated and routed to its region.
 //!
-//! Every RPC starts with [`Api::allow`] or [`Api::allow_cluster`], so none can forget who is asking. Bounds of fields
-//! are checked by `flaredb_proto::validate`, the same as in clients and embedded stores; statuses are made by
-//! [`crate::status`] alone.
+//! Every RPC starts with [`Api::authorize_namespace`] or [`Api::authorize_cluster`], so none can skip
+//! authorization. Fields are validated by `flaredb_proto::validate`, as in clients and embedded stores. Only
+//! [`crate::status`] builds gRPC statuses.
 
 pub(crate) mod cas;
 mod clients;
@@ -25,9 +25,9 @@ use photon_runtime::{Action, Principal, Resource, authorize, principal};
 use tonic::{Request, Status};
 
 use self::clients::Clients;
-use crate::{node::Node, region::Region, status::Refusal};
+use crate::{node::Node, region::Region, status::RequestError};
 
-/// What all services share.
+/// State shared by all gRPC services.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     node: Arc<Node>,
@@ -47,36 +47,38 @@ impl Api {
         Self { node, clients: Arc::default() }
     }
 
-    /// Lets the caller do `action` in a namespace, and names the region that holds it.
-    fn allow<T>(
+    /// Authorizes the caller for `action` on a namespace, and returns the namespace's region.
+    fn authorize_namespace<T>(
         &self,
         request: &Request<T>,
         action: Action,
         namespace: &str,
     ) -> Result<&Arc<Region>, Status> {
-        self.allow_principal(principal(request)?, action, namespace)
+        self.authorize_principal(principal(request)?, action, namespace)
     }
 
-    /// Lets somebody do `action` in a namespace, and names the region that holds it.
-    fn allow_principal(
+    /// Authorizes `principal` for `action` on a namespace, and returns the namespace's region. Fails on a
+    /// quarantined node.
+    fn authorize_principal(
         &self,
         principal: &Principal,
         action: Action,
         namespace: &str,
     ) -> Result<&Arc<Region>, Status> {
         authorize(principal, action, &Resource::Namespace(namespace))?;
-        self.quarantine.check().map_err(Refusal::from)?;
-        Ok(self.regions.of_namespace(namespace)?)
+        self.quarantine.check().map_err(RequestError::from)?;
+        Ok(self.regions.for_namespace(namespace)?)
     }
 
-    /// Lets the caller do `action` to the cluster itself.
-    fn allow_cluster<T>(&self, request: &Request<T>, action: Action) -> Result<&Arc<Region>, Status> {
+    /// Authorizes the caller for `action` on the cluster, and returns the first region.
+    fn authorize_cluster<T>(&self, request: &Request<T>, action: Action) -> Result<&Arc<Region>, Status> {
         authorize(principal(request)?, action, &Resource::Cluster)?;
         Ok(self.regions.first()?)
     }
 }
 
-/// Replaces an empty name by `default`. Data calls do this first, so that the resolved name is the one authorized.
+/// Replaces an empty name by `default`. Data calls do this first, so that the resolved name is the one
+/// authorized.
 fn resolve(namespace: &mut String) {
     if namespace.is_empty() {
         namespace.push_str(DEFAULT_NAMESPACE);
@@ -88,18 +90,18 @@ fn may_read(principal: &Principal, namespace: &str) -> bool {
     authorize(principal, Action::Read, &Resource::Namespace(namespace)).is_ok()
 }
 
-impl From<InvalidField> for Refusal {
+impl From<InvalidField> for RequestError {
     fn from(invalid: InvalidField) -> Self {
         Self::invalid(invalid.field, invalid.found, invalid.accepted)
     }
 }
 
-/// Runs a read of a namespace that may take long where it holds up nobody else.
-pub(crate) async fn off_the_reactor<T: Send + 'static>(
+/// Runs a potentially slow read on the blocking thread pool.
+pub(crate) async fn spawn_blocking_read<T: Send + 'static>(
     namespace: &str,
     read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
-) -> Result<T, Refusal> {
-    let read = tokio::task::spawn_blocking(read).await;
-    let read = read.map_err(|stopped| Refusal::Unavailable(stopped.to_string()))?;
-    read.map_err(|error| Refusal::unreadable(namespace, error))
+) -> Result<T, RequestError> {
+    let join_result = tokio::task::spawn_blocking(read).await;
+    let result = join_result.map_err(|error| RequestError::Unavailable(error.to_string()))?;
+    result.map_err(|error| RequestError::from_read_error(namespace, error))
 }

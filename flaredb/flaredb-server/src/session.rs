@@ -1,24 +1,24 @@
-//! Session tokens: what lets an eventual read see an earlier write, at whichever replica it lands.
+//! Session tokens, which let an eventual read see an earlier write on any replica.
 //!
-//! A token names a region and an applied index of its log, nothing of the data. Tokens come back from callers, so
-//! one that this module did not write is refused instead of being read as some index.
+//! A token holds only a region and an applied index of its log. Callers send tokens back, so a malformed one
+//! is rejected instead of being interpreted as an arbitrary index.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 const FORMAT: u8 = 1;
 const LENGTH: usize = 17;
 
-/// "Everything up to `index` of `region`'s log".
+/// A position in a region's Raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Session {
-    /// Whose log it is.
+    /// The region's id.
     pub(crate) region: u64,
     /// The last log index that was seen.
     pub(crate) index: u64,
 }
 
 impl Session {
-    /// The token as callers carry it: opaque to them.
+    /// Encodes the session as an opaque token.
     pub(crate) fn encode(self) -> Bytes {
         let mut token = BytesMut::with_capacity(LENGTH);
         token.put_u8(FORMAT);
@@ -27,7 +27,7 @@ impl Session {
         token.freeze()
     }
 
-    /// Reads a token; `None` for bytes that are none.
+    /// Decodes a token. Returns `None` if it is malformed.
     pub(crate) fn decode(token: &[u8]) -> Option<Self> {
         let (&format, rest) = token.split_first()?;
         let (region, index) = rest.split_first_chunk::<8>()?;
@@ -42,13 +42,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_reads_back_as_it_was_written() {
+    fn token_round_trips() {
         let session = Session { region: 1, index: u64::MAX - 1 };
         assert_eq!(Session::decode(&session.encode()), Some(session));
     }
 
     #[test]
-    fn foreign_bytes_are_no_token() {
+    fn decode_rejects_malformed_tokens() {
         let token = Session { region: 1, index: 2 }.encode();
         let mut other_format = token.to_vec();
         other_format[0] = 9;

@@ -1,8 +1,8 @@
-//! Every way in which a request is refused, and the one place where that becomes a gRPC status.
+//! Request errors and their conversion to gRPC statuses.
 //!
-//! A code alone cannot say where the leader is or how old "too old" is, so the details carry an encoded
-//! `ErrorDetail`. Nothing here ever says that a write failed when it may have happened: that is
-//! [`Refusal::Indeterminate`], and it alone.
+//! A status code cannot carry the leader's address or the oldest retained revision, so the details hold an
+//! encoded `ErrorDetail`. A write that may have been applied is always reported as
+//! [`RequestError::Indeterminate`], never as a definite failure.
 
 use bytes::Bytes;
 use flaredb_engine::{EngineError, ReadError};
@@ -14,31 +14,31 @@ use flaredb_proto::v1::{
 use prost::Message as _;
 use tonic::{Code, Status};
 
-/// Why a request was not done.
+/// An error from handling a request.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
-    /// The caller's input is wrong.
+pub(crate) enum RequestError {
+    /// A field of the request is invalid.
     #[error("{field}: {found} is not accepted; accepted: {accepted}")]
     Invalid {
         /// The request's field.
         field: String,
-        /// What it held.
+        /// The rejected value.
         found: String,
-        /// What it may hold.
+        /// A description of the valid values.
         accepted: String,
     },
     /// There is no such namespace.
     #[error("namespace {0:?} does not exist; make it with: flaredb namespace create {0}")]
     NoNamespace(String),
-    /// There is one of that name already.
+    /// A namespace with this name already exists.
     #[error("namespace {0:?} exists already")]
     NamespaceExists(String),
-    /// The operation belongs to the other mode.
+    /// The operation is not supported in the namespace's mode.
     #[error("namespace {namespace:?} is {mode}: this operation is refused there")]
     WrongMode {
         /// The namespace.
         namespace: String,
-        /// The mode that it is in.
+        /// The namespace's mode.
         mode: &'static str,
     },
     /// The namespace is full.
@@ -51,66 +51,67 @@ pub(crate) enum Refusal {
         /// The quota.
         limit: u64,
     },
-    /// History does not reach back so far.
+    /// The revision has been compacted.
     #[error("revision {requested} is older than the retained history, which starts at {oldest}; read again")]
     TooOld {
-        /// The revision that was asked for.
+        /// The requested revision.
         requested: u64,
-        /// The oldest revision there is.
+        /// The oldest retained revision.
         oldest: u64,
     },
-    /// Whoever knows so late a revision has it from before a restore, or from another cluster.
+    /// A watch's start revision is ahead of this history, so it comes from before a restore or from another
+    /// cluster.
     #[error(
         "revision {requested} does not belong to this history, whose newest is {newest}: was the cluster restored? read again"
     )]
-    Foreign {
-        /// The revision that was asked for.
+    ForeignRevision {
+        /// The requested revision.
         requested: u64,
-        /// The newest revision there is.
+        /// The namespace's current revision.
         newest: u64,
     },
-    /// The namespace has not got that far.
+    /// The namespace has not reached the revision yet.
     #[error("revision {requested} does not exist yet; the newest is {newest}")]
     FutureRevision {
-        /// The revision that was asked for.
+        /// The requested revision.
         requested: u64,
-        /// The newest revision there is.
+        /// The namespace's current revision.
         newest: u64,
     },
-    /// Another node leads. Nothing was written.
-    #[error("this node does not lead; the leader is {}", leader_words(*id, endpoint))]
+    /// This node is not the leader. Nothing was written.
+    #[error("this node does not lead; the leader is {}", describe_leader(*id, endpoint))]
     NotLeader {
-        /// The leader; 0 when there is none at the moment.
+        /// The leader's id, or 0 if no leader is known.
         id: u64,
-        /// Where it is; empty when not known.
+        /// The leader's endpoint, or empty if unknown.
         endpoint: String,
     },
     /// The write may or may not have happened.
     #[error("the outcome of this write is unknown: it may or may not have happened")]
     Indeterminate,
-    /// It did not happen, and cannot at the moment.
+    /// The request cannot be served at the moment, and had no effect.
     #[error("{0}")]
     Unavailable(String),
-    /// Too much is under way.
+    /// A concurrency limit was reached.
     #[error("{limit} {what} are already in progress; try again in a moment")]
     Busy {
-        /// What there is too much of.
+        /// The kind of operation, such as "writes".
         what: &'static str,
-        /// How many are allowed.
+        /// The maximum number of concurrent operations.
         limit: u32,
     },
-    /// There is no room on the disk. Nothing was written.
+    /// The disk is full. Nothing was written.
     #[error("the disk is full, nothing was written: {0}")]
     NoSpace(String),
-    /// The state does not allow it.
+    /// The current state does not allow the operation.
     #[error("{0}")]
-    NotNow(String),
+    FailedPrecondition(String),
     /// The records are in another store.
-    #[error("the records of namespace {namespace:?} {}", moved_words(to))]
+    #[error("the records of namespace {namespace:?} {}", describe_move(to))]
     Moved {
         /// The namespace.
         namespace: String,
-        /// What is known of their move.
+        /// The state of the move and the other store's endpoints.
         to: Move,
     },
     /// There is no such member.
@@ -121,7 +122,7 @@ pub(crate) enum Refusal {
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-impl Refusal {
+impl RequestError {
     /// An invalid field of a request.
     pub(crate) fn invalid(
         field: impl Into<String>,
@@ -131,13 +132,13 @@ impl Refusal {
         Self::Invalid { field: field.into(), found: found.into(), accepted: accepted.into() }
     }
 
-    /// Why a namespace could not be read.
-    pub(crate) fn unreadable(namespace: &str, error: ReadError) -> Self {
+    /// Converts an error from reading `namespace`.
+    pub(crate) fn from_read_error(namespace: &str, error: ReadError) -> Self {
         match error {
             ReadError::TooOld { requested, oldest } => Self::TooOld { requested, oldest },
             ReadError::FutureRevision { requested, newest } => Self::FutureRevision { requested, newest },
             ReadError::Installing => Self::Unavailable(error.to_string()),
-            // It was found by its name a moment ago: it was deleted since.
+            // The lookup by name has just succeeded, so the namespace was deleted in between.
             ReadError::NoNamespace(_) => Self::NoNamespace(namespace.to_owned()),
             ReadError::Engine(error) => error.into(),
         }
@@ -148,9 +149,11 @@ impl Refusal {
             Self::Invalid { .. } | Self::FutureRevision { .. } => Code::InvalidArgument,
             Self::NoNamespace(_) | Self::NoMember(_) => Code::NotFound,
             Self::NamespaceExists(_) => Code::AlreadyExists,
-            Self::WrongMode { .. } | Self::NotNow(_) | Self::Moved { .. } => Code::FailedPrecondition,
+            Self::WrongMode { .. } | Self::FailedPrecondition(_) | Self::Moved { .. } => {
+                Code::FailedPrecondition
+            }
             Self::Quota { .. } | Self::Busy { .. } | Self::NoSpace(_) => Code::ResourceExhausted,
-            Self::TooOld { .. } | Self::Foreign { .. } => Code::OutOfRange,
+            Self::TooOld { .. } | Self::ForeignRevision { .. } => Code::OutOfRange,
             Self::NotLeader { .. } | Self::Unavailable(_) => Code::Unavailable,
             Self::Indeterminate => Code::Unknown,
             Self::Storage(_) => Code::Internal,
@@ -178,8 +181,8 @@ impl Refusal {
             Self::TooOld { requested, oldest } => {
                 Kind::TooOld(TooOld { requested: *requested, oldest: *oldest })
             }
-            // To whoever follows it is the same: what was missed is not to be had.
-            Self::Foreign { requested, newest } => {
+            // A watcher handles this like a compacted revision: the missed events are unavailable.
+            Self::ForeignRevision { requested, newest } => {
                 Kind::TooOld(TooOld { requested: *requested, oldest: newest.saturating_add(1) })
             }
             Self::NotLeader { id, endpoint } => {
@@ -197,19 +200,19 @@ impl Refusal {
     }
 }
 
-impl From<Busy> for Refusal {
+impl From<Busy> for RequestError {
     fn from(busy: Busy) -> Self {
         Self::Busy { what: busy.what, limit: busy.limit }
     }
 }
 
-impl From<Quarantined> for Refusal {
+impl From<Quarantined> for RequestError {
     fn from(quarantined: Quarantined) -> Self {
         Self::Unavailable(quarantined.to_string())
     }
 }
 
-impl From<EngineError> for Refusal {
+impl From<EngineError> for RequestError {
     fn from(error: EngineError) -> Self {
         match error.damage() {
             // The client tries another replica.
@@ -219,35 +222,35 @@ impl From<EngineError> for Refusal {
     }
 }
 
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
-        if let Refusal::Storage(source) = &refusal {
-            // The caller is told that it is this node's fault; only the log says what the fault is.
-            tracing::error!(error = %Chain(source.as_ref()), "storage failed a request");
+impl From<RequestError> for Status {
+    fn from(error: RequestError) -> Self {
+        if let RequestError::Storage(source) = &error {
+            // The caller gets a generic internal error. The cause is only logged.
+            tracing::error!(error = %ErrorChain(source.as_ref()), "storage failed a request");
         }
-        let details = refusal
+        let details = error
             .detail()
             .map_or_else(Bytes::new, |kind| ErrorDetail { kind: Some(kind) }.encode_to_vec().into());
-        Self::with_details(refusal.code(), refusal.to_string(), details)
+        Self::with_details(error.code(), error.to_string(), details)
     }
 }
 
-fn moved_words(to: &Move) -> String {
-    let place = to.endpoints.join(", ");
+fn describe_move(to: &Move) -> String {
+    let endpoints = to.endpoints.join(", ");
     match to.state() {
-        State::Arriving => format!("are being copied here from {place}, which still serves them"),
-        _ => format!("have gone back to {place}"),
+        State::Arriving => format!("are being copied here from {endpoints}, which still serves them"),
+        _ => format!("have gone back to {endpoints}"),
     }
 }
 
-fn leader_words(id: u64, endpoint: &str) -> String {
+fn describe_leader(id: u64, endpoint: &str) -> String {
     if id == 0 { "not known at the moment".to_owned() } else { format!("node {id} at {endpoint}") }
 }
 
-/// An error with all that caused it, on one line.
-pub(crate) struct Chain<'a>(pub(crate) &'a (dyn std::error::Error + 'a));
+/// Displays an error and its chain of sources on one line.
+pub(crate) struct ErrorChain<'a>(pub(crate) &'a (dyn std::error::Error + 'a));
 
-impl std::fmt::Display for Chain<'_> {
+impl std::fmt::Display for ErrorChain<'_> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "{}", self.0)?;
         let mut cause = self.0.source();
@@ -277,31 +280,31 @@ mod tests {
     }
 
     #[test]
-    fn not_leader_says_where_the_leader_is() {
-        let status = Status::from(Refusal::NotLeader { id: 2, endpoint: "https://b:1".to_owned() });
+    fn not_leader_status_includes_leader_endpoint() {
+        let status = Status::from(RequestError::NotLeader { id: 2, endpoint: "https://b:1".to_owned() });
         assert_eq!(status.code(), Code::Unavailable);
         let expected = NotLeader { leader_id: 2, leader_endpoint: "https://b:1".to_owned() };
         assert_eq!(detail_of(&status), Some(Kind::NotLeader(expected)));
     }
 
     #[test]
-    fn an_unknown_outcome_has_a_code_and_a_detail_of_its_own() {
-        let status = Status::from(Refusal::Indeterminate);
+    fn indeterminate_has_distinct_code_and_detail() {
+        let status = Status::from(RequestError::Indeterminate);
         assert_eq!(status.code(), Code::Unknown);
         assert_eq!(detail_of(&status), Some(Kind::Indeterminate(true)));
     }
 
     #[test]
-    fn every_refusal_says_something() {
-        let refusals = [
-            Refusal::invalid("key", "5000 bytes", "at most 4096 bytes"),
-            Refusal::NoNamespace("x".to_owned()),
-            Refusal::WrongMode { namespace: "x".to_owned(), mode: "strong" },
-            Refusal::TooOld { requested: 1, oldest: 5 },
-            Refusal::Busy { what: "writes", limit: 1 },
+    fn errors_have_nonempty_messages() {
+        let errors = [
+            RequestError::invalid("key", "5000 bytes", "at most 4096 bytes"),
+            RequestError::NoNamespace("x".to_owned()),
+            RequestError::WrongMode { namespace: "x".to_owned(), mode: "strong" },
+            RequestError::TooOld { requested: 1, oldest: 5 },
+            RequestError::Busy { what: "writes", limit: 1 },
         ];
-        for refusal in refusals {
-            assert!(!Status::from(refusal).message().is_empty());
+        for error in errors {
+            assert!(!Status::from(error).message().is_empty());
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The file that `snapshot save` writes: a header, then chunks with their own checksums, then an end mark.
+//! The file format of `snapshot save`: a header followed by checksummed chunks, the last of which has an end
+//! mark.
 //!
-//! A file that was cut short, changed or never finished is recognised before a single record of it is restored:
-//! `verify` reads it to its end mark. Nothing of it is ever held whole in memory.
+//! `verify` reads up to the end mark, so a truncated, modified or unfinished file is detected before any
+//! record is restored. The file is streamed and never held in memory as a whole.
 
 use std::io::{self, Read, Write};
 
@@ -10,28 +11,27 @@ use flaredb_proto::v1::SnapshotChunk;
 
 const MAGIC: &[u8; 16] = b"flaredb-snap\0\0\0\x01";
 /// Sequence (8), length (4), CRC-32 (4), last (1).
-const CHUNK_HEADER: usize = 17;
-/// Larger chunks are not written by any server.
+const CHUNK_HEADER_BYTES: usize = 17;
+/// No server sends larger chunks.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 
-/// What is wrong with a snapshot file.
+/// An error reading or writing a snapshot file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchiveError {
-    /// It is no snapshot, or of a version that this program does not know.
+    /// The file is not a snapshot, or has an unknown version.
     #[error("this is not a FlareDB snapshot of a known version")]
-    Foreign,
-    /// It ends before its end mark.
+    UnknownFormat,
+    /// The file ends before the end mark.
     #[error("the snapshot ends after chunk {chunks} without an end mark: it was cut short or never finished")]
-    Cut {
-        /// Whole chunks that it has.
+    Truncated {
+        /// The number of complete chunks.
         chunks: u64,
     },
-    /// A chunk is not what was written.
+    /// A chunk is corrupt.
     #[error("chunk {sequence} of the snapshot is damaged: {what}")]
     Damaged {
-        /// Which chunk.
         sequence: u64,
-        /// What does not fit.
+        /// The check that failed.
         what: &'static str,
     },
     /// The file cannot be read or written.
@@ -44,49 +44,47 @@ pub(crate) enum ArchiveError {
 pub(crate) struct Writer<W> {
     out: W,
     totals: Totals,
-    ended: bool,
+    seen_last_chunk: bool,
 }
 
 /// Reads a snapshot, chunk by chunk.
 #[derive(Debug)]
 pub(crate) struct Reader<R> {
     input: R,
-    next: u64,
-    ended: bool,
+    next_sequence: u64,
+    seen_last_chunk: bool,
 }
 
-/// What a whole snapshot holds.
+/// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Totals {
-    /// Chunks.
     pub(crate) chunks: u64,
-    /// Bytes of their data.
+    /// Payload bytes, excluding headers.
     pub(crate) bytes: u64,
 }
 
 impl Totals {
     fn add(&mut self, chunk: &SnapshotChunk) {
         self.chunks += 1;
-        self.bytes += bytes_of(chunk);
+        self.bytes += payload_bytes(chunk);
     }
 }
 
-/// Bytes of a chunk's data.
-pub(crate) fn bytes_of(chunk: &SnapshotChunk) -> u64 {
+pub(crate) fn payload_bytes(chunk: &SnapshotChunk) -> u64 {
     u64::try_from(chunk.data.len()).unwrap_or(u64::MAX)
 }
 
 impl<W: Write> Writer<W> {
-    /// Starts a snapshot.
+    /// Writes the file header.
     pub(crate) fn new(mut out: W) -> Result<Self, ArchiveError> {
         out.write_all(MAGIC)?;
-        Ok(Self { out, totals: Totals::default(), ended: false })
+        Ok(Self { out, totals: Totals::default(), seen_last_chunk: false })
     }
 
-    /// Appends a chunk as the server sent it, once it has been checked.
+    /// Validates a chunk from the server and appends it unchanged.
     pub(crate) fn append(&mut self, chunk: &SnapshotChunk) -> Result<(), ArchiveError> {
-        check(chunk, self.totals.chunks)?;
-        let mut header = BytesMut::with_capacity(CHUNK_HEADER);
+        validate_chunk(chunk, self.totals.chunks)?;
+        let mut header = BytesMut::with_capacity(CHUNK_HEADER_BYTES);
         header.put_u64(chunk.sequence);
         header.put_u32(u32::try_from(chunk.data.len()).unwrap_or(u32::MAX));
         header.put_u32(chunk.crc32);
@@ -94,14 +92,14 @@ impl<W: Write> Writer<W> {
         self.out.write_all(&header)?;
         self.out.write_all(&chunk.data)?;
         self.totals.add(chunk);
-        self.ended = chunk.last;
+        self.seen_last_chunk = chunk.last;
         Ok(())
     }
 
-    /// Hands the file back; refused when the last chunk has not come.
+    /// Flushes and returns the underlying writer. Fails if the last chunk has not been appended.
     pub(crate) fn finish(mut self) -> Result<(W, Totals), ArchiveError> {
-        if !self.ended {
-            return Err(ArchiveError::Cut { chunks: self.totals.chunks });
+        if !self.seen_last_chunk {
+            return Err(ArchiveError::Truncated { chunks: self.totals.chunks });
         }
         self.out.flush()?;
         Ok((self.out, self.totals))
@@ -109,29 +107,29 @@ impl<W: Write> Writer<W> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Opens a snapshot.
+    /// Reads and validates the file header.
     pub(crate) fn new(mut input: R) -> Result<Self, ArchiveError> {
         let mut magic = [0; MAGIC.len()];
         match input.read_exact(&mut magic) {
-            Ok(()) if &magic == MAGIC => Ok(Self { input, next: 0, ended: false }),
+            Ok(()) if &magic == MAGIC => Ok(Self { input, next_sequence: 0, seen_last_chunk: false }),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error.into()),
-            _ => Err(ArchiveError::Foreign),
+            _ => Err(ArchiveError::UnknownFormat),
         }
     }
 
-    /// The next chunk, checked; `None` behind the one with the end mark.
+    /// Returns the next validated chunk, or `None` after the last one.
     pub(crate) fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, ArchiveError> {
-        if self.ended {
-            return self.nothing_follows();
+        if self.seen_last_chunk {
+            return self.expect_eof();
         }
         let chunk = self.read_chunk()?;
-        check(&chunk, self.next)?;
-        self.next += 1;
-        self.ended = chunk.last;
+        validate_chunk(&chunk, self.next_sequence)?;
+        self.next_sequence += 1;
+        self.seen_last_chunk = chunk.last;
         Ok(Some(chunk))
     }
 
-    /// Reads to the end mark.
+    /// Validates all remaining chunks and returns their totals.
     pub(crate) fn verify(mut self) -> Result<Totals, ArchiveError> {
         let mut totals = Totals::default();
         while let Some(chunk) = self.next_chunk()? {
@@ -141,17 +139,27 @@ impl<R: Read> Reader<R> {
     }
 
     fn read_chunk(&mut self) -> Result<SnapshotChunk, ArchiveError> {
-        let mut header = [0; CHUNK_HEADER];
+        let mut header = [0; CHUNK_HEADER_BYTES];
         self.fill(&mut header)?;
         let mut fields = &header[..];
-        let (sequence, length, crc32) = (fields.get_u64(), fields.get_u32(), fields.get_u32());
+        let sequence = fields.get_u64();
+        let length = fields.get_u32();
+        let crc32 = fields.get_u32();
         let last = match fields.get_u8() {
             mark @ 0..=1 => mark == 1,
-            _ => return Err(ArchiveError::Damaged { sequence: self.next, what: "its end mark is invalid" }),
+            _ => {
+                return Err(ArchiveError::Damaged {
+                    sequence: self.next_sequence,
+                    what: "its end mark is invalid",
+                });
+            }
         };
         let length = usize::try_from(length).ok().filter(|&length| length <= CHUNK_BYTES_MAX);
         let Some(length) = length else {
-            return Err(ArchiveError::Damaged { sequence: self.next, what: "its length is impossible" });
+            return Err(ArchiveError::Damaged {
+                sequence: self.next_sequence,
+                what: "its length is impossible",
+            });
         };
         let mut data = vec![0; length];
         self.fill(&mut data)?;
@@ -160,21 +168,24 @@ impl<R: Read> Reader<R> {
 
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), ArchiveError> {
         self.input.read_exact(buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => ArchiveError::Cut { chunks: self.next },
+            io::ErrorKind::UnexpectedEof => ArchiveError::Truncated { chunks: self.next_sequence },
             _ => error.into(),
         })
     }
 
-    fn nothing_follows(&mut self) -> Result<Option<SnapshotChunk>, ArchiveError> {
+    fn expect_eof(&mut self) -> Result<Option<SnapshotChunk>, ArchiveError> {
         match self.input.read(&mut [0])? {
             0 => Ok(None),
-            _ => Err(ArchiveError::Damaged { sequence: self.next, what: "something follows the end mark" }),
+            _ => Err(ArchiveError::Damaged {
+                sequence: self.next_sequence,
+                what: "something follows the end mark",
+            }),
         }
     }
 }
 
-/// Whether a chunk is the one that must come now, and undamaged.
-fn check(chunk: &SnapshotChunk, expected: u64) -> Result<(), ArchiveError> {
+/// Checks a chunk's sequence number and checksum.
+fn validate_chunk(chunk: &SnapshotChunk, expected: u64) -> Result<(), ArchiveError> {
     let damaged = |what| Err(ArchiveError::Damaged { sequence: expected, what });
     if chunk.sequence != expected {
         return damaged("it is out of order");
@@ -205,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_file_verifies_and_reads_back() {
+    fn finished_file_verifies_and_reads_back() {
         assert_eq!(verify(&file()).unwrap(), Totals { chunks: 2, bytes: 6 });
         let bytes = file();
         let mut reader = Reader::new(&bytes[..]).unwrap();
@@ -213,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_anywhere_is_refused() {
+    fn truncated_file_is_rejected() {
         let file = file();
         for length in 0..file.len() {
             assert!(verify(&file[..length]).is_err(), "cut to {length} bytes");
@@ -221,20 +232,20 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_any_byte_changed_or_added_is_refused() {
+    fn modified_or_extended_file_is_rejected() {
         let file = file();
-        for (at, bit) in (0..file.len()).flat_map(|at| [0x01, 0x40].map(|bit| (at, bit))) {
-            let mut changed = file.clone();
-            changed[at] ^= bit;
-            assert!(verify(&changed).is_err(), "byte {at}, bit {bit:#x}");
+        for (offset, bit) in (0..file.len()).flat_map(|offset| [0x01, 0x40].map(|bit| (offset, bit))) {
+            let mut corrupt_file = file.clone();
+            corrupt_file[offset] ^= bit;
+            assert!(verify(&corrupt_file).is_err(), "byte {offset}, bit {bit:#x}");
         }
         assert!(verify(&[&file[..], b"x"].concat()).is_err());
     }
 
     #[test]
-    fn a_snapshot_without_its_last_chunk_is_not_finished() {
+    fn finish_fails_without_last_chunk() {
         let mut writer = Writer::new(Vec::new()).unwrap();
         writer.append(&chunk(0, b"one", false)).unwrap();
-        assert!(matches!(writer.finish(), Err(ArchiveError::Cut { chunks: 1 })));
+        assert!(matches!(writer.finish(), Err(ArchiveError::Truncated { chunks: 1 })));
     }
 }

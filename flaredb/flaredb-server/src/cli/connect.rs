@@ -11,8 +11,8 @@ use photon_runtime::{
 
 use super::failure::Misuse;
 
-/// Where a node listens that was told nothing.
-const DEFAULT: &str = "http://127.0.0.1:7401";
+/// The endpoint of a node with the default configuration.
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
 
 /// Endpoints and credentials.
 #[derive(Clone, Debug, Args)]
@@ -21,8 +21,8 @@ pub(crate) struct Options {
     /// `photon` context that supplies omitted options. Default: the current context.
     #[arg(long, global = true, env = "PHOTON_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// Node endpoints, e.g. https://db1:7001,https://db2:7001; one reachable node is enough. Default: from the context, or
-    /// http://127.0.0.1:7401.
+    /// Node endpoints, e.g. https://db1:7001,https://db2:7001; one reachable node is enough. Default: from
+    /// the context, or http://127.0.0.1:7401.
     #[arg(long, global = true, value_delimiter = ',', env = "FLAREDB_ENDPOINTS", value_name = "URL")]
     endpoints: Vec<String>,
     /// The CA that signed the nodes' certificates (PEM).
@@ -55,33 +55,33 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// A client of the whole cluster.
+    /// Connects to the cluster through all configured endpoints.
     pub(crate) async fn client(&self) -> anyhow::Result<RdbClient> {
-        self.client_of(self.endpoints()?).await
+        self.client_for(self.endpoints()?).await
     }
 
-    /// The nodes to ask.
+    /// The endpoints from the flags, the context or the default.
     pub(crate) fn endpoints(&self) -> anyhow::Result<Vec<String>> {
-        Ok(self.reach()?.endpoints)
+        Ok(self.resolve_target()?.endpoints)
     }
 
-    /// A client of one node alone.
-    pub(crate) async fn client_of(&self, endpoints: Vec<String>) -> anyhow::Result<RdbClient> {
-        let ConnectionTarget { credentials, .. } = self.reach()?;
+    /// Connects through the given endpoints only.
+    pub(crate) async fn client_for(&self, endpoints: Vec<String>) -> anyhow::Result<RdbClient> {
+        let ConnectionTarget { credentials, .. } = self.resolve_target()?;
         let identity = credentials.identity_pem().map(|(cert, key)| (cert.to_vec(), key.to_vec()));
         let tls = credentials.ca_pem().map(|ca| Tls { ca: ca.to_vec(), identity });
-        let given = self.given_token()?;
+        let explicit_token = self.explicit_token()?;
         let config = ClientConfig {
             tls: tls.and_then(|tls| tls.for_endpoints(&endpoints)),
             endpoints,
-            token: given.or_else(|| credentials.token()).map(str::to_owned),
+            token: explicit_token.or_else(|| credentials.token()).map(str::to_owned),
             request_timeout: self.timeout(),
             ..ClientConfig::default()
         };
         Ok(RdbClient::connect(config).await?)
     }
 
-    /// How long a request may take.
+    /// The request timeout.
     pub(crate) fn timeout(&self) -> Duration {
         match (self.timeout_s, self.timeout_ms) {
             (Some(seconds), _) => Duration::from_secs(seconds),
@@ -90,21 +90,21 @@ impl Options {
         }
     }
 
-    fn reach(&self) -> anyhow::Result<ConnectionTarget> {
+    fn resolve_target(&self) -> anyhow::Result<ConnectionTarget> {
         if self.cert.is_some() != self.key.is_some() {
             return Err(Misuse("--cert and --key belong together".to_owned()).into());
         }
-        let given = ConnectionOptions {
+        let options = ConnectionOptions {
             context: self.context.clone(),
             endpoints: self.endpoints.clone(),
             ca: self.ca.clone(),
             identity: self.cert.clone().zip(self.key.clone()),
             token_file: self.token_file.clone(),
         };
-        Ok(given.reach(|context| context.flaredb_endpoints.clone(), DEFAULT)?)
+        Ok(options.resolve(|context| context.flaredb_endpoints.clone(), DEFAULT_ENDPOINT)?)
     }
 
-    fn given_token(&self) -> anyhow::Result<Option<&str>> {
+    fn explicit_token(&self) -> anyhow::Result<Option<&str>> {
         match self.token.as_ref().map(Secret::expose) {
             Some(path) if std::path::Path::new(path).is_file() => {
                 Err(Misuse("--token takes the token itself; its file is given by --token-file".to_owned())

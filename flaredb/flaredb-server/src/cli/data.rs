@@ -1,7 +1,7 @@
-//! `flaredb get`, `put`, `delete` and `scan`: records, in whichever mode their namespace is.
+//! `flaredb get`, `put`, `delete` and `scan`, for both Strong and Eventual namespaces.
 //!
-//! A write without `--if-version` reads the record first and then compares with what it read; when somebody else was
-//! in between it reads again, a few times, and never writes over what it has not seen.
+//! A Strong write without `--if-version` reads the current version and then does a compare-and-swap. On a
+//! conflict it retries a few times, so it never overwrites a version that it has not read.
 
 use std::io::{IsTerminal as _, Read as _};
 
@@ -20,8 +20,8 @@ use super::{
     output::{self, Row},
 };
 
-/// Reads before a write without `--if-version` gives up against other writers.
-const ATTEMPTS: u32 = 5;
+/// Compare-and-swap attempts for a write without `--if-version`.
+const CAS_ATTEMPTS_MAX: u32 = 5;
 
 /// Read one record.
 #[derive(Debug, Args)]
@@ -79,14 +79,14 @@ pub(crate) struct Scan {
 
 /// A record as it is printed; `version` is a timestamp in Eventual namespaces.
 #[derive(Serialize)]
-struct Shown {
+struct RecordRow {
     key: String,
     version: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
 }
 
-impl Row for Shown {
+impl Row for RecordRow {
     const COLUMNS: &'static [&'static str] = &["KEY", "VERSION", "VALUE"];
 
     fn cells(&self) -> Vec<String> {
@@ -95,21 +95,24 @@ impl Row for Shown {
 }
 
 impl Get {
-    /// Does it.
     pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
-        let key = bytes_of("key", &self.key)?;
+        let key = parse_bytes_arg("key", &self.key)?;
         let client = options.connect.client().await?;
-        let found = read(&client, &self.namespace, key).await?;
-        let missing = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
-        let (value, version) = found.ok_or_else(missing)?;
+        let record = read(&client, &self.namespace, key).await?;
+        let not_found = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
+        let (value, version) = record.ok_or_else(not_found)?;
         if self.raw {
             return Ok(output::bytes(&value)?);
         }
-        Ok(options.output.row(&Shown { key: self.key, version, value: Some(output::text(&value)) })?)
+        Ok(options.output.row(&RecordRow {
+            key: self.key,
+            version,
+            value: Some(output::format_bytes(&value)),
+        })?)
     }
 }
 
-/// Value and version, or timestamp, of one record.
+/// Reads a record's value and version (its timestamp in an Eventual namespace).
 async fn read(client: &RdbClient, namespace: &str, key: Bytes) -> anyhow::Result<Option<(Bytes, u64)>> {
     Ok(match mode(client, namespace).await? {
         NamespaceMode::Eventual => {
@@ -124,25 +127,28 @@ async fn mode(client: &RdbClient, namespace: &str) -> anyhow::Result<NamespaceMo
 }
 
 impl Put {
-    /// Does it.
     pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
-        let key = bytes_of("key", &self.key)?;
+        let key = parse_bytes_arg("key", &self.key)?;
         let value = self.value()?;
         let client = options.connect.client().await?;
         if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
-            refuse_version(self.if_version)?;
-            let written = client.raw_put(&self.namespace, key, value).await?;
-            return Ok(options.output.row(&Shown { key: self.key, version: written.ts, value: None })?);
+            reject_if_version(self.if_version)?;
+            let response = client.raw_put(&self.namespace, key, value).await?;
+            return Ok(options.output.row(&RecordRow {
+                key: self.key,
+                version: response.ts,
+                value: None,
+            })?);
         }
         let version = self.put_strong(&client, key, value).await?;
-        Ok(options.output.row(&Shown { key: self.key, version, value: None })?)
+        Ok(options.output.row(&RecordRow { key: self.key, version, value: None })?)
     }
 
     async fn put_strong(&self, client: &RdbClient, key: Bytes, value: Bytes) -> anyhow::Result<u64> {
-        for _attempt in 0..ATTEMPTS {
+        for _attempt in 0..CAS_ATTEMPTS_MAX {
             let expected = match self.if_version {
                 Some(version) => version,
-                None => version_now(client, &self.namespace, &key).await?,
+                None => current_version(client, &self.namespace, &key).await?,
             };
             match client.cas_put(&self.namespace, key.clone(), value.clone(), expected).await? {
                 Swap::Done(version) => return Ok(version),
@@ -152,32 +158,35 @@ impl Put {
                 Swap::Conflict { .. } => {}
             }
         }
-        Err(Failure::Contended { key: self.key.clone(), attempts: ATTEMPTS }.into())
+        Err(Failure::Contended { key: self.key.clone(), attempts: CAS_ATTEMPTS_MAX }.into())
     }
 
     fn value(&self) -> anyhow::Result<Bytes> {
         if self.value != "-" {
-            return bytes_of("value", &self.value);
+            return parse_bytes_arg("value", &self.value);
         }
         let mut stdin = std::io::stdin();
         if stdin.is_terminal() {
             output::remark("reading the value from the terminal; Ctrl-D ends it");
         }
         let mut value = Vec::new();
-        // One byte more than is accepted is enough to be refused.
-        let most = u64::try_from(limits::VALUE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
-        stdin.by_ref().take(most).read_to_end(&mut value).context("cannot read the value from stdin")?;
+        // One byte over the limit is enough for an oversized value to be rejected.
+        let read_limit = u64::try_from(limits::VALUE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
+        stdin
+            .by_ref()
+            .take(read_limit)
+            .read_to_end(&mut value)
+            .context("cannot read the value from stdin")?;
         Ok(value.into())
     }
 }
 
 impl Delete {
-    /// Does it.
     pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
-        let key = bytes_of("key", &self.key)?;
+        let key = parse_bytes_arg("key", &self.key)?;
         let client = options.connect.client().await?;
         if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
-            refuse_version(self.if_version)?;
+            reject_if_version(self.if_version)?;
             client.raw_delete(&self.namespace, key).await?;
         } else {
             self.delete_strong(&client, key).await?;
@@ -187,67 +196,70 @@ impl Delete {
     }
 
     async fn delete_strong(&self, client: &RdbClient, key: Bytes) -> anyhow::Result<u64> {
-        let missing = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
-        for _attempt in 0..ATTEMPTS {
+        let not_found = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
+        for _attempt in 0..CAS_ATTEMPTS_MAX {
             let expected = match self.if_version {
                 Some(version) => version,
-                None => version_now(client, &self.namespace, &key).await?,
+                None => current_version(client, &self.namespace, &key).await?,
             };
             if expected == 0 {
-                return Err(missing().into());
+                return Err(not_found().into());
             }
             match client.cas_delete(&self.namespace, key.clone(), expected).await? {
                 Swap::Done(revision) => return Ok(revision),
-                Swap::Conflict { version: 0, .. } => return Err(missing().into()),
+                Swap::Conflict { version: 0, .. } => return Err(not_found().into()),
                 Swap::Conflict { version: found, .. } if self.if_version.is_some() => {
                     return Err(Failure::Conflict { key: self.key.clone(), expected, found }.into());
                 }
                 Swap::Conflict { .. } => {}
             }
         }
-        Err(Failure::Contended { key: self.key.clone(), attempts: ATTEMPTS }.into())
+        Err(Failure::Contended { key: self.key.clone(), attempts: CAS_ATTEMPTS_MAX }.into())
     }
 }
 
 impl Scan {
-    /// Does it.
     pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
-        let prefix = bytes_of("prefix", &self.prefix)?;
+        let prefix = parse_bytes_arg("prefix", &self.prefix)?;
         let client = options.connect.client().await?;
-        let shown = match mode(&client, &self.namespace).await? {
-            NamespaceMode::Eventual => self.eventual(&client, prefix).await?,
-            _ => self.strong(&client, prefix).await?,
+        let rows = match mode(&client, &self.namespace).await? {
+            NamespaceMode::Eventual => self.scan_eventual(&client, prefix).await?,
+            _ => self.scan_strong(&client, prefix).await?,
         };
-        if shown.len() == self.limit {
+        if rows.len() == self.limit {
             output::remark(&format!("these are the first {}; more with --limit", self.limit));
         }
-        Ok(options.output.rows(&shown)?)
+        Ok(options.output.rows(&rows)?)
     }
 
-    async fn strong(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<Shown>> {
+    async fn scan_strong(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<RecordRow>> {
         let records = client.scan_prefix(&self.namespace, prefix).take(self.limit);
-        let shown = records.map_ok(|record| self.shown(&record.key, record.version, &record.value));
-        Ok(shown.try_collect().await?)
+        let rows = records.map_ok(|record| self.to_row(&record.key, record.version, &record.value));
+        Ok(rows.try_collect().await?)
     }
 
-    async fn eventual(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<Shown>> {
+    async fn scan_eventual(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<RecordRow>> {
         let records = client.raw_scan_prefix(&self.namespace, prefix).take(self.limit);
-        let shown = records.map_ok(|record| self.shown(&record.key, record.ts, &record.value));
-        Ok(shown.try_collect().await?)
+        let rows = records.map_ok(|record| self.to_row(&record.key, record.ts, &record.value));
+        Ok(rows.try_collect().await?)
     }
 
-    fn shown(&self, key: &[u8], version: u64, value: &[u8]) -> Shown {
-        Shown { key: output::text(key), version, value: (!self.keys_only).then(|| output::text(value)) }
+    fn to_row(&self, key: &[u8], version: u64, value: &[u8]) -> RecordRow {
+        RecordRow {
+            key: output::format_bytes(key),
+            version,
+            value: (!self.keys_only).then(|| output::format_bytes(value)),
+        }
     }
 }
 
-/// The version that a record has now; 0: there is none.
-async fn version_now(client: &RdbClient, namespace: &str, key: &Bytes) -> anyhow::Result<u64> {
+/// Returns a record's current version, or 0 if it does not exist.
+async fn current_version(client: &RdbClient, namespace: &str, key: &Bytes) -> anyhow::Result<u64> {
     Ok(client.get(namespace, key.clone()).await?.record.map_or(0, |record| record.version))
 }
 
-/// Timestamps decide in Eventual namespaces, so there is no version to compare with.
-fn refuse_version(version: Option<u64>) -> anyhow::Result<()> {
+/// Rejects `--if-version` for an Eventual namespace, which orders writes by timestamp and has no versions.
+fn reject_if_version(version: Option<u64>) -> anyhow::Result<()> {
     match version {
         None => Ok(()),
         Some(_) => {
@@ -256,8 +268,8 @@ fn refuse_version(version: Option<u64>) -> anyhow::Result<()> {
     }
 }
 
-/// Bytes as they are given on the command line.
-pub(crate) fn bytes_of(what: &str, text: &str) -> anyhow::Result<Bytes> {
-    let parsed = output::parse_bytes(text);
-    parsed.map_err(|error| Misuse(format!("the {what} is not valid base64: {error}")).into())
+/// Parses a command-line argument that is either text or `base64:...`.
+pub(crate) fn parse_bytes_arg(argument_name: &str, text: &str) -> anyhow::Result<Bytes> {
+    let result = output::parse_bytes(text);
+    result.map_err(|error| Misuse(format!("the {argument_name} is not valid base64: {error}")).into())
 }

@@ -3,120 +3,104 @@
 use std::process::ExitCode;
 
 use flaredb_client::Error;
-use photon_runtime::operator::{ConnectionTargetError, Exit, unreached};
+use photon_runtime::operator::{ConnectionTargetError, Exit, connection_hint};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 
 use super::archive::ArchiveError;
 
-/// What a verb itself finds, without the server having refused anything.
+/// A failure that the CLI detects itself, as opposed to an error from the server.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// There is no such record.
     #[error("there is no record {key:?} in namespace {namespace:?}")]
     NoRecord {
-        /// The namespace.
         namespace: String,
-        /// The key, as it was given.
+        /// The key as given on the command line.
         key: String,
     },
-    /// There is no such namespace, but one whose name is nearly the same.
+    /// The namespace does not exist, but one with a similar name does.
     #[error("namespace {name:?} does not exist; did you mean {near:?}?")]
     NoNamespace {
-        /// The name that was given.
         name: String,
-        /// The one that is there.
+        /// The similar existing name.
         near: String,
     },
-    /// The record is at another version than the one that was asked for.
+    /// The record's version differs from `--if-version`.
     #[error("{key:?} is at version {found}, not {expected}; nothing was changed")]
     Conflict {
-        /// The key, as it was given.
+        /// The key as given on the command line.
         key: String,
-        /// The version that was asked for.
         expected: u64,
-        /// The version found; 0: there is no record.
+        /// The actual version, or 0 if the record does not exist.
         found: u64,
     },
-    /// The cluster is not well.
+    /// `doctor` found serious problems.
     #[error("{bad} of {findings} findings are bad")]
-    Unwell {
-        /// How many are.
-        bad: usize,
-        /// How many there are.
-        findings: usize,
-    },
-    /// Some nodes do not answer or are not ready.
+    Unhealthy { bad: usize, findings: usize },
+    /// Some nodes are unreachable or not ready.
     #[error("{unready} of {nodes} nodes are not ready")]
-    Unready {
-        /// How many are not.
-        unready: usize,
-        /// How many there are.
-        nodes: usize,
-    },
-    /// Nobody answers where a new node should be.
+    Unready { unready: usize, nodes: usize },
+    /// The node to be added refuses connections.
     #[error("node {id} does not answer at {endpoint}; it was not added")]
-    Silent {
-        /// Its id.
+    NodeUnreachable {
         id: u64,
-        /// Where it was asked.
         endpoint: String,
-        /// Why not.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Other writers were faster, again and again.
+    /// Every compare-and-swap attempt lost to a concurrent writer.
     #[error("others wrote {key:?} each time in {attempts} attempts; nothing was changed")]
     Contended {
-        /// The key, as it was given.
+        /// The key as given on the command line.
         key: String,
-        /// How often it was tried.
         attempts: u32,
     },
 }
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
-    photon_runtime::operator::report(error.as_ref(), next_step(error), exit(error))
+    photon_runtime::operator::report(error.as_ref(), next_step(error), exit_code(error))
 }
 
-fn exit(error: &anyhow::Error) -> Exit {
-    if found::<Misuse>(error).is_some() || found::<ConnectionTargetError>(error).is_some() {
+fn exit_code(error: &anyhow::Error) -> Exit {
+    if find_cause::<Misuse>(error).is_some() || find_cause::<ConnectionTargetError>(error).is_some() {
         return Exit::Usage;
     }
-    if found::<ArchiveError>(error).is_some() {
+    if find_cause::<ArchiveError>(error).is_some() {
         return Exit::Failure;
     }
-    if let Some(failure) = found::<Failure>(error) {
+    if let Some(failure) = find_cause::<Failure>(error) {
         return match failure {
             Failure::NoRecord { .. } | Failure::NoNamespace { .. } => Exit::NotFound,
-            Failure::Unwell { .. } => Exit::Failure,
-            Failure::Unready { .. } | Failure::Silent { .. } => Exit::Unavailable,
+            Failure::Unhealthy { .. } => Exit::Failure,
+            Failure::Unready { .. } | Failure::NodeUnreachable { .. } => Exit::Unavailable,
             Failure::Conflict { .. } | Failure::Contended { .. } => Exit::Conflict,
         };
     }
-    found::<Error>(error).map_or(Exit::Failure, |error| Exit::of(error.code()))
+    find_cause::<Error>(error).map_or(Exit::Failure, |error| Exit::of(error.code()))
 }
 
 fn next_step(error: &anyhow::Error) -> Option<&'static str> {
-    if let Some(failure) = found::<Failure>(error) {
+    if let Some(failure) = find_cause::<Failure>(error) {
         return Some(match failure {
-            Failure::Unwell { .. } => "apply the fixes in the last column",
+            Failure::Unhealthy { .. } => "apply the fixes in the last column",
             Failure::NoRecord { .. } => "list them with: flaredb scan NAMESPACE",
             Failure::NoNamespace { .. } => "list them with: flaredb namespace list",
             Failure::Unready { .. } => "see why, and what to do: flaredb doctor",
-            Failure::Silent { .. } => "start it with an empty cluster.initial_members, then repeat this",
+            Failure::NodeUnreachable { .. } => {
+                "start it with an empty cluster.initial_members, then repeat this"
+            }
             Failure::Conflict { .. } | Failure::Contended { .. } => {
                 "read it again, then decide: flaredb get NAMESPACE KEY"
             }
         });
     }
-    Some(match found::<Error>(error)? {
+    Some(match find_cause::<Error>(error)? {
         Error::Invalid { field, found, .. } if field == "endpoints" && found.ends_with("without a CA") => {
             "give --ca FILE, or a context that names it: photon context set"
         }
         Error::Unauthenticated { .. } => "give an operator's token: --token-file FILE, or photon context set",
         Error::Denied { .. } => "use the token of an operator who may do this",
-        Error::Unavailable { source } => unreached(&source.message),
+        Error::Unavailable { source } => connection_hint(&source.message),
         Error::Indeterminate { .. } => "it may or may not have happened: check before you retry",
         Error::NotFound { .. } => "list them with: flaredb namespace list",
         Error::WrongMode { .. } => "see the namespace's mode: flaredb namespace describe NAME",
@@ -124,6 +108,6 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
     })
 }
 
-fn found<E: std::error::Error + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&E> {
+fn find_cause<E: std::error::Error + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&E> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }

@@ -1,11 +1,11 @@
-//! `flaredb member`: who belongs to the cluster.
+//! `flaredb member`: lists and changes the cluster's members.
 
 use std::time::Duration;
 
 use clap::Subcommand;
 use flaredb_client::{Cluster, Error};
 use flaredb_proto::v1::Member;
-use photon_runtime::operator::told;
+use photon_runtime::operator::with_progress;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -15,14 +15,14 @@ use super::{
     output::{self, Row},
 };
 
-/// Between two looks at a node that is being added.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Between two words about how far it is.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+/// Interval between attempts to reach a node that is being added.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between progress messages.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Member subcommands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum MemberCommand {
     /// List members.
     List,
     /// Add a running node, wait for it to catch up, and promote it to voter.
@@ -53,14 +53,14 @@ pub(crate) enum Verb {
 }
 
 #[derive(Serialize)]
-struct ShownMember {
+struct MemberRow {
     id: u64,
     endpoint: String,
     role: &'static str,
     matched_index: Option<u64>,
 }
 
-impl From<Member> for ShownMember {
+impl From<Member> for MemberRow {
     fn from(member: Member) -> Self {
         let role = match (member.leader, member.voter) {
             (true, _) => "leader",
@@ -71,7 +71,7 @@ impl From<Member> for ShownMember {
     }
 }
 
-impl Row for ShownMember {
+impl Row for MemberRow {
     const COLUMNS: &'static [&'static str] = &["ID", "ENDPOINT", "ROLE", "MATCHED"];
 
     fn cells(&self) -> Vec<String> {
@@ -80,71 +80,76 @@ impl Row for ShownMember {
     }
 }
 
-/// Does it.
-pub(crate) async fn run(verb: Verb, options: &Options) -> anyhow::Result<()> {
+pub(crate) async fn run(command: MemberCommand, options: &Options) -> anyhow::Result<()> {
     let cluster = options.connect.client().await?.cluster();
-    let members = match verb {
-        Verb::List => cluster.members().await?,
-        Verb::Add { id, endpoint, learner } => {
-            let words = || format!("waiting for node {id} to answer at {endpoint}");
-            told(there(id, &endpoint, options), words).await?;
+    let members = match command {
+        MemberCommand::List => cluster.members().await?,
+        MemberCommand::Add { id, endpoint, learner } => {
+            let message = || format!("waiting for node {id} to answer at {endpoint}");
+            with_progress(wait_for_node(id, &endpoint, options), message).await?;
             tokio::select! {
-                added = cluster.add(id, &endpoint, learner) => added?,
-                never = tell(id, &cluster) => never,
+                result = cluster.add(id, &endpoint, learner) => result?,
+                never = report_progress(id, &cluster) => never,
             }
         }
-        Verb::Promote { id } => cluster.promote(id).await?,
-        Verb::Remove { id } => cluster.remove(id).await?,
-        Verb::TransferLeader { id } => {
+        MemberCommand::Promote { id } => cluster.promote(id).await?,
+        MemberCommand::Remove { id } => cluster.remove(id).await?,
+        MemberCommand::TransferLeader { id } => {
             let leader = cluster.transfer_leader(id.unwrap_or_default()).await?;
             output::remark(&format!("node {leader} leads now"));
             cluster.members().await?
         }
     };
-    let shown: Vec<ShownMember> = members.into_iter().map(Into::into).collect();
-    Ok(options.output.rows(&shown)?)
+    let rows: Vec<MemberRow> = members.into_iter().map(Into::into).collect();
+    Ok(options.output.rows(&rows)?)
 }
 
-/// Waits until a new node answers, for as long as any request may take. One that cannot be reached from here may be reached by
-/// the others all the same; one that refuses the connection does not run.
-async fn there(id: u64, endpoint: &str, options: &Options) -> anyhow::Result<()> {
-    let until = Instant::now() + options.connect.timeout();
+/// Waits up to the request timeout for a new node to respond. Fails only if the node has the wrong ID or
+/// refuses the connection: a node that is unreachable from here may still be reachable by its peers.
+async fn wait_for_node(id: u64, endpoint: &str, options: &Options) -> anyhow::Result<()> {
+    let deadline = Instant::now() + options.connect.timeout();
     loop {
-        let answer = match options.connect.client_of(vec![endpoint.to_owned()]).await {
+        let response = match options.connect.client_for(vec![endpoint.to_owned()]).await {
             Ok(client) => client.cluster().status().await.map_err(anyhow::Error::from),
             Err(error) => Err(error),
         };
-        let error = match answer {
+        let error = match response {
             Ok(status) if status.node_id == id => return Ok(()),
             Ok(status) => {
-                let found = status.node_id;
-                return Err(Misuse(format!("{endpoint} is node {found}, not {id}; it was not added")).into());
+                let actual_id = status.node_id;
+                return Err(
+                    Misuse(format!("{endpoint} is node {actual_id}, not {id}; it was not added")).into()
+                );
             }
             Err(error) => error,
         };
-        // What the node itself says of the caller is for the cluster to decide.
+        // Leave other errors, such as rejected credentials, for the cluster to decide.
         let Some(Error::Unavailable { source }) = error.downcast_ref() else { return Ok(()) };
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             if source.message.contains("connection refused") {
                 let endpoint = endpoint.to_owned();
-                return Err(Failure::Silent { id, endpoint, source: error.into() }.into());
+                return Err(Failure::NodeUnreachable { id, endpoint, source: error.into() }.into());
             }
             output::remark(&format!("{endpoint} cannot be asked from here: {}", source.message));
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Says every few seconds how far a new node is.
-async fn tell<T>(id: u64, cluster: &Cluster) -> T {
+/// Periodically prints a new node's replication progress. Never returns.
+async fn report_progress<T>(id: u64, cluster: &Cluster) -> T {
     loop {
-        sleep(TELL_EVERY).await;
+        sleep(PROGRESS_INTERVAL).await;
         let members = cluster.members().await.unwrap_or_default();
-        let of =
-            |wanted: &dyn Fn(&&Member) -> bool| members.iter().find(wanted).and_then(|it| it.matched_index);
-        let has = of(&|member| member.node_id == id).unwrap_or_default();
-        let all = of(&|member| member.leader).map_or_else(String::new, |all| format!(" of {all}"));
-        output::remark(&format!("waiting for node {id} to have the data: {has}{all} log entries"));
+        let matched_index = |predicate: &dyn Fn(&&Member) -> bool| {
+            members.iter().find(predicate).and_then(|member| member.matched_index)
+        };
+        let replicated = matched_index(&|member| member.node_id == id).unwrap_or_default();
+        let leader_index = matched_index(&|member| member.leader);
+        let total_suffix = leader_index.map_or_else(String::new, |index| format!(" of {index}"));
+        output::remark(&format!(
+            "waiting for node {id} to have the data: {replicated}{total_suffix} log entries"
+        ));
     }
 }

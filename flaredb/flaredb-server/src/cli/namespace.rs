@@ -1,9 +1,9 @@
-//! `flaredb namespace`: makes, shows and deletes namespaces.
+//! `flaredb namespace`: creates, shows and deletes namespaces.
 
 use clap::{Subcommand, ValueEnum};
 use flaredb_client::{Error, RdbClient};
 use flaredb_proto::v1::{self, CreateNamespaceRequest, NamespaceMode};
-use photon_runtime::operator::{Alone, confirm, nearest};
+use photon_runtime::operator::{NonInteractive, confirm, nearest};
 use serde::Serialize;
 
 use super::{
@@ -15,12 +15,13 @@ use crate::status::mode_name;
 
 /// Namespace subcommands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum NamespaceCommand {
     /// Create a namespace.
     Create {
         /// Namespace name: lower-case letters, digits and hyphens.
         name: String,
-        /// Consistency mode. Strong: writes compare versions, reads are up to date. Eventual: last writer wins, any node serves reads.
+        /// Consistency mode. Strong: writes compare versions, reads are up to date. Eventual: last writer
+        /// wins, any node serves reads.
         #[arg(long, value_enum, default_value = "strong")]
         mode: Mode,
         /// Required prefix for all keys.
@@ -70,7 +71,7 @@ impl From<Mode> for NamespaceMode {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct NamespaceRow {
     name: String,
     id: u32,
     mode: &'static str,
@@ -83,12 +84,12 @@ struct Shown {
     oldest_revision: u64,
 }
 
-impl From<v1::Namespace> for Shown {
+impl From<v1::Namespace> for NamespaceRow {
     fn from(namespace: v1::Namespace) -> Self {
         Self {
             id: namespace.id,
             mode: mode_name(namespace.mode()),
-            key_prefix: output::text(&namespace.key_prefix),
+            key_prefix: output::format_bytes(&namespace.key_prefix),
             keys: namespace.keys,
             bytes: namespace.bytes,
             keys_max: namespace.keys_max,
@@ -100,7 +101,7 @@ impl From<v1::Namespace> for Shown {
     }
 }
 
-impl Row for Shown {
+impl Row for NamespaceRow {
     const COLUMNS: &'static [&'static str] =
         &["NAME", "ID", "MODE", "PREFIX", "KEYS", "BYTES", "REVISION", "OLDEST"];
 
@@ -110,39 +111,42 @@ impl Row for Shown {
             self.id.to_string(),
             self.mode.to_owned(),
             self.key_prefix.clone(),
-            bounded(self.keys, self.keys_max),
-            bounded(self.bytes, self.bytes_max),
+            format_usage(self.keys, self.keys_max),
+            format_usage(self.bytes, self.bytes_max),
             self.revision.to_string(),
             self.oldest_revision.to_string(),
         ]
     }
 }
 
-fn bounded(count: u64, most: u64) -> String {
-    if most == 0 { count.to_string() } else { format!("{count}/{most}") }
+fn format_usage(count: u64, limit: u64) -> String {
+    if limit == 0 { count.to_string() } else { format!("{count}/{limit}") }
 }
 
-/// Does it.
-pub(crate) async fn run(verb: Verb, options: &Options) -> anyhow::Result<()> {
+pub(crate) async fn run(command: NamespaceCommand, options: &Options) -> anyhow::Result<()> {
     let client = options.connect.client().await?;
     let namespaces = client.namespaces();
-    match verb {
-        Verb::Create { name, mode, key_prefix, keys_max, bytes_max } => {
+    match command {
+        NamespaceCommand::Create { name, mode, key_prefix, keys_max, bytes_max } => {
             let mode = NamespaceMode::from(mode).into();
             let key_prefix = output::parse_bytes(&key_prefix)?;
             let request = CreateNamespaceRequest { name, mode, key_prefix, keys_max, bytes_max };
-            Ok(options.output.row(&Shown::from(namespaces.create(request).await?))?)
+            let namespace = namespaces.create(request).await?;
+            Ok(options.output.row(&NamespaceRow::from(namespace))?)
         }
-        Verb::List => {
-            let shown: Vec<Shown> = namespaces.list().await?.into_iter().map(Into::into).collect();
-            Ok(options.output.rows(&shown)?)
+        NamespaceCommand::List => {
+            let rows: Vec<NamespaceRow> = namespaces.list().await?.into_iter().map(Into::into).collect();
+            Ok(options.output.rows(&rows)?)
         }
-        Verb::Describe { name } => Ok(options.output.row(&Shown::from(describe(&client, &name).await?))?),
-        Verb::Delete { name, yes } => {
+        NamespaceCommand::Describe { name } => {
+            let namespace = describe(&client, &name).await?;
+            Ok(options.output.row(&NamespaceRow::from(namespace))?)
+        }
+        NamespaceCommand::Delete { name, yes } => {
             let cluster = options.connect.endpoints()?.join(", ");
-            let what =
+            let prompt =
                 format!("This deletes every record of namespace {name:?} in the cluster at {cluster}.");
-            confirm(&what, yes, Alone::Refused)?;
+            confirm(&prompt, yes, NonInteractive::Refused)?;
             namespaces.delete(&name).await?;
             output::remark(&format!("namespace {name} is deleted"));
             Ok(())
@@ -150,16 +154,16 @@ pub(crate) async fn run(verb: Verb, options: &Options) -> anyhow::Result<()> {
     }
 }
 
-/// A namespace, or else the name that was most likely meant.
+/// Fetches a namespace. If it does not exist, the error suggests a similar name where possible.
 pub(crate) async fn describe(client: &RdbClient, name: &str) -> anyhow::Result<v1::Namespace> {
-    let missing = match client.namespaces().describe(name).await {
-        Err(missing @ Error::NotFound { .. }) => missing,
-        found => return Ok(found?),
+    let not_found = match client.namespaces().describe(name).await {
+        Err(not_found @ Error::NotFound { .. }) => not_found,
+        result => return Ok(result?),
     };
-    // Without the others' names, the server's answer is all there is to say.
-    let known = client.namespaces().list().await.unwrap_or_default();
-    match nearest(name, known.iter().map(|namespace| namespace.name.as_str())) {
+    // If listing fails, return the original error without a suggestion.
+    let existing = client.namespaces().list().await.unwrap_or_default();
+    match nearest(name, existing.iter().map(|namespace| namespace.name.as_str())) {
         Some(near) => Err(Failure::NoNamespace { name: name.to_owned(), near: near.to_owned() }.into()),
-        None => Err(missing.into()),
+        None => Err(not_found.into()),
     }
 }

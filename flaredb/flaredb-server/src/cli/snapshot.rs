@@ -1,7 +1,7 @@
-//! `flaredb snapshot`: the whole cluster into a file, and a new cluster out of one.
+//! `flaredb snapshot`: saves the cluster's data to a file, and restores it into a new cluster.
 //!
-//! A file of the right name is always a whole snapshot, and an attempt that ends early leaves nothing behind.
-//! Restoring reads the file twice: once to prove that it is whole, then to send it.
+//! The file is written atomically, so an interrupted save leaves nothing behind. Restoring reads the file
+//! twice: first to verify it, then to send it.
 
 use std::{
     cell::Cell,
@@ -21,19 +21,19 @@ use flaredb_proto::v1::SnapshotChunk;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use photon_runtime::{
     WholeFile,
-    operator::{told, unless_ended},
+    operator::{cancel_on_signal, with_progress},
 };
 use serde::Serialize;
 
 use super::{
     Options,
-    archive::{ArchiveError, Reader, Totals, Writer, bytes_of},
+    archive::{ArchiveError, Reader, Totals, Writer, payload_bytes},
     output::{self, Row},
 };
 
 /// Snapshot subcommands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum SnapshotCommand {
     /// Save a point-in-time snapshot to a file.
     Save {
         /// Output file; overwritten if it exists.
@@ -45,8 +45,8 @@ pub(crate) enum Verb {
         /// Snapshot file.
         file: PathBuf,
     },
-    /// Restore a snapshot into a running cluster with no namespaces. Records keep their versions; new writes get much higher ones, so
-    /// services detect the restore and reload their records.
+    /// Restore a snapshot into a running cluster with no namespaces. Records keep their versions; new writes
+    /// get much higher ones, so services detect the restore and reload their records.
     Restore {
         /// Snapshot file.
         file: PathBuf,
@@ -54,19 +54,19 @@ pub(crate) enum Verb {
 }
 
 #[derive(Serialize)]
-struct Saved {
+struct SnapshotRow {
     file: String,
     chunks: u64,
     bytes: u64,
 }
 
-impl Saved {
+impl SnapshotRow {
     fn new(file: &Path, totals: Totals) -> Self {
         Self { file: file.display().to_string(), chunks: totals.chunks, bytes: totals.bytes }
     }
 }
 
-impl Row for Saved {
+impl Row for SnapshotRow {
     const COLUMNS: &'static [&'static str] = &["FILE", "CHUNKS", "BYTES"];
 
     fn cells(&self) -> Vec<String> {
@@ -75,12 +75,12 @@ impl Row for Saved {
 }
 
 #[derive(Serialize)]
-struct Restored {
+struct RestoreRow {
     namespaces: u64,
     records: u64,
 }
 
-impl Row for Restored {
+impl Row for RestoreRow {
     const COLUMNS: &'static [&'static str] = &["NAMESPACES", "RECORDS"];
 
     fn cells(&self) -> Vec<String> {
@@ -88,23 +88,27 @@ impl Row for Restored {
     }
 }
 
-/// Does it.
-pub(crate) async fn run(verb: Verb, options: &Options) -> anyhow::Result<()> {
-    match verb {
-        Verb::Save { file } => save(&file, options).await,
-        Verb::Verify { file } => Ok(options.output.row(&Saved::new(&file, verify(&file)?))?),
-        Verb::Restore { file } => restore(&file, options).await,
+pub(crate) async fn run(command: SnapshotCommand, options: &Options) -> anyhow::Result<()> {
+    match command {
+        SnapshotCommand::Save { file } => save(&file, options).await,
+        SnapshotCommand::Verify { file } => {
+            let totals = verify(&file)?;
+            Ok(options.output.row(&SnapshotRow::new(&file, totals))?)
+        }
+        SnapshotCommand::Restore { file } => restore(&file, options).await,
     }
 }
 
 async fn save(file: &Path, options: &Options) -> anyhow::Result<()> {
-    let written = unless_ended(write(file, options)).await.map_err(anyhow::Error::from).flatten();
-    let totals = written.with_context(|| format!("no snapshot was saved into {}", file.display()))?;
-    Ok(options.output.row(&Saved::new(file, totals))?)
+    let result =
+        cancel_on_signal(download_with_retry(file, options)).await.map_err(anyhow::Error::from).flatten();
+    let totals = result.with_context(|| format!("no snapshot was saved into {}", file.display()))?;
+    Ok(options.output.row(&SnapshotRow::new(file, totals))?)
 }
 
-/// Starts again once if the stream breaks. A node that has met damage refuses the second request, so another serves it.
-async fn write(file: &Path, options: &Options) -> anyhow::Result<Totals> {
+/// Downloads a snapshot, retrying once if the stream breaks. A node that has detected damage rejects the
+/// retry, so another node serves it.
+async fn download_with_retry(file: &Path, options: &Options) -> anyhow::Result<Totals> {
     let client = options.connect.client().await?;
     match download(file, client.maintenance().save_snapshot().await?).await {
         Err(error) if matches!(error.downcast_ref(), Some(flaredb_client::Error::Unavailable { .. })) => {
@@ -116,27 +120,27 @@ async fn write(file: &Path, options: &Options) -> anyhow::Result<Totals> {
 }
 
 async fn download(file: &Path, mut chunks: flaredb_client::Snapshot) -> anyhow::Result<Totals> {
-    let cannot = || format!("cannot write {}", file.display());
-    let whole = WholeFile::create(file).with_context(cannot)?;
-    let mut writer = Writer::new(BufWriter::new(whole.file()?))?;
-    let saved = Cell::new(0);
+    let write_context = || format!("cannot write {}", file.display());
+    let atomic_file = WholeFile::create(file).with_context(write_context)?;
+    let mut writer = Writer::new(BufWriter::new(atomic_file.file()?))?;
+    let saved_bytes = Cell::new(0);
     let save = async {
         while let Some(chunk) = chunks.try_next().await? {
             writer.append(&chunk)?;
-            saved.set(saved.get() + bytes_of(&chunk));
+            saved_bytes.set(saved_bytes.get() + payload_bytes(&chunk));
         }
         anyhow::Ok(())
     };
-    told(save, || format!("saved {} so far", Mib(saved.get()))).await?;
+    with_progress(save, || format!("saved {} so far", Mib(saved_bytes.get()))).await?;
     let (out, totals) = writer.finish()?;
     out.into_inner()?;
-    whole.finish().with_context(cannot)?;
+    atomic_file.finish().with_context(write_context)?;
     Ok(totals)
 }
 
 fn verify(file: &Path) -> anyhow::Result<Totals> {
-    let verified = open(file).and_then(Reader::verify);
-    verified.with_context(|| format!("{} cannot be restored", file.display()))
+    let result = open(file).and_then(Reader::verify);
+    result.with_context(|| format!("{} cannot be restored", file.display()))
 }
 
 fn open(file: &Path) -> Result<Reader<BufReader<File>>, ArchiveError> {
@@ -151,20 +155,22 @@ async fn restore(file: &Path, options: &Options) -> anyhow::Result<()> {
         totals.bytes,
         totals.chunks
     ));
-    let (client, cluster) = (options.connect.client().await?, options.connect.endpoints()?.join(", "));
-    let sent = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&sent);
+    let client = options.connect.client().await?;
+    let cluster = options.connect.endpoints()?.join(", ");
+    let sent_bytes = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&sent_bytes);
     let chunks = chunks(open(file)?).inspect(move |chunk| {
-        counter.fetch_add(bytes_of(chunk), Ordering::Relaxed);
+        counter.fetch_add(payload_bytes(chunk), Ordering::Relaxed);
     });
-    let words = || format!("restored {} of {} so far", Mib(sent.load(Ordering::Relaxed)), Mib(totals.bytes));
-    let restored = told(client.maintenance().restore_snapshot(chunks), words).await;
-    let restored = restored.with_context(|| format!("not restored into the cluster at {cluster}"))?;
-    Ok(options.output.row(&Restored { namespaces: restored.namespaces, records: restored.records })?)
+    let progress =
+        || format!("restored {} of {} so far", Mib(sent_bytes.load(Ordering::Relaxed)), Mib(totals.bytes));
+    let response = with_progress(client.maintenance().restore_snapshot(chunks), progress).await;
+    let response = response.with_context(|| format!("not restored into the cluster at {cluster}"))?;
+    Ok(options.output.row(&RestoreRow { namespaces: response.namespaces, records: response.records })?)
 }
 
-/// The file's chunks as a stream. A file that breaks after it was verified ends the stream early, which the server
-/// refuses.
+/// Streams the file's chunks. A read error ends the stream early, and the server rejects the incomplete
+/// snapshot.
 fn chunks(reader: Reader<BufReader<File>>) -> impl futures::Stream<Item = SnapshotChunk> + Send + 'static {
     stream::unfold(reader, |mut reader| async {
         match reader.next_chunk() {

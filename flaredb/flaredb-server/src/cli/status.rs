@@ -1,11 +1,11 @@
-//! `flaredb status`: how each node of the cluster is, as it says itself.
+//! `flaredb status`: shows the status that each node reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flaredb_client::Error;
 use flaredb_proto::v1::{RegionStatus, StatusResponse};
 use futures::future::join_all;
-use photon_runtime::operator::told;
+use photon_runtime::operator::with_progress;
 use serde::Serialize;
 
 use super::{
@@ -17,9 +17,9 @@ use super::{
 /// The state of a node that is ready.
 const OK: &str = "ok";
 
-/// One node's view of one region, or why it did not answer.
+/// One node's view of one region, or the error if it did not respond.
 #[derive(Serialize)]
-struct ShownNode {
+struct NodeRow {
     endpoint: String,
     id: Option<u64>,
     version: Option<String>,
@@ -32,19 +32,19 @@ struct ShownNode {
     applied_index: u64,
     flushed_index: u64,
     purged_index: u64,
-    /// Where in the log this replica last hashed rows, to be compared with the others'.
+    /// The log index of this replica's last consistency audit.
     audited_index: u64,
     disk_free_bytes: u64,
-    /// "ok", or what keeps the node from being ready.
+    /// "ok", "quarantined", or the names of the failing readiness conditions.
     state: String,
-    /// The reasons.
+    /// The reason for each failing condition.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     problems: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
 
-impl Row for ShownNode {
+impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] = &[
         "ID",
         "ENDPOINT",
@@ -71,15 +71,15 @@ impl Row for ShownNode {
             self.flushed_index,
             self.purged_index,
         ];
-        let absent = self.error.is_some();
-        cells.extend(counts.map(|count| if absent { "-".to_owned() } else { count.to_string() }));
+        let is_unreachable = self.error.is_some();
+        cells.extend(counts.map(|count| if is_unreachable { "-".to_owned() } else { count.to_string() }));
         cells.push(self.state.clone());
         cells
     }
 }
 
-impl ShownNode {
-    fn absent(endpoint: String, error: &dyn std::fmt::Display) -> Self {
+impl NodeRow {
+    fn unreachable(endpoint: String, error: &dyn std::fmt::Display) -> Self {
         Self {
             endpoint,
             id: None,
@@ -101,7 +101,7 @@ impl ShownNode {
         }
     }
 
-    fn of(status: &StatusResponse, region: &RegionStatus) -> Self {
+    fn from_status(status: &StatusResponse, region: &RegionStatus) -> Self {
         Self {
             endpoint: status.endpoint.clone(),
             id: Some(status.node_id),
@@ -124,29 +124,26 @@ impl ShownNode {
     }
 }
 
-/// What is missing for the node to be ready, by the name of the condition.
+/// Maps each failing readiness condition to its reason.
 fn problems(status: &StatusResponse) -> BTreeMap<String, String> {
-    let missing = status.conditions.iter().filter(|condition| !condition.ok);
-    missing.map(|condition| (condition.name.clone(), condition.reason.clone())).collect()
+    let failing = status.conditions.iter().filter(|condition| !condition.ok);
+    failing.map(|condition| (condition.name.clone(), condition.reason.clone())).collect()
 }
 
 fn state(status: &StatusResponse) -> String {
-    let missing: Vec<String> = problems(status).into_keys().collect();
-    match (status.quarantined.is_empty(), missing.is_empty()) {
+    let failing: Vec<String> = problems(status).into_keys().collect();
+    match (status.quarantined.is_empty(), failing.is_empty()) {
         (false, _) => "quarantined".to_owned(),
         (true, true) => OK.to_owned(),
-        (true, false) => format!("not ready: {}", missing.join(", ")),
+        (true, false) => format!("not ready: {}", failing.join(", ")),
     }
 }
 
-/// Shows what every node says of itself.
-///
-/// # Errors
-/// When one does not answer or is not ready, after all have been shown.
+/// Prints the status of every node, then fails if any is unreachable or not ready.
 pub(crate) async fn status(options: &Options) -> anyhow::Result<()> {
-    let answers = ask_all(options).await?;
-    let rows: Vec<ShownNode> =
-        answers.into_iter().flat_map(|(endpoint, answer)| rows(endpoint, answer)).collect();
+    let responses = fetch_all(options).await?;
+    let rows: Vec<NodeRow> =
+        responses.into_iter().flat_map(|(endpoint, response)| rows(endpoint, response)).collect();
     for row in &rows {
         if let Some(error) = &row.error {
             output::remark(&format!("{}: {error}", row.endpoint));
@@ -162,57 +159,59 @@ pub(crate) async fn status(options: &Options) -> anyhow::Result<()> {
     }
 }
 
-/// Asks every node of its own: those that were named and those that they know.
-///
-/// # Errors
-/// When none answers.
-pub(crate) async fn ask_all(options: &Options) -> anyhow::Result<Answers> {
-    let mut answers = Answers::new();
-    let named = options.connect.endpoints()?;
-    let mut waiting: BTreeSet<String> = named.iter().cloned().collect();
-    while !waiting.is_empty() {
-        let asked = waiting.into_iter().map(async |endpoint| {
-            let answer = ask(options, &endpoint).await;
-            (endpoint, answer)
+/// Queries each node directly: the configured endpoints, and the members that they report. Fails if no node
+/// responds.
+pub(crate) async fn fetch_all(options: &Options) -> anyhow::Result<NodeStatuses> {
+    let mut responses = NodeStatuses::new();
+    let seed_endpoints = options.connect.endpoints()?;
+    let mut pending: BTreeSet<String> = seed_endpoints.iter().cloned().collect();
+    while !pending.is_empty() {
+        let requests = pending.into_iter().map(async |endpoint| {
+            let response = fetch_status(options, &endpoint).await;
+            (endpoint, response)
         });
-        answers.extend(told(join_all(asked), || "not all nodes have answered yet".to_owned()).await);
-        let regions = answers.values().flatten().flat_map(|status| &status.regions);
-        let known = regions.flat_map(|region| &region.members).map(|member| member.endpoint.clone());
-        waiting = known.filter(|endpoint| !answers.contains_key(endpoint)).collect();
+        let progress = || "not all nodes have answered yet".to_owned();
+        responses.extend(with_progress(join_all(requests), progress).await);
+        let regions = responses.values().flatten().flat_map(|status| &status.regions);
+        let member_endpoints =
+            regions.flat_map(|region| &region.members).map(|member| member.endpoint.clone());
+        pending = member_endpoints.filter(|endpoint| !responses.contains_key(endpoint)).collect();
     }
-    match answers.values().all(Result::is_err) {
-        true => Err(nobody(answers, &named)),
-        false => Ok(answers),
-    }
-}
-
-/// What each node said, by its endpoint.
-pub(crate) type Answers = BTreeMap<String, anyhow::Result<StatusResponse>>;
-
-/// Why nobody answered: the reason of the last, after the others'.
-fn nobody(answers: Answers, named: &[String]) -> anyhow::Error {
-    let mut failed = answers.into_iter().filter_map(|(endpoint, answer)| Some((endpoint, answer.err()?)));
-    let (mut at, mut last) =
-        failed.next().unwrap_or_else(|| (String::new(), Misuse("no endpoint is given".to_owned()).into()));
-    for (endpoint, error) in failed {
-        output::remark(&format!("{at}: {last:#}"));
-        (at, last) = (endpoint, error);
-    }
-    match last.downcast_ref() {
-        // Nobody was asked.
-        Some(Error::Invalid { .. }) => last,
-        _ => last.context(format!("none of {} answered", named.join(", "))),
+    match responses.values().all(Result::is_err) {
+        true => Err(all_failed_error(responses, &seed_endpoints)),
+        false => Ok(responses),
     }
 }
 
-async fn ask(options: &Options, endpoint: &str) -> anyhow::Result<StatusResponse> {
-    let client = options.connect.client_of(vec![endpoint.to_owned()]).await?;
+/// Each node's status or error, by endpoint.
+pub(crate) type NodeStatuses = BTreeMap<String, anyhow::Result<StatusResponse>>;
+
+/// Builds the error for when no node responded: prints all errors but the last, and returns that one.
+fn all_failed_error(responses: NodeStatuses, seed_endpoints: &[String]) -> anyhow::Error {
+    let mut errors =
+        responses.into_iter().filter_map(|(endpoint, response)| Some((endpoint, response.err()?)));
+    let (mut last_endpoint, mut last_error) =
+        errors.next().unwrap_or_else(|| (String::new(), Misuse("no endpoint is given".to_owned()).into()));
+    for (endpoint, error) in errors {
+        output::remark(&format!("{last_endpoint}: {last_error:#}"));
+        last_endpoint = endpoint;
+        last_error = error;
+    }
+    match last_error.downcast_ref() {
+        // The options are invalid, so no request was sent.
+        Some(Error::Invalid { .. }) => last_error,
+        _ => last_error.context(format!("none of {} answered", seed_endpoints.join(", "))),
+    }
+}
+
+async fn fetch_status(options: &Options, endpoint: &str) -> anyhow::Result<StatusResponse> {
+    let client = options.connect.client_for(vec![endpoint.to_owned()]).await?;
     Ok(client.cluster().status().await?)
 }
 
-fn rows(endpoint: String, answer: anyhow::Result<StatusResponse>) -> Vec<ShownNode> {
-    match answer {
-        Ok(status) => status.regions.iter().map(|region| ShownNode::of(&status, region)).collect(),
-        Err(error) => vec![ShownNode::absent(endpoint, &format!("{error:#}"))],
+fn rows(endpoint: String, response: anyhow::Result<StatusResponse>) -> Vec<NodeRow> {
+    match response {
+        Ok(status) => status.regions.iter().map(|region| NodeRow::from_status(&status, region)).collect(),
+        Err(error) => vec![NodeRow::unreachable(endpoint, &format!("{error:#}"))],
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{
     Options,
-    data::bytes_of,
+    data::parse_bytes_arg,
     output::{self, Row},
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct Watch {
 
 /// One change of one record.
 #[derive(Serialize)]
-struct Shown {
+struct EventRow {
     revision: u64,
     kind: &'static str,
     key: String,
@@ -38,7 +38,7 @@ struct Shown {
     value: Option<String>,
 }
 
-impl Row for Shown {
+impl Row for EventRow {
     const COLUMNS: &'static [&'static str] = &["REVISION", "KIND", "KEY", "VALUE"];
 
     fn cells(&self) -> Vec<String> {
@@ -47,34 +47,33 @@ impl Row for Shown {
     }
 }
 
-fn shown(revision: u64, key: &[u8], value: Option<Bytes>, previous_version: u64) -> Shown {
+fn event_row(revision: u64, key: &[u8], value: Option<Bytes>, previous_version: u64) -> EventRow {
     let kind = match (&value, previous_version) {
         (None, _) => "delete",
         (Some(_), 0) => "create",
         (Some(_), _) => "update",
     };
-    Shown {
+    EventRow {
         revision,
         kind,
-        key: output::text(key),
+        key: output::format_bytes(key),
         previous_version,
-        value: value.map(|value| output::text(&value)),
+        value: value.map(|value| output::format_bytes(&value)),
     }
 }
 
 impl Watch {
-    /// Does it.
     pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
-        let prefix = bytes_of("prefix", &self.prefix)?;
+        let prefix = parse_bytes_arg("prefix", &self.prefix)?;
         let client = options.connect.client().await?;
         let mut revisions = client.watch(&self.namespace, prefix, self.from).await?;
-        let mut seen = 0;
+        let mut event_count = 0;
         while let Some(revision) = revisions.try_next().await? {
             for event in revision.events {
-                let change = shown(revision.revision, &event.key, event.value, event.previous_version);
+                let change = event_row(revision.revision, &event.key, event.value, event.previous_version);
                 options.output.item(&change)?;
-                seen += 1;
-                if seen == self.count {
+                event_count += 1;
+                if event_count == self.count {
                     return Ok(());
                 }
             }

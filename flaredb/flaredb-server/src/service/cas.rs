@@ -17,17 +17,17 @@ use photon_runtime::{Action, Principal, principal};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Api, clients::ClientKind, commits::Commits, off_the_reactor, resolve, response_size::trim_conflicts,
+    Api, clients::ClientKind, commits::Commits, resolve, response_size::trim_conflicts, spawn_blocking_read,
     watch::Watch,
 };
 use crate::{
     default_namespace::{self, PLACEHOLDER},
-    region::{Region, Route, Written, check_here},
-    status::Refusal,
+    region::{Region, Route, WriteOutcome, check_not_moved},
+    status::RequestError,
 };
 
-/// Records that one call reads before others have their turn: what is not cached waits for the disk.
-const READS_IN_A_ROW: usize = 16;
+/// How many records a call reads before it yields to other tasks. Uncached reads block on the disk.
+const READS_PER_YIELD: usize = 16;
 
 #[tonic::async_trait]
 impl KvCas for Api {
@@ -39,19 +39,19 @@ impl KvCas for Api {
         mut request: Request<CasRequest>,
     ) -> Result<Response<CasResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::cas(&request).map_err(Refusal::from)?;
+        validate::cas(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        Ok(Response::new(self.swap(region, route, request).await?))
+        Ok(Response::new(self.propose_cas_put(region, route, request).await?))
     }
 
     async fn get(&self, mut request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
+        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        validate::get(&request).map_err(Refusal::from)?;
+        validate::get(&request).map_err(RequestError::from)?;
         Ok(Response::new(get(region, &request).await?))
     }
 
@@ -60,17 +60,17 @@ impl KvCas for Api {
         mut request: Request<GetManyRequest>,
     ) -> Result<Response<GetManyResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
+        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        validate::get_many(&request).map_err(Refusal::from)?;
+        validate::get_many(&request).map_err(RequestError::from)?;
         Ok(Response::new(get_many(region, &request).await?))
     }
 
     async fn scan(&self, mut request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
+        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        validate::scan(&request).map_err(Refusal::from)?;
+        validate::scan(&request).map_err(RequestError::from)?;
         Ok(Response::new(scan(region, request).await?))
     }
 
@@ -79,19 +79,19 @@ impl KvCas for Api {
         mut request: Request<CasDeleteRequest>,
     ) -> Result<Response<CasDeleteResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::cas_delete(&request).map_err(Refusal::from)?;
+        validate::cas_delete(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        Ok(Response::new(self.compared_delete(region, route, request).await?))
+        Ok(Response::new(self.propose_cas_delete(region, route, request).await?))
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let caller = principal(&request)?.clone();
         let client = self.clients.classify_commit(&request);
         let mut request = request.into_inner();
-        let region = self.allow_commit(&caller, &mut request)?;
+        let region = self.authorize_commit(&caller, &mut request)?;
         let route = client.route(region).await?;
         Ok(Response::new(self.commit_one(region, client, route, request).await?))
     }
@@ -103,21 +103,27 @@ impl KvCas for Api {
         let caller = principal(&request)?.clone();
         let region = self.regions.first()?;
         region.check_leader().inspect_err(|_| self.clients.record_redirected_stream(&request))?;
-        let client = ClientKind::of(&request);
+        let client = ClientKind::from_request(&request);
         Ok(Response::new(self.open_commits(caller, client, request.into_inner())))
     }
 
     async fn watch(&self, mut request: Request<WatchRequest>) -> Result<Response<Watch>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = Arc::clone(self.allow(&request, Action::Read, &request.get_ref().namespace)?);
+        let region =
+            Arc::clone(self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?);
         let request = request.into_inner();
-        validate::watch(&request).map_err(Refusal::from)?;
+        validate::watch(&request).map_err(RequestError::from)?;
         Ok(Response::new(self.open_watch(region, request).await?))
     }
 }
 
 impl Api {
-    async fn swap(&self, region: &Region, route: Route, request: CasRequest) -> Result<CasResponse, Refusal> {
+    async fn propose_cas_put(
+        &self,
+        region: &Region,
+        route: Route,
+        request: CasRequest,
+    ) -> Result<CasResponse, RequestError> {
         let ts = self.clock.now();
         let command = |namespace_id| {
             Command::CasPut(CasPut {
@@ -130,25 +136,25 @@ impl Api {
             })
         };
         Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
-            Written::Done(new_version) => CasResponse {
+            WriteOutcome::Done(new_version) => CasResponse {
                 success: true,
                 current_version: request.expected_version,
                 new_version,
                 ..CasResponse::default()
             },
-            Written::Conflicts(found) => {
-                let Conflict { actual, actual_value, .. } = first(found);
+            WriteOutcome::Conflicts(conflicts) => {
+                let Conflict { actual, actual_value, .. } = single_conflict(conflicts);
                 CasResponse { current_version: actual, current_value: actual_value, ..CasResponse::default() }
             }
         })
     }
 
-    async fn compared_delete(
+    async fn propose_cas_delete(
         &self,
         region: &Region,
         route: Route,
         request: CasDeleteRequest,
-    ) -> Result<CasDeleteResponse, Refusal> {
+    ) -> Result<CasDeleteResponse, RequestError> {
         let ts = self.clock.now();
         let command = |namespace_id| {
             Command::CasDelete(CasDelete {
@@ -160,14 +166,14 @@ impl Api {
             })
         };
         Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
-            Written::Done(revision) => CasDeleteResponse {
+            WriteOutcome::Done(revision) => CasDeleteResponse {
                 success: true,
                 current_version: request.expected_version,
                 revision,
                 ..CasDeleteResponse::default()
             },
-            Written::Conflicts(found) => {
-                let Conflict { actual, actual_value, .. } = first(found);
+            WriteOutcome::Conflicts(conflicts) => {
+                let Conflict { actual, actual_value, .. } = single_conflict(conflicts);
                 CasDeleteResponse {
                     current_version: actual,
                     current_value: actual_value,
@@ -178,18 +184,18 @@ impl Api {
     }
 
     /// Authorizes and validates a batch, and returns its region.
-    pub(super) fn allow_commit(
+    pub(super) fn authorize_commit(
         &self,
         caller: &Principal,
         request: &mut CommitRequest,
     ) -> Result<&Arc<Region>, Status> {
         resolve(&mut request.namespace);
-        let region = self.allow_principal(caller, Action::Write, &request.namespace)?;
-        validate::commit(request).map_err(Refusal::from)?;
+        let region = self.authorize_principal(caller, Action::Write, &request.namespace)?;
+        validate::commit(request).map_err(RequestError::from)?;
         Ok(region)
     }
 
-    /// Commits a batch that has passed [`Api::allow_commit`].
+    /// Commits a batch that has passed [`Api::authorize_commit`].
     pub(super) async fn commit_one(
         &self,
         region: &Region,
@@ -197,20 +203,20 @@ impl Api {
         route: Route,
         request: CommitRequest,
     ) -> Result<CommitResponse, Status> {
-        check_known(region, &request)?;
-        let mut response = self.batch(region, route, request).await?;
+        check_format_support(region, &request)?;
+        let mut response = self.propose_batch(region, route, request).await?;
         if client == ClientKind::Generic {
             trim_conflicts(&mut response.conflicts);
         }
         Ok(response)
     }
 
-    async fn batch(
+    async fn propose_batch(
         &self,
         region: &Region,
         route: Route,
         request: CommitRequest,
-    ) -> Result<CommitResponse, Refusal> {
+    ) -> Result<CommitResponse, RequestError> {
         let ts = self.clock.now();
         let command = |namespace_id| {
             Command::CasCommit(CasCommit {
@@ -222,42 +228,43 @@ impl Api {
             })
         };
         Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
-            Written::Done(revision) => {
+            WriteOutcome::Done(revision) => {
                 CommitResponse { success: true, revision, ..CommitResponse::default() }
             }
-            Written::Conflicts(conflicts) => CommitResponse { conflicts, ..CommitResponse::default() },
+            WriteOutcome::Conflicts(conflicts) => CommitResponse { conflicts, ..CommitResponse::default() },
         })
     }
 }
 
-/// Refuses what a replica of an earlier version would take for something else.
-fn check_known(region: &Region, request: &CommitRequest) -> Result<(), Refusal> {
-    let is_new = request.compares.iter().any(|compare| !compare.nothing_under.is_empty());
-    if is_new && region.state.format() < 2 {
-        let why = "not all nodes of the cluster know how to compare that there are no records";
-        return Err(Refusal::Unavailable(why.to_owned()));
+/// Rejects prefix compares until the region is at format 2, because older replicas would misinterpret them.
+fn check_format_support(region: &Region, request: &CommitRequest) -> Result<(), RequestError> {
+    let has_prefix_compare = request.compares.iter().any(|compare| !compare.nothing_under.is_empty());
+    if has_prefix_compare && region.state.format() < 2 {
+        let reason = "not all nodes of the cluster know how to compare that there are no records";
+        return Err(RequestError::Unavailable(reason.to_owned()));
     }
     Ok(())
 }
 
-async fn get(region: &Region, request: &GetRequest) -> Result<GetResponse, Refusal> {
-    let namespace = region.serving(&request.namespace).await?;
+async fn get(region: &Region, request: &GetRequest) -> Result<GetResponse, RequestError> {
+    let namespace = region.readable_namespace(&request.namespace).await?;
     read(region, &namespace, &request.key)
 }
 
-async fn get_many(region: &Region, request: &GetManyRequest) -> Result<GetManyResponse, Refusal> {
-    let namespace = region.serving(&request.namespace).await?;
-    let (mut reads, mut bytes) = (Vec::with_capacity(request.keys.len()), 0);
-    for keys in request.keys.chunks(READS_IN_A_ROW) {
+async fn get_many(region: &Region, request: &GetManyRequest) -> Result<GetManyResponse, RequestError> {
+    let namespace = region.readable_namespace(&request.namespace).await?;
+    let mut reads = Vec::with_capacity(request.keys.len());
+    let mut bytes = 0;
+    for keys in request.keys.chunks(READS_PER_YIELD) {
         if !reads.is_empty() {
             tokio::task::yield_now().await;
-            // Meanwhile, the records may have left.
-            check_here(&region.known(&namespace.name)?)?;
+            // The namespace may have moved while this task yielded.
+            check_not_moved(&region.local_namespace(&namespace.name)?)?;
         }
         for key in keys {
-            let found = read(region, &namespace, key)?;
-            bytes += found.value.len();
-            reads.push(found);
+            let response = read(region, &namespace, key)?;
+            bytes += response.value.len();
+            reads.push(response);
             if bytes >= GET_BYTES_ENOUGH {
                 return Ok(GetManyResponse { reads });
             }
@@ -266,35 +273,35 @@ async fn get_many(region: &Region, request: &GetManyRequest) -> Result<GetManyRe
     Ok(GetManyResponse { reads })
 }
 
-/// What a replica that is up to date has under a key.
-fn read(region: &Region, namespace: &NamespaceInfo, key: &[u8]) -> Result<GetResponse, Refusal> {
+/// Reads a key from the local replica. The caller must have waited for a read index.
+fn read(region: &Region, namespace: &NamespaceInfo, key: &[u8]) -> Result<GetResponse, RequestError> {
     if namespace.id == PLACEHOLDER {
         return Ok(GetResponse { revision: namespace.revision, ..GetResponse::default() });
     }
-    let found = region.state.get(namespace.id, key);
-    let (record, revision) = found.map_err(|error| Refusal::unreadable(&namespace.name, error))?;
+    let result = region.state.get(namespace.id, key);
+    let (record, revision) = result.map_err(|error| RequestError::from_read_error(&namespace.name, error))?;
     Ok(match record {
         None => GetResponse { revision, ..GetResponse::default() },
         Some(record) => GetResponse { found: true, value: record.value, version: record.version, revision },
     })
 }
 
-async fn scan(region: &Region, request: ScanRequest) -> Result<ScanResponse, Refusal> {
+async fn scan(region: &Region, request: ScanRequest) -> Result<ScanResponse, RequestError> {
     let namespace = match request.moving {
-        true => region.strong(&request.namespace).await?,
-        false => region.serving(&request.namespace).await?,
+        true => region.strong_namespace(&request.namespace).await?,
+        false => region.readable_namespace(&request.namespace).await?,
     };
     if namespace.id == PLACEHOLDER {
         return default_namespace::scan(&namespace, &request);
     }
     let state = region.state.clone();
     let folds = request.fold.is_some();
-    let read = move || state.scan(namespace.id, range(request));
-    let page = off_the_reactor(&namespace.name, read).await?;
-    Ok(ScanResponse { folds, ..response(page) })
+    let read = move || state.scan(namespace.id, scan_range(request));
+    let page = spawn_blocking_read(&namespace.name, read).await?;
+    Ok(ScanResponse { folds, ..scan_response(page) })
 }
 
-fn range(request: ScanRequest) -> ScanRange {
+fn scan_range(request: ScanRequest) -> ScanRange {
     let value_bytes_max = match request.value_bytes_max {
         _ if request.keys_only => 0,
         0 => usize::MAX,
@@ -315,7 +322,7 @@ fn range(request: ScanRequest) -> ScanRange {
     }
 }
 
-fn response(page: ScanPage) -> ScanResponse {
+fn scan_response(page: ScanPage) -> ScanResponse {
     let records = page
         .records
         .into_iter()
@@ -325,7 +332,7 @@ fn response(page: ScanPage) -> ScanResponse {
     ScanResponse { records, folded: page.folded, revision: page.revision, next_key, folds: false }
 }
 
-/// What was found. A refusal of a one-key write names exactly one conflict.
-fn first(conflicts: Vec<Conflict>) -> Conflict {
+/// A failed single-key write reports exactly one conflict.
+fn single_conflict(conflicts: Vec<Conflict>) -> Conflict {
     conflicts.into_iter().next().unwrap_or_default()
 }

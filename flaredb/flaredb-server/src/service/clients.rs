@@ -16,7 +16,7 @@ use tonic::Request;
 
 use crate::{
     region::{Region, Route},
-    status::Refusal,
+    status::RequestError,
 };
 
 /// The services that were released with a client that sends no header.
@@ -35,7 +35,7 @@ pub(super) enum ClientKind {
 }
 
 impl ClientKind {
-    pub(super) fn of<T>(request: &Request<T>) -> Self {
+    pub(super) fn from_request<T>(request: &Request<T>) -> Self {
         if request.metadata().contains_key(CLIENT_HEADER) {
             return Self::Native;
         }
@@ -46,12 +46,12 @@ impl ClientKind {
     }
 
     /// Chooses the route of a unary write.
-    pub(super) async fn route(self, region: &Region) -> Result<Route, Refusal> {
+    pub(super) async fn route(self, region: &Region) -> Result<Route, RequestError> {
         if self == Self::Native || region.check_leader().is_ok() {
             return Ok(Route::Local);
         }
-        // The write is checked and timestamped against this replica, which must be current. A follower without a leader
-        // also fails here, while it is still certain that nothing was written.
+        // The write is checked and timestamped against this replica, which must be current. A follower
+        // without a leader also fails here, while it is still certain that nothing was written.
         region.read_index().await?;
         Ok(Route::Forward)
     }
@@ -63,7 +63,8 @@ pub(super) struct Clients(Mutex<VecDeque<(Principal, Instant)>>);
 
 impl Clients {
     pub(super) fn record_redirected_stream<T>(&self, request: &Request<T>) {
-        let caller = tonic_caller(request).filter(|_| ClientKind::of(request) == ClientKind::Generic);
+        let caller =
+            tonic_caller(request).filter(|_| ClientKind::from_request(request) == ClientKind::Generic);
         let Some(caller) = caller else { return };
         let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if streams.len() >= REDIRECTED_STREAMS_MAX {
@@ -74,7 +75,7 @@ impl Clients {
 
     /// Classifies the caller of `Commit`. Each redirected stream causes at most one redirected call.
     pub(super) fn classify_commit<T>(&self, request: &Request<T>) -> ClientKind {
-        let kind = ClientKind::of(request);
+        let kind = ClientKind::from_request(request);
         // Every release of the client sets a deadline.
         if kind == ClientKind::Native || !request.metadata().contains_key("grpc-timeout") {
             return kind;

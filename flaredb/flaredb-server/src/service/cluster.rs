@@ -1,6 +1,6 @@
-//! `Cluster`: what this node is and sees, and who belongs to the cluster.
+//! `Cluster`: node status and cluster membership.
 //!
-//! Status answers from what this node knows, also alone; a change of membership goes through the leader.
+//! `Status` uses local state, so it works without a quorum. Membership changes go through the leader.
 
 use std::time::Duration;
 
@@ -18,20 +18,20 @@ use photon_runtime::{Action, Health};
 use tonic::{Request, Response, Status};
 
 use super::Api;
-use crate::{clock, peer_status::peer_status, region::Region, status::Refusal};
+use crate::{clock, peer_status::peer_status, region::Region, status::RequestError};
 
-/// How long a new node may take to catch up, a whole snapshot included.
+/// How long a new node may take to catch up, including a full snapshot transfer.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a learner that should have caught up already may take.
+/// How long `PromoteMember` waits for a learner, which is expected to have caught up already.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl Cluster for Api {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        self.allow_cluster(&request, Action::Read)?;
-        // A status that says nothing of the disk is better than none.
-        let disk = self.disk.look().unwrap_or_default();
+        self.authorize_cluster(&request, Action::Read)?;
+        // A status without disk usage is more useful than an error.
+        let disk = self.disk.usage().unwrap_or_default();
         Ok(Response::new(StatusResponse {
             node_id: self.identity.node_id,
             endpoint: self.endpoint.clone(),
@@ -50,10 +50,12 @@ impl Cluster for Api {
         &self,
         request: Request<AddMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
+        let region = self.authorize_cluster(&request, Action::Admin)?;
         let request = request.into_inner();
         check_member(&request)?;
-        check_vacant(&request, &region.group.status(), peer_status(self, &request.endpoint).await)?;
+        let group_status = region.group.status();
+        let endpoint_status = peer_status(self, &request.endpoint).await;
+        check_endpoint_unused(&request, &group_status, endpoint_status)?;
         region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
         if !request.learner {
             promote(region, request.node_id, CATCH_UP_TIMEOUT).await?;
@@ -65,7 +67,7 @@ impl Cluster for Api {
         &self,
         request: Request<PromoteMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
+        let region = self.authorize_cluster(&request, Action::Admin)?;
         promote(region, request.get_ref().node_id, PROMOTE_TIMEOUT).await?;
         Ok(Response::new(members(region)))
     }
@@ -74,7 +76,7 @@ impl Cluster for Api {
         &self,
         request: Request<RemoveMemberRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
+        let region = self.authorize_cluster(&request, Action::Admin)?;
         region.group.remove(request.get_ref().node_id).await.map_err(change_failed)?;
         Ok(Response::new(members(region)))
     }
@@ -83,7 +85,7 @@ impl Cluster for Api {
         &self,
         request: Request<ListMembersRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Read)?;
+        let region = self.authorize_cluster(&request, Action::Read)?;
         Ok(Response::new(members(region)))
     }
 
@@ -91,48 +93,52 @@ impl Cluster for Api {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
-        let wanted = request.get_ref().node_id;
-        let target = (wanted > 0).then_some(wanted);
+        let region = self.authorize_cluster(&request, Action::Admin)?;
+        let node_id = request.get_ref().node_id;
+        let target = (node_id > 0).then_some(node_id);
         let leader_id = region.group.transfer_leader(target).await.map_err(change_failed)?;
         Ok(Response::new(TransferLeaderResponse { leader_id }))
     }
 }
 
-async fn promote(region: &Region, id: u64, patience: Duration) -> Result<(), Refusal> {
-    flaredb_node::promote(&region.group, id, patience).await.map_err(|error| match error {
+async fn promote(region: &Region, id: u64, timeout: Duration) -> Result<(), RequestError> {
+    flaredb_node::promote(&region.group, id, timeout).await.map_err(|error| match error {
         PromoteError::Change(error) => change_failed(error),
-        PromoteError::Behind { id, ref endpoint, .. } => Refusal::NotNow(format!(
+        PromoteError::Behind { id, ref endpoint, .. } => RequestError::FailedPrecondition(format!(
             "{error}; check that it is running and reachable at {endpoint}, then: flaredb member promote {id}"
         )),
     })
 }
 
-fn check_member(request: &AddMemberRequest) -> Result<(), Refusal> {
+fn check_member(request: &AddMemberRequest) -> Result<(), RequestError> {
     if request.node_id == 0 {
-        return Err(Refusal::invalid("node_id", "0", "the new node's id, from 1"));
+        return Err(RequestError::invalid("node_id", "0", "the new node's id, from 1"));
     }
     if !is_dialable(&request.endpoint) {
         let found = format!("{:?}", request.endpoint);
-        return Err(Refusal::invalid("endpoint", found, DIALABLE));
+        return Err(RequestError::invalid("endpoint", found, DIALABLE));
     }
     Ok(())
 }
 
-/// A node would never catch up where another one answers, be it to `answer` or to the leader's heartbeats. It may have the address of one
-/// that is lost.
-fn check_vacant(
+/// Rejects an endpoint that another live node uses, because the new member would never catch up there.
+///
+/// A node is live if it responded to the status request or responds to the leader's heartbeats. The address
+/// of a lost node may be reused.
+fn check_endpoint_unused(
     request: &AddMemberRequest,
     status: &GroupStatus,
-    answer: Option<StatusResponse>,
-) -> Result<(), Refusal> {
-    let wanted = request.endpoint.trim_end_matches('/');
-    let mut heard = status.members.iter().filter(|member| status.role == Role::Leader && !member.silent);
-    let heard = heard.find(|member| member.endpoint.trim_end_matches('/') == wanted).map(|member| member.id);
-    match answer.map(|answer| answer.node_id).or(heard) {
+    endpoint_status: Option<StatusResponse>,
+) -> Result<(), RequestError> {
+    let endpoint = request.endpoint.trim_end_matches('/');
+    let mut live_members =
+        status.members.iter().filter(|member| status.role == Role::Leader && !member.silent);
+    let live_member_id =
+        live_members.find(|member| member.endpoint.trim_end_matches('/') == endpoint).map(|member| member.id);
+    match endpoint_status.map(|endpoint_status| endpoint_status.node_id).or(live_member_id) {
         Some(other) if other != request.node_id => {
             let found = format!("{:?}, where node {other} answers", request.endpoint);
-            Err(Refusal::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
+            Err(RequestError::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
         }
         _ => Ok(()),
     }
@@ -185,13 +191,15 @@ fn conditions(health: &Health) -> Vec<Condition> {
         .collect()
 }
 
-fn change_failed(error: ChangeError) -> Refusal {
+fn change_failed(error: ChangeError) -> RequestError {
     match error {
         ChangeError::NotLeader { id, endpoint } => {
-            Refusal::NotLeader { id: id.unwrap_or_default(), endpoint: endpoint.unwrap_or_default() }
+            RequestError::NotLeader { id: id.unwrap_or_default(), endpoint: endpoint.unwrap_or_default() }
         }
-        ChangeError::UnknownMember { id } => Refusal::NoMember(id),
-        ChangeError::Lagging { .. } | ChangeError::Refused { .. } => Refusal::NotNow(error.to_string()),
-        ChangeError::Indeterminate | ChangeError::Stopped => Refusal::Indeterminate,
+        ChangeError::UnknownMember { id } => RequestError::NoMember(id),
+        ChangeError::Lagging { .. } | ChangeError::Refused { .. } => {
+            RequestError::FailedPrecondition(error.to_string())
+        }
+        ChangeError::Indeterminate | ChangeError::Stopped => RequestError::Indeterminate,
     }
 }

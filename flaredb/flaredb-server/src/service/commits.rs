@@ -1,11 +1,11 @@
-//! `KvCas.CommitEach`: batch after batch in one stream, each committed on its own.
+//! `KvCas.CommitEach`: a stream of batches, each committed independently.
 //!
-//! A call costs more than a small write does: headers, tasks, frames of its own. Here they are paid once. What is under
-//! way for one stream is bounded, so a client that sends faster than its batches commit is slowed by the flow control
-//! of HTTP/2 and not by refusals.
+//! The overhead of an RPC (headers, tasks, frames) exceeds the cost of a small write, and a stream pays it
+//! only once. The number of batches in flight per stream is bounded, so a client that sends too fast is
+//! slowed by HTTP/2 flow control instead of receiving errors.
 //!
-//! Every batch that is taken is answered, in order, also while this node stops. A stream that ends with OK has taken
-//! none but those that it answered, so its client knows that the rest did not happen.
+//! Every accepted batch gets a response, in order, even during shutdown. If a stream ends with OK, the client
+//! therefore knows that batches without a response were not applied.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -20,26 +20,29 @@ use tonic::{Status, Streaming};
 use super::{Api, clients::ClientKind};
 use crate::region::Route;
 
-/// Batches of one stream under way.
-const UNDER_WAY_MAX: usize = 64;
+/// The maximum number of in-flight batches per stream.
+const IN_FLIGHT_MAX: usize = 64;
 
-/// The answers of one stream.
+/// The response stream of `CommitEach`.
 pub(crate) type Commits = Pin<Box<dyn Stream<Item = Result<CommitOutcome, Status>> + Send>>;
 
 impl Api {
-    /// Commits whatever comes, until the client has no more or this node stops.
+    /// Commits incoming batches until the client closes the stream or this node shuts down.
     pub(super) fn open_commits(
         &self,
         caller: Principal,
         client: ClientKind,
         requests: Streaming<CommitRequest>,
     ) -> Commits {
-        let (api, caller, stopped) = (self.clone(), Arc::new(caller), self.stop.clone().cancelled_owned());
+        let api = self.clone();
+        let caller = Arc::new(caller);
+        let shutdown = self.stop.clone().cancelled_owned();
         let commit = move |request: Result<CommitRequest, Status>| {
-            let (api, caller) = (api.clone(), Arc::clone(&caller));
+            let api = api.clone();
+            let caller = Arc::clone(&caller);
             async move { Ok(outcome(api.commit_streamed(&caller, client, request?).await)) }
         };
-        Box::pin(requests.take_until(stopped).map(commit).buffered(UNDER_WAY_MAX))
+        Box::pin(requests.take_until(shutdown).map(commit).buffered(IN_FLIGHT_MAX))
     }
 
     /// A stream's batches are never forwarded: its client must learn that the leader has changed.
@@ -49,21 +52,21 @@ impl Api {
         client: ClientKind,
         mut request: CommitRequest,
     ) -> Result<CommitResponse, Status> {
-        let region = self.allow_commit(caller, &mut request)?;
+        let region = self.authorize_commit(caller, &mut request)?;
         self.commit_one(region, client, Route::Local, request).await
     }
 }
 
-fn outcome(committed: Result<CommitResponse, Status>) -> CommitOutcome {
-    let outcome = match committed {
-        Ok(answer) => Outcome::Answer(answer),
+fn outcome(result: Result<CommitResponse, Status>) -> CommitOutcome {
+    let outcome = match result {
+        Ok(response) => Outcome::Answer(response),
         Err(status) => Outcome::Failure(failure(&status)),
     };
     CommitOutcome { outcome: Some(outcome) }
 }
 
 fn failure(status: &Status) -> CommitFailure {
-    // A status without details has an empty one, which says nothing.
+    // Missing details decode as an empty `ErrorDetail`, which is dropped.
     let detail = ErrorDetail::decode(status.details()).ok().filter(|detail| detail.kind.is_some());
     CommitFailure { code: status.code().into(), message: status.message().to_owned(), detail }
 }

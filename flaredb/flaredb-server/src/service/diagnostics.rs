@@ -7,26 +7,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flaredb_node::Free;
+use flaredb_node::DiskUsage;
 use flaredb_proto::v1::ExamineResponse;
 use photon_runtime::{Tls, open_files};
 
-use crate::{clock, node::Node, status::Refusal};
+use crate::{clock, node::Node, status::RequestError};
 
-/// Syncs that are timed.
+/// The number of disk syncs to time.
 const SYNCS: usize = 16;
 const SYNCED_BYTES: usize = 4 << 10;
-/// A disk that is slower than this is not asked for more.
+/// On a slow disk, the measurement stops after this long.
 const SYNCS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Examines the machine of `node`.
-pub(super) async fn examine(node: &Node) -> Result<ExamineResponse, Refusal> {
-    let unreadable = |error: io::Error| Refusal::Storage(Box::new(error));
-    let folder = node.disk.folder().to_owned();
-    let data_dir = folder.display().to_string();
-    let timed = tokio::task::spawn_blocking(move || time_syncs(&folder)).await;
-    let syncs_us = timed.map_err(io::Error::other).flatten().map_err(unreadable)?;
-    let Free { free_bytes, total_bytes } = node.disk.look().map_err(unreadable)?;
+/// Collects the diagnostics of this node.
+pub(super) async fn examine(node: &Node) -> Result<ExamineResponse, RequestError> {
+    let storage_error = |error: io::Error| RequestError::Storage(Box::new(error));
+    let dir = node.disk.folder().to_owned();
+    let data_dir = dir.display().to_string();
+    let result = tokio::task::spawn_blocking(move || time_syncs(&dir)).await;
+    let syncs_us = result.map_err(io::Error::other).flatten().map_err(storage_error)?;
+    let DiskUsage { free_bytes, total_bytes } = node.disk.usage().map_err(storage_error)?;
     let tls = node.tls.as_deref();
     Ok(ExamineResponse {
         node_id: node.identity.node_id,
@@ -41,7 +41,7 @@ pub(super) async fn examine(node: &Node) -> Result<ExamineResponse, Refusal> {
         certificate_identity: tls.map(|tls| tls.identity().to_string()).unwrap_or_default(),
         certificate_expires_s: tls.and_then(Tls::expires_s).unwrap_or_default(),
         certificate_renews_by_itself: tls.is_some_and(Tls::renews_by_itself),
-        watches: node.watches.under_way(),
+        watches: node.watches.in_flight(),
         watches_max: node.watches.limit(),
         files: files_open(),
         files_max: files_max(open_files::limit()),
@@ -51,39 +51,40 @@ pub(super) async fn examine(node: &Node) -> Result<ExamineResponse, Refusal> {
     })
 }
 
-/// Files and connections that this process has open; 0: the kernel does not say.
+/// Returns the number of open file descriptors, or 0 if `/proc` is unreadable.
 fn files_open() -> u64 {
-    fs::read_dir("/proc/self/fd").map_or(0, |open| u64::try_from(open.count()).unwrap_or(u64::MAX))
+    fs::read_dir("/proc/self/fd").map_or(0, |entries| u64::try_from(entries.count()).unwrap_or(u64::MAX))
 }
 
-/// How many it may have; 0: as many as it likes.
+/// Converts the file descriptor limit to its wire form, where 0 means unlimited.
 fn files_max(limit: u64) -> u64 {
     if limit == u64::MAX { 0 } else { limit }
 }
 
-/// Times, in rising order, of writing and syncing a small file in place: what a log does that writes into files that it
-/// has made before.
-fn time_syncs(folder: &Path) -> io::Result<Vec<u64>> {
-    let path = folder.join("examine.tmp");
-    let timed = File::create(&path).and_then(|mut file| time_syncs_of(&mut file));
+/// Times overwriting and syncing a small file in place, as a log with preallocated files does. Returns
+/// microseconds in ascending order.
+fn time_syncs(dir: &Path) -> io::Result<Vec<u64>> {
+    let path = dir.join("examine.tmp");
+    let result = File::create(&path).and_then(|mut file| time_file_syncs(&mut file));
     fs::remove_file(&path)?;
-    let mut times_us = timed?;
+    let mut times_us = result?;
     times_us.sort_unstable();
     Ok(times_us)
 }
 
-fn time_syncs_of(file: &mut File) -> io::Result<Vec<u64>> {
-    let piece = [0xa5; SYNCED_BYTES];
-    // The first one also allocates.
-    file.write_all(&piece)?;
+fn time_file_syncs(file: &mut File) -> io::Result<Vec<u64>> {
+    let block = [0xa5; SYNCED_BYTES];
+    // The first write also allocates disk space, so it is not timed.
+    file.write_all(&block)?;
     file.sync_data()?;
-    let (began, mut times_us) = (Instant::now(), Vec::with_capacity(SYNCS));
-    while times_us.len() < SYNCS && began.elapsed() < SYNCS_TIMEOUT {
-        let started = Instant::now();
+    let measurement_start = Instant::now();
+    let mut times_us = Vec::with_capacity(SYNCS);
+    while times_us.len() < SYNCS && measurement_start.elapsed() < SYNCS_TIMEOUT {
+        let sync_start = Instant::now();
         file.seek(SeekFrom::Start(0))?;
-        file.write_all(&piece)?;
+        file.write_all(&block)?;
         file.sync_data()?;
-        times_us.push(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
+        times_us.push(u64::try_from(sync_start.elapsed().as_micros()).unwrap_or(u64::MAX));
     }
     Ok(times_us)
 }
@@ -93,17 +94,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_files_are_counted_and_no_limit_is_none_to_warn_of() {
+    fn counts_open_files_and_reports_unlimited_as_zero() {
         assert_eq!(files_max(1_024), 1_024);
         assert_eq!(files_max(u64::MAX), 0);
         assert!(files_open() > 0);
     }
 
     #[test]
-    fn syncs_are_timed_and_nothing_is_left_behind() {
-        let folder = tempfile::tempdir().unwrap();
-        let times_us = time_syncs(folder.path()).unwrap();
+    fn time_syncs_returns_sorted_times_and_removes_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let times_us = time_syncs(dir.path()).unwrap();
         assert!(!times_us.is_empty() && times_us.is_sorted());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

@@ -1,14 +1,14 @@
-//! `Maintenance`: a consistent copy of everything out of the cluster, and into a new one; and what tells replicas and
-//! machines apart.
+//! `Maintenance`: saving a consistent snapshot, restoring it into a new cluster, state hashes and node
+//! diagnostics.
 //!
-//! A snapshot goes out as it is read and comes in as proposals, chunk by chunk, so neither way holds more than a few
-//! chunks in memory. Every chunk carries its number and checksum: a gap, a repetition or a changed byte ends the
-//! restore, and a cluster that has namespaces already is refused before anything is written. What was restored shows
-//! up with the last chunk; a restore that fails before leaves nothing to be seen and is simply begun again, which also ends
-//! one that is still under way.
+//! A snapshot is streamed as it is read and restored with one proposal per chunk, so neither direction holds
+//! more than a few chunks in memory. Each chunk has a sequence number and a checksum: a missing, repeated or
+//! corrupt chunk aborts the restore. A cluster that already has namespaces rejects the restore before
+//! anything is written. Restored data becomes visible with the last chunk, so a failed restore exposes
+//! nothing and can be restarted. Starting a restore aborts any that is still in progress.
 //!
-//! Clients may know more of the old cluster than the backup does. What they know is made worthless by the way in
-//! ([`Renewal`]): a restored cluster goes on behind every revision that the old one can have given out.
+//! Clients may hold revisions that are newer than the backup. [`Renewal`] invalidates them: the restored
+//! cluster continues above every revision that the old cluster could have issued.
 
 use std::pin::Pin;
 
@@ -23,13 +23,13 @@ use futures::{Stream, stream};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Api, diagnostics, off_the_reactor, state_hash};
+use super::{Api, diagnostics, spawn_blocking_read, state_hash};
 use crate::{
     region::{self, Region},
-    status::Refusal,
+    status::RequestError,
 };
 
-/// Larger pieces would hold up the log for everybody else.
+/// Larger chunks would delay other writes in the Raft log.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 type Chunks = Pin<Box<dyn Stream<Item = Result<SnapshotChunk, Status>> + Send>>;
@@ -39,11 +39,11 @@ impl Maintenance for Api {
     type SaveSnapshotStream = Chunks;
 
     async fn save_snapshot(&self, request: Request<SaveSnapshotRequest>) -> Result<Response<Chunks>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
-        self.quarantine.check().map_err(Refusal::from)?;
+        let region = self.authorize_cluster(&request, Action::Admin)?;
+        self.quarantine.check().map_err(RequestError::from)?;
         region.read_index().await?;
-        let snapshot = region.state.snapshot().map_err(|error| Refusal::unreadable("", error))?;
-        let start = Saving { snapshot, cursor: Some(Vec::new()), sequence: 0 };
+        let snapshot = region.state.snapshot().map_err(|error| RequestError::from_read_error("", error))?;
+        let start = SaveState { snapshot, cursor: Some(Vec::new()), sequence: 0 };
         Ok(Response::new(Box::pin(stream::try_unfold(start, next_chunk))))
     }
 
@@ -51,13 +51,14 @@ impl Maintenance for Api {
         &self,
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<RestoreSnapshotResponse>, Status> {
-        let region = self.allow_cluster(&request, Action::Admin)?;
+        let region = self.authorize_cluster(&request, Action::Admin)?;
         region.read_index().await?;
         if !region.state.namespaces().is_empty() {
-            return Err(occupied().into());
+            return Err(not_empty_error().into());
         }
-        let known = region.state.last_revision().map_err(|error| Refusal::unreadable("", error))?;
-        let renewal = Renewal::new(known, region.state.format(), self.clock.present_ms());
+        let last_revision =
+            region.state.last_revision().map_err(|error| RequestError::from_read_error("", error))?;
+        let renewal = Renewal::new(last_revision, region.state.format(), self.clock.corrected_wall_ms());
         Ok(Response::new(restore(region, renewal, request.into_inner()).await?))
     }
 
@@ -65,34 +66,34 @@ impl Maintenance for Api {
         &self,
         request: Request<StateHashRequest>,
     ) -> Result<Response<StateHashResponse>, Status> {
-        self.allow_cluster(&request, Action::Admin)?;
+        self.authorize_cluster(&request, Action::Admin)?;
         Ok(Response::new(state_hash::state_hash(self).await?))
     }
 
     async fn examine(&self, request: Request<ExamineRequest>) -> Result<Response<ExamineResponse>, Status> {
-        self.allow_cluster(&request, Action::Admin)?;
+        self.authorize_cluster(&request, Action::Admin)?;
         Ok(Response::new(diagnostics::examine(self).await?))
     }
 }
 
-/// A snapshot on its way out.
-struct Saving {
+/// The state of a `SaveSnapshot` stream.
+struct SaveState {
     snapshot: Snapshot,
     cursor: Option<Vec<u8>>,
     sequence: u64,
 }
 
-async fn next_chunk(mut saving: Saving) -> Result<Option<(SnapshotChunk, Saving)>, Status> {
-    let Some(cursor) = saving.cursor.take() else { return Ok(None) };
-    let read = move || Ok((saving.snapshot.read(&cursor, CHUNK_BYTES_MAX)?, saving.snapshot));
-    let (read, snapshot) = off_the_reactor("", read).await?;
+async fn next_chunk(mut state: SaveState) -> Result<Option<(SnapshotChunk, SaveState)>, Status> {
+    let Some(cursor) = state.cursor.take() else { return Ok(None) };
+    let read = move || Ok((state.snapshot.read(&cursor, CHUNK_BYTES_MAX)?, state.snapshot));
+    let (page, snapshot) = spawn_blocking_read("", read).await?;
     let chunk = SnapshotChunk {
-        sequence: saving.sequence,
-        crc32: crc32fast::hash(&read.data),
-        last: read.next.is_none(),
-        data: read.data,
+        sequence: state.sequence,
+        crc32: crc32fast::hash(&page.data),
+        last: page.next.is_none(),
+        data: page.data,
     };
-    let rest = Saving { snapshot, cursor: read.next, sequence: saving.sequence + 1 };
+    let rest = SaveState { snapshot, cursor: page.next, sequence: state.sequence + 1 };
     Ok(Some((chunk, rest)))
 }
 
@@ -101,16 +102,18 @@ async fn restore(
     mut renewal: Renewal,
     mut chunks: Streaming<SnapshotChunk>,
 ) -> Result<RestoreSnapshotResponse, Status> {
-    let (restore_id, mut expected, mut records) = (idempotency_id(), 0, 0);
+    let restore_id = idempotency_id();
+    let mut expected = 0;
+    let mut records = 0;
     loop {
         let chunk = chunks
             .message()
             .await?
-            .ok_or_else(|| damaged(expected, "the stream ended before the last one"))?;
-        check(&chunk, expected)?;
+            .ok_or_else(|| invalid_chunk(expected, "the stream ended before the last one"))?;
+        validate_chunk(&chunk, expected)?;
         let last = chunk.last;
         let rows = renewal.rows(&chunk.data);
-        let rows = rows.map_err(|error| damaged(expected, &error.to_string()))?;
+        let rows = rows.map_err(|error| invalid_chunk(expected, &error.to_string()))?;
         let rows = RestoreRecords { rows, last, first: expected == 0, restore_id: restore_id.clone() };
         records += restore_rows(region, rows).await?;
         expected += 1;
@@ -121,37 +124,37 @@ async fn restore(
     }
 }
 
-async fn restore_rows(region: &Region, rows: RestoreRecords) -> Result<u64, Refusal> {
+async fn restore_rows(region: &Region, rows: RestoreRecords) -> Result<u64, RequestError> {
     match region.propose(Command::RestoreRecords(rows)).await? {
         Outcome::Done(records) => Ok(records),
-        Outcome::Refused(refused) if refused.reason() == Reason::NotEmpty => Err(occupied()),
-        Outcome::Refused(refused) => Err(region::refused("", &refused)),
-        _ => Err(region::unexpected("a restore")),
+        Outcome::Refused(refused) if refused.reason() == Reason::NotEmpty => Err(not_empty_error()),
+        Outcome::Refused(refused) => Err(region::command_error("", &refused)),
+        _ => Err(region::unexpected_outcome("a restore")),
     }
 }
 
-fn occupied() -> Refusal {
-    let words = "this cluster has namespaces already: restore into a new cluster, or delete them first";
-    Refusal::NotNow(words.to_owned())
+fn not_empty_error() -> RequestError {
+    let message = "this cluster has namespaces already: restore into a new cluster, or delete them first";
+    RequestError::FailedPrecondition(message.to_owned())
 }
 
-fn check(chunk: &SnapshotChunk, expected: u64) -> Result<(), Refusal> {
+fn validate_chunk(chunk: &SnapshotChunk, expected: u64) -> Result<(), RequestError> {
     if chunk.sequence != expected {
-        return Err(damaged(expected, "another one came in its place"));
+        return Err(invalid_chunk(expected, "another one came in its place"));
     }
     if chunk.data.len() > CHUNK_BYTES_MAX * 2 {
-        return Err(damaged(expected, "it is larger than any that a server sends"));
+        return Err(invalid_chunk(expected, "it is larger than any that a server sends"));
     }
     if crc32fast::hash(&chunk.data) != chunk.crc32 {
-        return Err(damaged(expected, "its checksum does not match"));
+        return Err(invalid_chunk(expected, "its checksum does not match"));
     }
     Ok(())
 }
 
-fn damaged(sequence: u64, what: &str) -> Refusal {
-    Refusal::invalid(
+fn invalid_chunk(sequence: u64, problem: &str) -> RequestError {
+    RequestError::invalid(
         "chunks",
-        format!("chunk {sequence}: {what}"),
+        format!("chunk {sequence}: {problem}"),
         "the chunks of SaveSnapshot, whole and in order",
     )
 }

@@ -1,4 +1,4 @@
-//! `Moves`: the steps by which the records of a namespace come from another store, and go back.
+//! `Moves`: the RPCs that migrate a namespace's records from another store into this cluster, and back.
 
 use flaredb_proto::{
     v1::{
@@ -10,8 +10,8 @@ use flaredb_proto::{
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, clients::ClientKind, namespaces::changed};
-use crate::status::Refusal;
+use super::{Api, clients::ClientKind, namespaces::namespace_response};
+use crate::status::RequestError;
 
 #[tonic::async_trait]
 impl Moves for Api {
@@ -19,40 +19,40 @@ impl Moves for Api {
         &self,
         request: Request<BeginImportRequest>,
     ) -> Result<Response<Namespace>, Status> {
-        let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::begin_import(&request).map_err(Refusal::from)?;
+        validate::begin_import(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose_via(route, Command::BeginImport(request)).await?)
+        namespace_response(&name, region.propose_via(route, Command::BeginImport(request)).await?)
     }
 
     async fn import(&self, request: Request<ImportRequest>) -> Result<Response<Namespace>, Status> {
-        let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::import(&request).map_err(Refusal::from)?;
+        validate::import(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose_via(route, Command::Import(request)).await?)
+        namespace_response(&name, region.propose_via(route, Command::Import(request)).await?)
     }
 
     async fn end_import(&self, request: Request<EndImportRequest>) -> Result<Response<Namespace>, Status> {
-        let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose_via(route, Command::EndImport(request)).await?)
+        namespace_response(&name, region.propose_via(route, Command::EndImport(request)).await?)
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<Namespace>, Status> {
-        let region = self.allow(&request, Action::Admin, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Admin, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         let route = client.route(region).await?;
         let name = request.namespace.clone();
-        changed(&name, region.propose_via(route, Command::Leave(request)).await?)
+        namespace_response(&name, region.propose_via(route, Command::Leave(request)).await?)
     }
 }

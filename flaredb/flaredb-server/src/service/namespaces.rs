@@ -1,4 +1,5 @@
-//! `Namespaces`: made, listed, described and deleted through the log like any other write.
+//! `Namespaces`: creates, lists, describes and deletes namespaces. Changes go through the Raft log like any
+//! other write.
 
 use flaredb_proto::{
     DEFAULT_NAMESPACE,
@@ -13,7 +14,7 @@ use photon_runtime::{Action, principal};
 use tonic::{Request, Response, Status};
 
 use super::{Api, clients::ClientKind, may_read};
-use crate::{default_namespace, region, status::Refusal};
+use crate::{default_namespace, region, status::RequestError};
 
 #[tonic::async_trait]
 impl Namespaces for Api {
@@ -21,13 +22,13 @@ impl Namespaces for Api {
         &self,
         request: Request<CreateNamespaceRequest>,
     ) -> Result<Response<Namespace>, Status> {
-        let region = self.allow(&request, Action::Write, &request.get_ref().name)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().name)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::create_namespace(&request).map_err(Refusal::from)?;
+        validate::create_namespace(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
         let name = request.name.clone();
-        changed(&name, region.propose_via(route, Command::CreateNamespace(request)).await?)
+        namespace_response(&name, region.propose_via(route, Command::CreateNamespace(request)).await?)
     }
 
     async fn list_namespaces(
@@ -35,7 +36,7 @@ impl Namespaces for Api {
         request: Request<ListNamespacesRequest>,
     ) -> Result<Response<ListNamespacesResponse>, Status> {
         let caller = principal(&request)?;
-        self.quarantine.check().map_err(Refusal::from)?;
+        self.quarantine.check().map_err(RequestError::from)?;
         let region = self.regions.first()?;
         region.read_index().await?;
         let mut namespaces = region.state.namespaces();
@@ -51,17 +52,17 @@ impl Namespaces for Api {
         request: Request<DescribeNamespaceRequest>,
     ) -> Result<Response<Namespace>, Status> {
         let name = &request.get_ref().name;
-        let region = self.allow(&request, Action::Read, name)?;
+        let region = self.authorize_namespace(&request, Action::Read, name)?;
         region.read_index().await?;
-        Ok(Response::new(region.known(name)?.into()))
+        Ok(Response::new(region.local_namespace(name)?.into()))
     }
 
     async fn delete_namespace(
         &self,
         request: Request<DeleteNamespaceRequest>,
     ) -> Result<Response<DeleteNamespaceResponse>, Status> {
-        let region = self.allow(&request, Action::Admin, &request.get_ref().name)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Admin, &request.get_ref().name)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         let route = client.route(region).await?;
         let name = request.name.clone();
@@ -71,22 +72,22 @@ impl Namespaces for Api {
             outcome if name == DEFAULT_NAMESPACE && region::is_refused(&outcome, Reason::NoSuchNamespace) => {
                 Ok(Response::new(DeleteNamespaceResponse {}))
             }
-            outcome => Err(unexpected(&name, outcome).into()),
+            outcome => Err(outcome_error(&name, outcome).into()),
         }
     }
 }
 
-/// The namespace as a command has left it.
-pub(super) fn changed(name: &str, outcome: Outcome) -> Result<Response<Namespace>, Status> {
+/// Converts a command's outcome into a response with the updated namespace.
+pub(super) fn namespace_response(name: &str, outcome: Outcome) -> Result<Response<Namespace>, Status> {
     match outcome {
         Outcome::Namespace(namespace) => Ok(Response::new(namespace)),
-        outcome => Err(unexpected(name, outcome).into()),
+        outcome => Err(outcome_error(name, outcome).into()),
     }
 }
 
-fn unexpected(name: &str, outcome: Outcome) -> Refusal {
+fn outcome_error(name: &str, outcome: Outcome) -> RequestError {
     match outcome {
-        Outcome::Refused(refused) => region::refused(name, &refused),
-        _ => region::unexpected("a namespace command"),
+        Outcome::Refused(refused) => region::command_error(name, &refused),
+        _ => region::unexpected_outcome("a namespace command"),
     }
 }

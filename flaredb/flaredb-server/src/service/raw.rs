@@ -1,10 +1,10 @@
 //! `KvRaw`: last-writer-wins records of Eventual namespaces.
 //!
-//! A write is as durable as a Strong one. A read is whatever this replica holds, and says how far that is; a
-//! session token makes it wait until the replica holds what the caller has seen.
+//! A write is as durable as a Strong one. A read returns the local replica's state and reports its staleness.
+//! With a session token, the read waits until the replica has applied everything that the caller has seen.
 //!
-//! A replica that was cut off may hear a leader again long before it holds what it missed. So its lag is counted from
-//! when it was last known to hold everything, not from when it last heard somebody.
+//! After a partition, a replica may regain contact with the leader long before it has caught up. Lag is
+//! therefore measured from when the replica was last confirmed up to date, not from the last leader contact.
 
 use std::time::Duration;
 
@@ -22,30 +22,31 @@ use photon_runtime::Action;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::{Api, clients::ClientKind, off_the_reactor, resolve};
+use super::{Api, clients::ClientKind, resolve, spawn_blocking_read};
 use crate::{
     clock,
-    region::{self, Region, Route, Written, check_mode},
+    region::{self, Region, Route, WriteOutcome, check_mode},
     session::Session,
-    status::Refusal,
+    status::RequestError,
 };
 
-/// How long a replica may take to prove that it is as fresh as the caller wants.
-const PROOF_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to wait for the read index that confirms this replica is up to date.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a session's place in the log is waited for, before somebody is asked whether there is such a place.
+/// How long to wait for a session's log index before also requesting a read index, in case the log never
+/// reaches it.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[tonic::async_trait]
 impl KvRaw for Api {
     async fn raw_put(&self, mut request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::raw_put(&request).map_err(Refusal::from)?;
+        validate::raw_put(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        let ts = self.stamp(region, &request.namespace, &request.key, request.ts)?;
+        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts)?;
         let command = |namespace_id| {
             Command::KvPut(KvPut {
                 namespace_id,
@@ -61,15 +62,15 @@ impl KvRaw for Api {
 
     async fn raw_get(&self, mut request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
+        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        validate::raw_get(&request).map_err(Refusal::from)?;
-        let namespace = eventual(region, &request.namespace, &request.session_token).await?;
+        validate::raw_get(&request).map_err(RequestError::from)?;
+        let namespace = eventual_namespace(region, &request.namespace, &request.session_token).await?;
         check_lag(region, request.max_lag_ms).await?;
-        let before = region.session();
-        let found = region.state.raw_get(namespace.id, &request.key);
-        let record = found.map_err(|error| Refusal::unreadable(&namespace.name, error))?;
-        let staleness = Some(staleness(region, before));
+        let session_before_read = region.session();
+        let result = region.state.raw_get(namespace.id, &request.key);
+        let record = result.map_err(|error| RequestError::from_read_error(&namespace.name, error))?;
+        let staleness = Some(staleness(region, session_before_read));
         Ok(Response::new(match record {
             None => RawGetResponse { staleness, ..RawGetResponse::default() },
             Some(record) => RawGetResponse { found: true, value: record.value, ts: record.ts, staleness },
@@ -81,9 +82,9 @@ impl KvRaw for Api {
         mut request: Request<RawScanRequest>,
     ) -> Result<Response<RawScanResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Read, &request.get_ref().namespace)?;
+        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        validate::raw_scan(&request).map_err(Refusal::from)?;
+        validate::raw_scan(&request).map_err(RequestError::from)?;
         Ok(Response::new(scan(region, request).await?))
     }
 
@@ -92,12 +93,12 @@ impl KvRaw for Api {
         mut request: Request<RawDeleteRequest>,
     ) -> Result<Response<RawDeleteResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.allow(&request, Action::Write, &request.get_ref().namespace)?;
-        let client = ClientKind::of(&request);
+        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let client = ClientKind::from_request(&request);
         let request = request.into_inner();
-        validate::raw_delete(&request).map_err(Refusal::from)?;
+        validate::raw_delete(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        let ts = self.stamp(region, &request.namespace, &request.key, request.ts)?;
+        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts)?;
         let command = |namespace_id| {
             Command::KvDelete(KvDelete { namespace_id, key: request.key.clone(), ts, origin: request.origin })
         };
@@ -107,15 +108,22 @@ impl KvRaw for Api {
 }
 
 impl Api {
-    /// The caller's timestamp, or one of this node's clock, which wins over what is there.
-    fn stamp(&self, region: &Region, namespace: &str, key: &[u8], ts: u64) -> Result<u64, Refusal> {
-        let least = region.state.namespace(namespace).map_or(0, |info| {
-            // A replica that cannot read does not lead either, and writes nothing.
-            let there = region.state.raw_ts(info.id, key).unwrap_or_default();
-            info.oldest_ts.max(there.saturating_add(1))
+    /// Returns the caller's timestamp or, if that is 0, one from this node's clock that is newer than the
+    /// stored record.
+    fn write_timestamp(
+        &self,
+        region: &Region,
+        namespace: &str,
+        key: &[u8],
+        ts: u64,
+    ) -> Result<u64, RequestError> {
+        let ts_min = region.state.namespace(namespace).map_or(0, |info| {
+            // A read error can be ignored: a replica that cannot read is not the leader and writes nothing.
+            let current_ts = region.state.raw_ts(info.id, key).unwrap_or_default();
+            info.oldest_ts.max(current_ts.saturating_add(1))
         });
-        self.clock.stamp(ts, least).map_err(|refused| {
-            Refusal::invalid("ts", refused.to_string(), "a timestamp of a correct clock, or 0")
+        self.clock.timestamp_for_write(ts, ts_min).map_err(|error| {
+            RequestError::invalid("ts", error.to_string(), "a timestamp of a correct clock, or 0")
         })
     }
 }
@@ -125,98 +133,105 @@ async fn write(
     route: Route,
     namespace: &str,
     command: impl Fn(u32) -> Command,
-) -> Result<(u64, Bytes), Refusal> {
+) -> Result<(u64, Bytes), RequestError> {
     match region.write(route, namespace, NamespaceMode::Eventual, command).await? {
-        Written::Done(ts) => Ok((ts, session_after_write(region, route).await.encode())),
-        Written::Conflicts(_) => Err(region::unexpected("an eventual write")),
+        WriteOutcome::Done(ts) => Ok((ts, session_after_write(region, route).await.encode())),
+        WriteOutcome::Conflicts(_) => Err(region::unexpected_outcome("an eventual write")),
     }
 }
 
 /// Returns a session that includes a committed write. A follower may not have applied a forwarded write yet.
 async fn session_after_write(region: &Region, route: Route) -> Session {
-    if route == Route::Local || matches!(timeout(PROOF_TIMEOUT, region.read_index()).await, Ok(Ok(_))) {
+    if route == Route::Local || matches!(timeout(READ_INDEX_TIMEOUT, region.read_index()).await, Ok(Ok(_))) {
         return region.session();
     }
-    // The write's index is unknown. An index beyond the log makes `wait_for` catch up with the leader.
+    // The write's index is unknown. An index beyond the log makes `wait_for_session` catch up with the
+    // leader.
     Session { region: region.id, index: u64::MAX }
 }
 
-/// The namespace, on a replica that has applied what the session saw.
-async fn eventual(region: &Region, name: &str, token: &Bytes) -> Result<NamespaceInfo, Refusal> {
+/// Returns an Eventual namespace, once this replica has caught up with the session token.
+async fn eventual_namespace(
+    region: &Region,
+    name: &str,
+    token: &Bytes,
+) -> Result<NamespaceInfo, RequestError> {
     region.hub.recovered().await;
-    wait_for(region, token).await?;
+    wait_for_session(region, token).await?;
     let namespace = region.namespace(name).await?;
     check_mode(&namespace, NamespaceMode::Eventual)?;
     Ok(namespace)
 }
 
-/// Refuses for a replica that is further behind than the caller allows; 0 allows anything.
-async fn check_lag(region: &Region, max_lag_ms: u64) -> Result<(), Refusal> {
+/// Fails if this replica lags by more than `max_lag_ms`. 0 means no limit.
+async fn check_lag(region: &Region, max_lag_ms: u64) -> Result<(), RequestError> {
     if max_lag_ms == 0 || lag_ms(region) <= max_lag_ms {
         return Ok(());
     }
-    // It is asked now and then whether it holds everything. Whoever wants to know it more exactly has it asked now.
-    let asked = Instant::now();
-    if let Ok(Ok(_index)) = timeout(PROOF_TIMEOUT, region.read_index()).await {
-        region.hub.confirm(asked);
+    // Freshness is only confirmed periodically, so confirm it now for a caller with a tighter bound.
+    let requested_at = Instant::now();
+    if let Ok(Ok(_index)) = timeout(READ_INDEX_TIMEOUT, region.read_index()).await {
+        region.hub.confirm(requested_at);
         return Ok(());
     }
     let lag_ms = lag_ms(region);
-    Err(Refusal::Unavailable(format!(
+    Err(RequestError::Unavailable(format!(
         "what this replica holds may be {lag_ms} ms old, at most {max_lag_ms} ms are allowed"
     )))
 }
 
-/// For how long this replica has not been known to hold everything.
+/// Returns the time since this replica was last confirmed up to date.
 fn lag_ms(region: &Region) -> u64 {
-    region.hub.confirmed().map_or(u64::MAX, |confirmed| clock::millis(confirmed.elapsed()))
+    region.hub.confirmed().map_or(u64::MAX, |confirmed_at| clock::millis(confirmed_at.elapsed()))
 }
 
-/// Waits as long as the caller's deadline allows. A token of a log that is no more, because the cluster was restored, may
-/// name a place that this log never reaches: a replica that holds everything there is has what it stands for, too.
-async fn wait_for(region: &Region, token: &Bytes) -> Result<(), Refusal> {
+/// Waits until this replica has applied the session's index, bounded only by the caller's deadline.
+///
+/// A token issued before a restore may name an index that the new log never reaches, so catching up with the
+/// leader also satisfies it.
+async fn wait_for_session(region: &Region, token: &Bytes) -> Result<(), RequestError> {
     if token.is_empty() {
         return Ok(());
     }
     let session = Session::decode(token).filter(|session| session.region == region.id).ok_or_else(|| {
-        Refusal::invalid("session_token", "other bytes", "a token that a write or read returned")
+        RequestError::invalid("session_token", "other bytes", "a token that a write or read returned")
     })?;
     let mut applied = region.group.watch_applied();
-    let holds_everything = async {
+    let catch_up = async {
         sleep(SESSION_TIMEOUT).await;
         region.read_index().await
     };
     tokio::select! {
-        reached = applied.wait_for(|&index| index >= session.index) => {
-            reached.map(drop).map_err(|_stopped| Refusal::Unavailable("this replica has stopped".to_owned()))
+        result = applied.wait_for(|&index| index >= session.index) => {
+            result.map(drop).map_err(|_stopped| RequestError::Unavailable("this replica has stopped".to_owned()))
         }
-        Ok(_index) = holds_everything => Ok(()),
+        Ok(_index) = catch_up => Ok(()),
     }
 }
 
-async fn scan(region: &Region, request: RawScanRequest) -> Result<RawScanResponse, Refusal> {
-    let namespace = eventual(region, &request.namespace, &request.session_token).await?;
+async fn scan(region: &Region, request: RawScanRequest) -> Result<RawScanResponse, RequestError> {
+    let namespace = eventual_namespace(region, &request.namespace, &request.session_token).await?;
     check_lag(region, request.max_lag_ms).await?;
-    let before = region.session();
+    let session_before_read = region.session();
     let state = region.state.clone();
     let read = move || {
         let end = (!request.end_key.is_empty()).then_some(&request.end_key[..]);
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
         state.raw_scan(namespace.id, &request.start_key, end, limit)
     };
-    let page = off_the_reactor(&namespace.name, read).await?;
-    let staleness = Some(staleness(region, before));
+    let page = spawn_blocking_read(&namespace.name, read).await?;
+    let staleness = Some(staleness(region, session_before_read));
     let records = page.records.into_iter();
     let records =
         records.map(|record| RawRecord { key: record.key, value: record.value, ts: record.ts }).collect();
     Ok(RawScanResponse { records, next_key: page.next.unwrap_or_default(), staleness })
 }
 
-/// How far this replica was. The index is from before the read, so that it never claims too much; the token is from
-/// after it, so that a later read elsewhere never shows less.
-fn staleness(region: &Region, before: Session) -> Staleness {
+/// Describes the staleness of a read. The index is taken before the read, so that it never overstates
+/// freshness. The token is taken after it, so that a later read on another replica never returns older data.
+fn staleness(region: &Region, session_before_read: Session) -> Staleness {
     Staleness {
-        applied_index: before.index,
+        applied_index: session_before_read.index,
         lag_ms: lag_ms(region),
         session_token: region.session().encode(),
     }
@@ -237,11 +252,12 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn lag_is_counted_from_when_everything_was_there_and_not_from_when_somebody_was_heard() {
-        let (folder, storage) = (tempfile::tempdir().unwrap(), StorageConfig::default());
+    async fn lag_is_measured_from_confirmation_not_leader_contact() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = StorageConfig::default();
         let settings = Settings {
             identity: Identity { service: "flaredb", node_id: 1, cluster: "test".to_owned() },
-            data_dir: folder.path().to_owned(),
+            data_dir: dir.path().to_owned(),
             memory_bytes: storage.memory_bytes,
             log_cache_bytes: storage.log_cache_bytes(),
             space_low_bytes: 0,

@@ -8,7 +8,7 @@ use flaredb_proto::{
 };
 use prost::Message as _;
 
-/// The most that a repeated field may take. The rest is for the response's other fields.
+/// The maximum encoded size of the repeated field. The remainder is reserved for the response's other fields.
 const ITEMS_BYTES_MAX: usize = RESPONSE_BYTES_MAX - 64;
 /// The tag and length of a field that is smaller than 2 MiB.
 const FIELD_OVERHEAD_BYTES: usize = 4;

@@ -1,12 +1,12 @@
-//! One open watch: whole revisions, in order, once, read from the engine's history at the watcher's pace.
+//! A watch stream. It delivers whole revisions, in order and exactly once, from the engine's history.
 //!
-//! Nothing is pushed at a watcher, so nothing can be dropped: it wakes, reads a bounded batch behind what it has
-//! delivered, and the stream's flow control decides when it reads again. Where history does not reach back far
-//! enough, or the replica has lost its leader, the stream ends with an error that says so; silence would look like
-//! "nothing changed".
+//! Watchers pull events, so none can be dropped: a watcher wakes up and reads a bounded batch after the last
+//! delivered revision, and the stream's flow control decides when it reads again. If the history has been
+//! compacted or the replica has lost its leader, the stream ends with an error, because silence would look
+//! like "nothing changed".
 //!
-//! Progress (a message without events) is sent after the replica has confirmed with a leader that it had everything,
-//! so its arrival also says how fresh the watcher's cache is.
+//! A progress notification (a message without events) is sent after the replica has confirmed with the leader
+//! that it is up to date, so it also tells the client how fresh its cache is.
 
 use std::{
     collections::VecDeque,
@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use flaredb_engine::{EventLimits, NamespaceId, RevisionEvents};
-use flaredb_node::{Counted, Subscription};
+use flaredb_node::{GaugeGuard, Subscription};
 use flaredb_proto::v1::{NamespaceMode, WatchEvent, WatchRequest, WatchResponse, r#move::State};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{
@@ -28,18 +28,19 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{Api, off_the_reactor, response_size::split_revision};
+use super::{Api, response_size::split_revision, spawn_blocking_read};
 use crate::{
     default_namespace::PLACEHOLDER,
     region::{self, Region},
-    status::Refusal,
+    status::RequestError,
 };
 
-/// A replica without contact for this long sends its watchers to another one.
-const CONTACT_LOST: Duration = Duration::from_secs(5);
+/// After this long without leader contact, a replica fails its watches so that clients switch to another
+/// node.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What one read of the history brings at most.
-const BATCH: EventLimits = EventLimits { revisions_max: 256, bytes_max: 1 << 20 };
+/// The limits of a single history read.
+const BATCH_LIMITS: EventLimits = EventLimits { revisions_max: 256, bytes_max: 1 << 20 };
 
 /// The stream of one watch.
 pub(crate) struct Watch(Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>);
@@ -58,22 +59,26 @@ impl Api {
         &self,
         region: Arc<Region>,
         request: WatchRequest,
-    ) -> Result<Watch, Refusal> {
+    ) -> Result<Watch, RequestError> {
         let permit = self.watches.enter_owned()?;
-        let asked = Instant::now();
-        let namespace = region.strong(&request.namespace).await?;
-        region.hub.confirm(asked);
-        // The history of what has gone can be read to its end.
-        if namespace.away().is_some_and(|to| to.state() == State::Arriving || request.from_revision == 0) {
-            region::check_here(&namespace)?;
+        let requested_at = Instant::now();
+        let namespace = region.strong_namespace(&request.namespace).await?;
+        region.hub.confirm(requested_at);
+        // The history of a namespace that has moved away can still be read to its end.
+        if namespace
+            .blocking_move()
+            .is_some_and(|to| to.state() == State::Arriving || request.from_revision == 0)
+        {
+            region::check_not_moved(&namespace)?;
         }
         let next = if request.from_revision > 0 { request.from_revision } else { namespace.revision + 1 };
         if next < namespace.oldest_revision {
-            return Err(Refusal::TooOld { requested: next, oldest: namespace.oldest_revision });
+            return Err(RequestError::TooOld { requested: next, oldest: namespace.oldest_revision });
         }
-        // What was delivered anywhere is here by now, so nobody has got further than this.
+        // After the read index, this replica has every revision that any node has delivered, so a later one
+        // belongs to another history.
         if next > namespace.revision.saturating_add(1) {
-            return Err(Refusal::Foreign { requested: next, newest: namespace.revision });
+            return Err(RequestError::ForeignRevision { requested: next, newest: namespace.revision });
         }
         let watcher = Watcher {
             subscription: region.hub.subscribe(namespace.id),
@@ -82,10 +87,10 @@ impl Api {
             prefix: request.prefix,
             fragment: request.fragment,
             next,
-            opened: asked,
+            opened_at: requested_at,
             ready: VecDeque::new(),
             stop: self.stop.clone(),
-            _counted: region.metrics.watcher(),
+            _gauge_guard: region.metrics.watcher(),
             _permit: permit,
             region,
         };
@@ -98,7 +103,7 @@ async fn step(watcher: Option<Watcher>) -> Option<(Result<WatchResponse, Status>
     let mut watcher = watcher?;
     match watcher.next().await {
         Ok(response) => Some((Ok(response), Some(watcher))),
-        Err(refusal) => Some((Err(refusal.into()), None)),
+        Err(error) => Some((Err(error.into()), None)),
     }
 }
 
@@ -111,24 +116,24 @@ struct Watcher {
     fragment: bool,
     /// The first revision that has not been delivered.
     next: u64,
-    opened: Instant,
+    opened_at: Instant,
     ready: VecDeque<WatchResponse>,
     subscription: Subscription,
     stop: CancellationToken,
     _permit: OwnedSemaphorePermit,
-    _counted: Counted,
+    _gauge_guard: GaugeGuard,
 }
 
 /// Why a watcher woke.
 enum Wake {
     /// The namespace changed.
     Changed,
-    /// The replica was confirmed to hold everything.
+    /// The replica was confirmed to be up to date.
     Confirmed,
 }
 
 impl Watcher {
-    async fn next(&mut self) -> Result<WatchResponse, Refusal> {
+    async fn next(&mut self) -> Result<WatchResponse, RequestError> {
         loop {
             if let Some(mut response) = self.ready.pop_front() {
                 if self.fragment
@@ -144,14 +149,15 @@ impl Watcher {
                     return Ok(WatchResponse { revision: self.next - 1, ..WatchResponse::default() });
                 }
             }
-            // Seen before the read: a change during the read wakes the wait behind it.
+            // Mark as seen before the read, so that a change during the read ends the following wait.
             self.subscription.changes.mark_unchanged();
-            // Nothing is written once the records have gone, so a read that is begun afterwards is of everything.
-            let here = region::check_here(&self.region.known(&self.name)?);
+            // Check for a move before reading: nothing is written after a move, so the read then sees every
+            // event before the error is returned.
+            let move_check = region::check_not_moved(&self.region.local_namespace(&self.name)?);
             if self.read().await? {
                 continue;
             }
-            here?;
+            move_check?;
             if let Wake::Confirmed = self.wait().await?
                 && !self.drain().await?
             {
@@ -160,40 +166,44 @@ impl Watcher {
         }
     }
 
-    /// Switches from the placeholder of `default` to the stored namespace. Returns false if there is none yet.
-    fn attach(&mut self) -> Result<bool, Refusal> {
+    /// Switches from the placeholder of `default` to the stored namespace. Returns false if there is none
+    /// yet.
+    fn attach(&mut self) -> Result<bool, RequestError> {
         let Some(namespace) = self.region.state.namespace(&self.name) else { return Ok(false) };
         region::check_mode(&namespace, NamespaceMode::Strong)?;
         // A restore or an import adds records without events.
         if namespace.oldest_revision != self.next || namespace.moving.is_some() {
-            return Err(Refusal::TooOld { requested: self.next, oldest: namespace.oldest_revision });
+            return Err(RequestError::TooOld { requested: self.next, oldest: namespace.oldest_revision });
         }
         self.namespace = namespace.id;
         self.subscription = self.region.hub.subscribe(namespace.id);
         Ok(true)
     }
 
-    /// Reads what follows; whether there is something to deliver or more to read.
-    async fn read(&mut self) -> Result<bool, Refusal> {
-        let (state, namespace) = (self.region.state.clone(), self.namespace);
-        let (prefix, from) = (self.prefix.clone(), self.next);
-        let read = move || state.events(namespace, &prefix, from, BATCH);
-        let batch = off_the_reactor(&self.name, read).await?;
+    /// Reads the next batch of history. Returns true if there may be events to deliver or more to read.
+    async fn read(&mut self) -> Result<bool, RequestError> {
+        let state = self.region.state.clone();
+        let namespace = self.namespace;
+        let prefix = self.prefix.clone();
+        let from = self.next;
+        let read = move || state.events(namespace, &prefix, from, BATCH_LIMITS);
+        let batch = spawn_blocking_read(&self.name, read).await?;
         let advanced = batch.next > self.next;
         self.next = self.next.max(batch.next);
         self.ready.extend(batch.revisions.into_iter().map(response));
         Ok(advanced)
     }
 
-    /// After a confirmation, delivers what came before it; whether there was something.
-    async fn drain(&mut self) -> Result<bool, Refusal> {
-        // An idle watcher costs no read: what was applied before the confirmation has woken it before.
+    /// Reads the events that precede a freshness confirmation. Returns true if any were queued.
+    async fn drain(&mut self) -> Result<bool, RequestError> {
+        // Skip the read for an idle watcher: any change applied before the confirmation has already been
+        // signalled.
         if !self.subscription.changes.has_changed().unwrap_or(true) {
             return Ok(false);
         }
         while self.read().await? {
             if !self.ready.is_empty() {
-                // What is left comes before the next wait.
+                // Keep the confirmation pending, so that the next wait returns immediately.
                 self.subscription.contact.mark_changed();
                 return Ok(true);
             }
@@ -201,32 +211,34 @@ impl Watcher {
         Ok(false)
     }
 
-    /// Says how far the delivery is.
-    fn progress(&self) -> Result<WatchResponse, Refusal> {
-        let newest = self.region.known(&self.name)?.revision;
+    /// Returns a progress notification for the last delivered revision.
+    fn progress(&self) -> Result<WatchResponse, RequestError> {
+        let newest = self.region.local_namespace(&self.name)?.revision;
         Ok(WatchResponse { revision: newest.min(self.next.saturating_sub(1)), ..WatchResponse::default() })
     }
 
-    async fn wait(&mut self) -> Result<Wake, Refusal> {
-        let lost_at = self.subscription.contact.borrow().unwrap_or(self.opened) + CONTACT_LOST;
+    async fn wait(&mut self) -> Result<Wake, RequestError> {
+        let deadline = self.subscription.contact.borrow().unwrap_or(self.opened_at) + LEADER_CONTACT_TIMEOUT;
         let Subscription { changes, contact } = &mut self.subscription;
         tokio::select! {
-            () = self.stop.cancelled() => Err(Refusal::Unavailable("this node has stopped serving".to_owned())),
-            confirmed = timeout_at(lost_at, contact.changed()) => match confirmed {
+            () = self.stop.cancelled() => Err(RequestError::Unavailable("this node has stopped serving".to_owned())),
+            contact_result = timeout_at(deadline, contact.changed()) => match contact_result {
                 Ok(Ok(())) => Ok(Wake::Confirmed),
-                Ok(Err(_closed)) => Err(Refusal::Unavailable("this replica has stopped".to_owned())),
-                Err(_elapsed) => Err(self.lost()),
+                Ok(Err(_closed)) => Err(RequestError::Unavailable("this replica has stopped".to_owned())),
+                Err(_elapsed) => Err(self.no_leader_error()),
             },
-            changed = changes.changed() => match changed {
+            change_result = changes.changed() => match change_result {
                 Ok(()) => Ok(Wake::Changed),
-                Err(_closed) => Err(Refusal::NoNamespace(self.name.clone())),
+                Err(_closed) => Err(RequestError::NoNamespace(self.name.clone())),
             },
         }
     }
 
-    fn lost(&self) -> Refusal {
-        let seconds = CONTACT_LOST.as_secs();
-        Refusal::Unavailable(format!("this node has had no leader for {seconds} s; watch at another one"))
+    fn no_leader_error(&self) -> RequestError {
+        let seconds = LEADER_CONTACT_TIMEOUT.as_secs();
+        RequestError::Unavailable(format!(
+            "this node has had no leader for {seconds} s; watch at another one"
+        ))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A cloud for one test: a CA, certificates, tokens, nodes that run in this process, and clients of each kind.
+//! The test environment: a CA, certificates, tokens, in-process nodes, and clients for each role.
 
 use std::{
     net::{SocketAddr, TcpListener},
@@ -22,7 +22,7 @@ pub(crate) type Caller = InterceptedService<Channel, BearerToken>;
 
 pub(crate) struct Cloud {
     authority: Authority,
-    own: TlsConfig,
+    server_tls: TlsConfig,
     admin: Token,
     viewer: Token,
 }
@@ -35,8 +35,8 @@ impl Deref for Cloud {
     }
 }
 
-/// One node and where it is.
-pub(crate) struct Running {
+/// An in-process node and its endpoint.
+pub(crate) struct RunningNode {
     pub(crate) process: Process,
     pub(crate) endpoint: String,
 }
@@ -53,8 +53,8 @@ fn member(id: u64, address: SocketAddr) -> InitialMember {
 impl Cloud {
     pub(crate) fn new() -> Self {
         let authority = Authority::new();
-        let own = authority.tls("flaredb");
-        let cloud = Self { authority, own, admin: Token::generate(), viewer: Token::generate() };
+        let server_tls = authority.tls("flaredb");
+        let cloud = Self { authority, server_tls, admin: Token::generate(), viewer: Token::generate() };
         let tokens = [(&cloud.admin, "admin"), (&cloud.viewer, "viewer")].map(|(token, role)| {
             let sha256 = token.sha256_hex();
             format!("[[token]]\nname = \"{role}\"\nsha256 = \"{sha256}\"\nrole = \"{role}\"\n")
@@ -63,30 +63,30 @@ impl Cloud {
         cloud
     }
 
-    /// A node at one of these addresses, which are its cluster's first members.
+    /// Returns the configuration of a node at `address`, with `members` as the cluster's initial members.
     pub(crate) fn config(&self, id: u64, address: SocketAddr, members: &[SocketAddr]) -> Config {
         let mut config = Config::default();
         config.server.listen = address;
-        config.tls = self.own.clone();
+        config.tls = self.server_tls.clone();
         config.auth.tokens_file = Some(self.path("tokens.toml"));
         let data_dir = self.path(&format!("node{id}"));
         config.node = NodeConfig { id, endpoint: format!("https://{address}"), data_dir };
-        config.cluster.initial_members = (1..).zip(members).map(|(id, at)| member(id, *at)).collect();
+        config.cluster.initial_members = (1..).zip(members).map(|(id, peer)| member(id, *peer)).collect();
         config
     }
 
-    pub(crate) async fn start(&self, config: Config) -> Result<Running, StartError> {
+    pub(crate) async fn start(&self, config: Config) -> Result<RunningNode, StartError> {
         let endpoint = config.node.endpoint.clone();
-        Ok(Running { process: Process::start::<FlareDb>(config).await?, endpoint })
+        Ok(RunningNode { process: Process::start::<FlareDb>(config).await?, endpoint })
     }
 
-    /// A cluster of one node.
-    pub(crate) async fn single(&self) -> Running {
+    /// Starts a single-node cluster and waits until it is ready.
+    pub(crate) async fn start_single_node(&self) -> RunningNode {
         let address = free_address();
-        let running = self.start(self.config(1, address, &[address])).await.unwrap();
-        wait_for("the node is ready", async || running.process.health().readiness().is_ready().then_some(()))
+        let node = self.start(self.config(1, address, &[address])).await.unwrap();
+        wait_for("the node is ready", async || node.process.health().readiness().is_ready().then_some(()))
             .await;
-        running
+        node
     }
 
     pub(crate) fn operator(&self) -> ClientTls {
@@ -97,12 +97,12 @@ impl Cloud {
         ClientTls { token: Some(self.viewer.clone()), ..self.anonymous() }
     }
 
-    /// The operator's client of some nodes.
-    pub(crate) fn client<'a>(&self, nodes: impl IntoIterator<Item = &'a Running>) -> RdbClient {
-        self.client_of(nodes.into_iter().map(|node| node.endpoint.clone()).collect())
+    /// Returns a client for `nodes` with the admin token.
+    pub(crate) fn client<'a>(&self, nodes: impl IntoIterator<Item = &'a RunningNode>) -> RdbClient {
+        self.client_for_endpoints(nodes.into_iter().map(|node| node.endpoint.clone()).collect())
     }
 
-    pub(crate) fn client_of(&self, endpoints: Vec<String>) -> RdbClient {
+    pub(crate) fn client_for_endpoints(&self, endpoints: Vec<String>) -> RdbClient {
         let config = ClientConfig {
             endpoints,
             tls: Some(Tls { ca: self.ca.cert_pem.clone().into(), identity: None }),
@@ -121,8 +121,8 @@ impl Cloud {
     }
 }
 
-impl Running {
-    /// A connection with these credentials.
+impl RunningNode {
+    /// Connects to the node with these credentials.
     pub(crate) async fn caller(&self, credentials: &ClientTls) -> Caller {
         let channel = credentials.endpoint(&self.endpoint).unwrap().connect().await.unwrap();
         InterceptedService::new(channel, credentials.bearer())
@@ -138,8 +138,8 @@ pub(crate) async fn namespace_names(client: &RdbClient) -> Vec<String> {
     namespaces.into_iter().map(|namespace| namespace.name).collect()
 }
 
-/// Makes a namespace without prefix and quota.
-pub(crate) async fn create(client: &RdbClient, name: &str, mode: NamespaceMode) {
+/// Creates a namespace without a key prefix or quota.
+pub(crate) async fn create_namespace(client: &RdbClient, name: &str, mode: NamespaceMode) {
     let request = CreateNamespaceRequest {
         name: name.to_owned(),
         mode: mode.into(),

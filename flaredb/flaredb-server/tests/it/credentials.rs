@@ -1,4 +1,4 @@
-//! Who may do what, over every RPC that there is.
+//! Authentication and authorization of every RPC.
 
 use flaredb_proto::v1::{
     CasRequest, CreateNamespaceRequest, DeleteNamespaceRequest, GetManyRequest, GetRequest,
@@ -10,7 +10,7 @@ use photon_runtime::{RpcPath, rpc_paths};
 use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::cloud::{Caller, Cloud, create};
+use crate::cloud::{Caller, Cloud, create_namespace};
 
 fn every_rpc() -> Vec<RpcPath> {
     let sets = [
@@ -36,9 +36,9 @@ async fn call(caller: &Caller, rpc: &RpcPath) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_rpc_answers_without_credentials() {
+async fn every_rpc_requires_credentials() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let caller = node.caller(&cloud.anonymous()).await;
     for rpc in every_rpc() {
         assert_eq!(call(&caller, &rpc).await.code(), Code::Unauthenticated, "{}", rpc.path());
@@ -47,12 +47,12 @@ async fn no_rpc_answers_without_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_but_a_node_speaks_to_the_log_and_hears_of_audits() {
+async fn raft_and_audit_rpcs_are_restricted_to_peers() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
-    let of_nodes =
-        |rpc: &RpcPath| ["photon.raft.", "photon.node."].iter().any(|of| rpc.service.starts_with(of));
-    let peers_only: Vec<RpcPath> = every_rpc().into_iter().filter(of_nodes).collect();
+    let node = cloud.start_single_node().await;
+    let is_peer_rpc =
+        |rpc: &RpcPath| ["photon.raft.", "photon.node."].iter().any(|prefix| rpc.service.starts_with(prefix));
+    let peers_only: Vec<RpcPath> = every_rpc().into_iter().filter(is_peer_rpc).collect();
     assert_eq!(peers_only.len(), 10);
     for credentials in [cloud.operator(), cloud.service("flashdns")] {
         let caller = node.caller(&credentials).await;
@@ -77,20 +77,20 @@ fn get(namespace: &str) -> GetRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn service_touches_its_own_namespace_and_no_other() {
+async fn service_can_access_only_its_own_namespace() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
-    create(&cloud.client([&node]), "flashdns", NamespaceMode::Strong).await;
+    let node = cloud.start_single_node().await;
+    create_namespace(&cloud.client([&node]), "flashdns", NamespaceMode::Strong).await;
     let fiberlb = node.caller(&cloud.service("fiberlb")).await;
     let mut namespaces = NamespacesClient::new(fiberlb.clone());
     let mode = NamespaceMode::Strong.into();
-    let own =
+    let request =
         CreateNamespaceRequest { name: "fiberlb".to_owned(), mode, ..CreateNamespaceRequest::default() };
-    namespaces.create_namespace(own.clone()).await.unwrap();
+    namespaces.create_namespace(request.clone()).await.unwrap();
     let mut cas = KvCasClient::new(fiberlb.clone());
     assert!(cas.compare_and_swap(put("fiberlb")).await.unwrap().into_inner().success);
     assert!(cas.get(get("fiberlb")).await.unwrap().into_inner().found);
-    for refused in [
+    for result in [
         cas.compare_and_swap(put("flashdns")).await.map(drop),
         cas.get(get("flashdns")).await.map(drop),
         cas.get_many(GetManyRequest { namespace: "flashdns".to_owned(), keys: vec!["k".into()] })
@@ -98,26 +98,26 @@ async fn service_touches_its_own_namespace_and_no_other() {
             .map(drop),
         cas.get(get("fiberlb2")).await.map(drop),
         namespaces
-            .create_namespace(CreateNamespaceRequest { name: "fiberlb2".to_owned(), ..own })
+            .create_namespace(CreateNamespaceRequest { name: "fiberlb2".to_owned(), ..request })
             .await
             .map(drop),
         namespaces.delete_namespace(DeleteNamespaceRequest { name: "flashdns".to_owned() }).await.map(drop),
         MaintenanceClient::new(fiberlb.clone()).save_snapshot(SaveSnapshotRequest {}).await.map(drop),
         ClusterClient::new(fiberlb.clone()).remove_member(RemoveMemberRequest { node_id: 1 }).await.map(drop),
     ] {
-        assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(result.unwrap_err().code(), Code::PermissionDenied);
     }
-    let listed = namespaces.list_namespaces(ListNamespacesRequest {}).await.unwrap().into_inner();
-    let names: Vec<&str> = listed.namespaces.iter().map(|namespace| namespace.name.as_str()).collect();
+    let response = namespaces.list_namespaces(ListNamespacesRequest {}).await.unwrap().into_inner();
+    let names: Vec<&str> = response.namespaces.iter().map(|namespace| namespace.name.as_str()).collect();
     assert_eq!(names, ["fiberlb"]);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn viewer_reads_everything_and_writes_nothing() {
+async fn viewer_is_read_only() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
-    create(&cloud.client([&node]), "notes", NamespaceMode::Strong).await;
+    let node = cloud.start_single_node().await;
+    create_namespace(&cloud.client([&node]), "notes", NamespaceMode::Strong).await;
     let viewer = node.caller(&cloud.viewer()).await;
     let mut cas = KvCasClient::new(viewer.clone());
     assert!(!cas.get(get("notes")).await.unwrap().into_inner().found);

@@ -15,12 +15,12 @@ use tokio::{
 };
 
 use crate::{
-    cloud::{Cloud, create, free_address, wait_for},
-    damaged_files::{files, overwrite},
+    cloud::{Cloud, create_namespace, free_address, wait_for},
+    damaged_files::{check_open_files, overwrite},
 };
 
-/// A value that compression leaves as it is.
-const MARKED: &str = "Zq7#kP2!vX9@mB4$";
+/// An incompressible value, so that tests can find it in data files.
+const MARKER: &str = "Zq7#kP2!vX9@mB4$";
 
 struct Cluster {
     nodes: BTreeMap<usize, Child>,
@@ -43,7 +43,7 @@ impl Cluster {
         }
         let client = cluster.client();
         wait_for("the cluster has formed", async || client.get("default", "k").await.ok()).await;
-        create(&client, "notes", NamespaceMode::Strong).await;
+        create_namespace(&client, "notes", NamespaceMode::Strong).await;
         cluster.assert_complete().await;
         cluster
     }
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Waits for a node to fail, and returns its log.
-    async fn failure(&mut self, node: usize) -> String {
+    async fn wait_for_failure(&mut self, node: usize) -> String {
         let mut child = self.nodes.remove(&node).unwrap();
         assert_eq!(timeout(TIMEOUT, child.wait()).await.unwrap().unwrap().code(), Some(1));
         self.log(node)
@@ -81,11 +81,11 @@ impl Cluster {
     }
 
     fn client(&self) -> RdbClient {
-        self.cloud.client_of(self.endpoints())
+        self.cloud.client_for_endpoints(self.endpoints())
     }
 
-    fn client_of(&self, node: usize) -> RdbClient {
-        self.cloud.client_of(vec![self.configs[node].node.endpoint.clone()])
+    fn node_client(&self, node: usize) -> RdbClient {
+        self.cloud.client_for_endpoints(vec![self.configs[node].node.endpoint.clone()])
     }
 
     /// Runs `flaredb`, and returns whether it succeeded and its output.
@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     async fn missing_keys(&self, node: usize) -> Vec<String> {
-        let client = self.client_of(node);
+        let client = self.node_client(node);
         let scan = async || client.scan_prefix("notes", "").try_collect::<Vec<_>>().await.ok();
         let mut missing = self.acknowledged.clone();
         for record in wait_for("the node serves", scan).await {
@@ -133,7 +133,7 @@ impl Cluster {
 
     /// Checks that every running node has all acknowledged writes, and that their hashes are equal.
     async fn assert_complete(&self) {
-        let clients: Vec<RdbClient> = self.nodes.keys().map(|node| self.client_of(*node)).collect();
+        let clients: Vec<RdbClient> = self.nodes.keys().map(|node| self.node_client(*node)).collect();
         let hashes = wait_for("the replicas are at one index", async || {
             let mut hashes = Vec::new();
             for client in &clients {
@@ -150,7 +150,7 @@ impl Cluster {
 
     /// Waits until a node's tables hold all acknowledged writes.
     async fn wait_for_flush(&self, node: usize) {
-        let client = self.client_of(node);
+        let client = self.node_client(node);
         wait_for("the state is flushed", async || {
             let region = client.cluster().status().await.ok()?.regions.pop()?;
             (region.flushed_index == region.last_log_index).then_some(())
@@ -160,11 +160,11 @@ impl Cluster {
 
     async fn damage_table(&self, node: usize) {
         self.wait_for_flush(node).await;
-        assert!(overwrite(&self.path(node, "state"), MARKED, 1));
+        assert!(overwrite(&self.path(node, "state"), MARKER, 1));
     }
 
     async fn quarantine_reason(&self, node: usize) -> String {
-        let client = self.client_of(node);
+        let client = self.node_client(node);
         let reason = async || {
             Some(client.cluster().status().await.ok()?.quarantined).filter(|reason| !reason.is_empty())
         };
@@ -194,13 +194,13 @@ fn scrub_often(config: &mut Config) {
 async fn single_node_refuses_a_damaged_log_until_the_loss_is_accepted() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     cluster.write(5, "before").await;
-    cluster.write(20, MARKED).await;
+    cluster.write(20, MARKER).await;
     cluster.kill(0).await;
-    assert!(overwrite(&cluster.path(0, "raft"), MARKED, 512));
+    assert!(overwrite(&cluster.path(0, "raft"), MARKER, 512));
 
     for _start in 0..2 {
         cluster.spawn(0);
-        let log = cluster.failure(0).await;
+        let log = cluster.wait_for_failure(0).await;
         assert!(log.contains("Restore a backup") && log.contains("accept-data-loss"), "{log}");
     }
 
@@ -213,19 +213,19 @@ async fn single_node_refuses_a_damaged_log_until_the_loss_is_accepted() {
 #[tokio::test]
 async fn single_node_skips_versions_only_after_a_bad_final_batch() {
     let mut cluster = Cluster::start(1, |_| {}).await;
-    let intact = cluster.write(3, "before").await;
+    let intact_key = cluster.write(3, "before").await;
     cluster.kill(0).await;
     cluster.spawn(0);
-    let lost = cluster.write(1, MARKED).await;
-    let lost_version = cluster.acknowledged[&lost];
-    assert_eq!(lost_version, cluster.acknowledged[&intact] + 1);
+    let lost_key = cluster.write(1, MARKER).await;
+    let lost_version = cluster.acknowledged[&lost_key];
+    assert_eq!(lost_version, cluster.acknowledged[&intact_key] + 1);
 
     cluster.kill(0).await;
-    assert!(overwrite(&cluster.path(0, "raft"), MARKED, 512));
+    assert!(overwrite(&cluster.path(0, "raft"), MARKER, 512));
     cluster.spawn(0);
 
     cluster.write(1, "after").await;
-    assert_eq!(cluster.missing_keys(0).await, [lost]);
+    assert_eq!(cluster.missing_keys(0).await, [lost_key]);
     let watch = cluster.client().watch("notes", "", lost_version + 1).await;
     assert!(matches!(watch, Err(Error::TooOld { .. })), "a watcher that saw the lost write must reload");
     let (_, report) = cluster.cli(&["doctor", "--output", "json"]).await;
@@ -235,8 +235,8 @@ async fn single_node_skips_versions_only_after_a_bad_final_batch() {
 #[tokio::test]
 async fn scrub_finds_a_damaged_log_before_anything_is_lost() {
     let mut cluster = Cluster::start(1, scrub_often).await;
-    cluster.write(5, MARKED).await;
-    assert!(overwrite(&cluster.path(0, "raft"), MARKED, 1));
+    cluster.write(5, MARKER).await;
+    assert!(overwrite(&cluster.path(0, "raft"), MARKER, 1));
 
     assert!(cluster.quarantine_reason(0).await.contains("the Raft log is corrupt"));
     assert!(!cluster.cli(&["doctor"]).await.0);
@@ -251,13 +251,13 @@ async fn scrub_finds_a_damaged_log_before_anything_is_lost() {
 #[tokio::test]
 async fn single_node_refuses_a_damaged_table() {
     let mut cluster = Cluster::start(1, flush_often).await;
-    cluster.write(1, MARKED).await;
+    cluster.write(1, MARKER).await;
     cluster.damage_table(0).await;
     cluster.kill(0).await;
 
     cluster.spawn(0);
 
-    let log = cluster.failure(0).await;
+    let log = cluster.wait_for_failure(0).await;
     assert!(log.contains(".sst") && log.contains("Restore a backup"), "{log}");
     assert!(!cluster.path(0, "damaged").exists());
 }
@@ -270,9 +270,9 @@ async fn single_node_keeps_the_tables_that_a_damaged_manifest_omits() {
     })
     .await;
     let is_manifest = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST");
-    let manifest = files(&cluster.path(0, "state")).into_iter().rfind(is_manifest).unwrap();
+    let manifest = check_open_files(&cluster.path(0, "state")).into_iter().rfind(is_manifest).unwrap();
     let outdated = fs::read(&manifest).unwrap();
-    cluster.write(3, MARKED).await;
+    cluster.write(3, MARKER).await;
     wait_for("the log is purged", async || {
         let region = cluster.client().cluster().status().await.ok()?.regions.pop()?;
         (region.purged_index + 1 >= region.last_log_index).then_some(())
@@ -285,24 +285,24 @@ async fn single_node_keeps_the_tables_that_a_damaged_manifest_omits() {
 
     for _start in 0..2 {
         cluster.spawn(0);
-        assert!(cluster.failure(0).await.contains("Restore a backup"));
+        assert!(cluster.wait_for_failure(0).await.contains("Restore a backup"));
     }
 
-    assert!(overwrite(&cluster.path(0, "tables-before-start"), MARKED, 1), "the table is gone");
+    assert!(overwrite(&cluster.path(0, "tables-before-start"), MARKER, 1), "the table is gone");
 }
 
 #[tokio::test]
 async fn damaged_voter_keeps_the_quorum_until_it_can_be_rebuilt() {
     let mut cluster = Cluster::start(3, scrub_often).await;
     cluster.kill(2).await;
-    cluster.write(3, MARKED).await;
-    assert!(overwrite(&cluster.path(0, "raft"), MARKED, 1));
+    cluster.write(3, MARKER).await;
+    assert!(overwrite(&cluster.path(0, "raft"), MARKER, 1));
 
     assert!(cluster.quarantine_reason(0).await.contains("rebuilds it"));
     cluster.write(3, "meanwhile").await;
 
     cluster.spawn(2);
-    cluster.failure(0).await;
+    cluster.wait_for_failure(0).await;
     cluster.spawn(0);
     cluster.assert_complete().await;
 }
@@ -314,7 +314,7 @@ async fn leader_with_a_damaged_table_is_rebuilt_and_snapshots_still_work() {
         config.storage.audit_interval_ms = 2_000;
     })
     .await;
-    cluster.write(1, MARKED).await;
+    cluster.write(1, MARKER).await;
     cluster.client().cluster().transfer_leader(1).await.unwrap();
     cluster.damage_table(0).await;
 
@@ -322,7 +322,7 @@ async fn leader_with_a_damaged_table_is_rebuilt_and_snapshots_still_work() {
     let (is_saved, output) = cluster.cli(&["snapshot", "save", snapshot.to_str().unwrap()]).await;
     assert!(is_saved, "{output}");
 
-    assert!(cluster.failure(0).await.contains("block checksum mismatch"));
+    assert!(cluster.wait_for_failure(0).await.contains("block checksum mismatch"));
     cluster.spawn(0);
     cluster.assert_complete().await;
     let (_, report) = cluster.cli(&["doctor", "--output", "json"]).await;

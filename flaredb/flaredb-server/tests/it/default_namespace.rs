@@ -5,7 +5,7 @@ use flaredb_proto::v1::{GetManyRequest, NamespaceMode, kv_cas_client::KvCasClien
 use futures::{TryStreamExt as _, future::try_join_all, stream};
 use tonic::Code;
 
-use crate::cloud::{Cloud, create, namespace_names};
+use crate::cloud::{Cloud, create_namespace, namespace_names};
 
 /// Returns the next revision that has events.
 async fn next_change(watch: &mut Watch) -> Result<u64, Error> {
@@ -22,7 +22,7 @@ async fn next_change(watch: &mut Watch) -> Result<u64, Error> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn empty_name_addresses_default() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
     assert_eq!(namespace_names(&client).await, ["default"]);
     assert_eq!(client.get("", "a").await.unwrap().record, None);
@@ -56,15 +56,15 @@ async fn empty_name_addresses_default() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn default_survives_deletion_and_restore() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
     let maintenance = client.maintenance();
     let namespaces = client.namespaces();
     let first = client.create("", "a", "v").await.unwrap();
     let second = client.create("", "b", "v").await.unwrap();
     let chunks: Vec<_> = maintenance.save_snapshot().await.unwrap().try_collect().await.unwrap();
-    let occupied = maintenance.restore_snapshot(stream::iter(chunks.clone())).await;
-    assert!(matches!(occupied, Err(Error::NotNow { .. })), "{occupied:?}");
+    let result = maintenance.restore_snapshot(stream::iter(chunks.clone())).await;
+    assert!(matches!(result, Err(Error::NotNow { .. })), "{result:?}");
 
     namespaces.delete("default").await.unwrap();
     let page = client.scan_page(ScanRequest { revision: first, ..ScanRequest::default() }).await;
@@ -83,7 +83,7 @@ async fn default_survives_deletion_and_restore() {
 
     // A `default` that an operator created keeps its mode.
     namespaces.delete("default").await.unwrap();
-    create(&client, "default", NamespaceMode::Eventual).await;
+    create_namespace(&client, "default", NamespaceMode::Eventual).await;
     assert!(matches!(client.create("", "a", "v").await, Err(Error::WrongMode { .. })));
     client.raw_put("", "a", "v").await.unwrap();
     client.raw_put("default", "b", "v").await.unwrap();

@@ -12,8 +12,8 @@ use prost::Message as _;
 use tonic::{Code, Request, Status};
 
 use crate::{
-    cloud::{Caller, Cloud, create, free_address, wait_for},
-    cluster::{cluster, leader},
+    cloud::{Caller, Cloud, create_namespace, free_address, wait_for},
+    cluster::{leader_index, start_cluster},
 };
 
 fn put(namespace: &str, key: &'static str) -> Request<CommitRequest> {
@@ -24,7 +24,7 @@ fn put(namespace: &str, key: &'static str) -> Request<CommitRequest> {
     request
 }
 
-fn redirect(status: &Status) -> String {
+fn redirect_endpoint(status: &Status) -> String {
     match ErrorDetail::decode(status.details()).unwrap().kind {
         Some(Kind::NotLeader(hint)) => hint.leader_endpoint,
         _ => panic!("not a redirect: {status}"),
@@ -58,7 +58,7 @@ async fn write_eventual(caller: Caller, reader: Caller) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_accepts_unary_writes() {
     let cloud = Cloud::new();
-    let nodes = cluster(&cloud, 3).await;
+    let nodes = start_cluster(&cloud, 3).await;
     let name = || "default".to_owned();
     for (index, node) in nodes.iter().enumerate() {
         let mut viewer = KvCasClient::new(node.caller(&cloud.viewer()).await);
@@ -109,23 +109,23 @@ async fn forwarded_writes_respect_namespace_size_limit() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn current_and_older_clients_are_redirected() {
     let cloud = Cloud::new();
-    let nodes = cluster(&cloud, 3).await;
-    let index = leader(&cloud, &nodes).await;
+    let nodes = start_cluster(&cloud, 3).await;
+    let index = leader_index(&cloud, &nodes).await;
     let leader = nodes[index].endpoint.clone();
     let follower = &nodes[(index + 1) % nodes.len()];
 
     let client = cloud.client([follower]);
-    create(&client, "fiberlb", NamespaceMode::Strong).await;
+    create_namespace(&client, "fiberlb", NamespaceMode::Strong).await;
     assert_eq!(client.cluster().status().await.unwrap().endpoint, leader);
 
     // An older service sends no header.
     let mut service = KvCasClient::new(follower.caller(&cloud.service("fiberlb")).await);
-    assert_eq!(redirect(&service.commit(put("fiberlb", "k")).await.unwrap_err()), leader);
+    assert_eq!(redirect_endpoint(&service.commit(put("fiberlb", "k")).await.unwrap_err()), leader);
 
     // An older client with a token ignores the redirect of its stream, and falls back to a call.
     let mut older = KvCasClient::new(follower.caller(&cloud.operator()).await);
-    assert_eq!(redirect(&older.commit_each(stream::empty()).await.unwrap_err()), leader);
-    assert_eq!(redirect(&older.commit(put("fiberlb", "k")).await.unwrap_err()), leader);
+    assert_eq!(redirect_endpoint(&older.commit_each(stream::empty()).await.unwrap_err()), leader);
+    assert_eq!(redirect_endpoint(&older.commit(put("fiberlb", "k")).await.unwrap_err()), leader);
     assert_eq!(older.commit(put("fiberlb", "k")).await.unwrap().into_inner().revision, 1);
     for node in nodes {
         node.stop().await;

@@ -1,4 +1,5 @@
-//! Disks that fill up: clear refusals, reads that go on, nothing lost, and writes that resume by themselves.
+//! Full disks: writes fail with a clear error, reads continue, no data is lost, and writes resume
+//! automatically.
 
 use std::{
     net::SocketAddr,
@@ -18,33 +19,34 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::cloud::{Cloud, Running, create, free_address, wait_for};
+use crate::cloud::{Cloud, RunningNode, create_namespace, free_address, wait_for};
 
-/// Writes must resume within this, once there is room.
-const RESUMED_MAX: Duration = Duration::from_secs(10);
+/// Writes must resume within this time after space is freed.
+const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
-async fn start(cloud: &Cloud, disk: &Disk, id: u64, members: &[SocketAddr], low_bytes: u64) -> Running {
+async fn start(cloud: &Cloud, disk: &Disk, id: u64, members: &[SocketAddr], low_bytes: u64) -> RunningNode {
     let mut config = cloud.config(id, members[usize::try_from(id - 1).unwrap()], members);
     config.node.data_dir = disk.path().join("data");
     config.storage.space_low_bytes = low_bytes;
     cloud.start(config).await.unwrap()
 }
 
-async fn ready(node: &Running) {
+async fn wait_until_ready(node: &RunningNode) {
     wait_for("the node is ready", async || node.process.health().readiness().is_ready().then_some(())).await;
 }
 
-async fn short(node: &Running) -> String {
+async fn wait_for_low_space(node: &RunningNode) -> String {
     let reason = async || node.process.health().readiness().conditions["space"].reason.clone();
-    wait_for("the node says that it is short of space", reason).await
+    wait_for("the node reports low disk space", reason).await
 }
 
 async fn put(client: &RdbClient, key: &str) -> Result<Swap, Error> {
     client.cas_put("notes", key.to_owned(), "v", 0).await
 }
 
-/// Writes one key after the other until one is written; those that may have been are not written again.
-async fn resumed(client: &RdbClient, since: Instant) {
+/// Retries until a write succeeds, and checks how long that took. Each attempt uses a new key, because a
+/// failed one may have been applied.
+async fn assert_writes_resume(client: &RdbClient, since: Instant) {
     for attempt in 0.. {
         match put(client, &format!("resumed/{attempt}")).await {
             Ok(_) => break,
@@ -53,42 +55,43 @@ async fn resumed(client: &RdbClient, since: Instant) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let took = since.elapsed();
-    photon_testkit::budget::time("resuming writes", took, RESUMED_MAX);
+    let elapsed = since.elapsed();
+    photon_testkit::budget::time("resuming writes", elapsed, RESUME_TIME_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn full_node_refuses_writes_by_type_serves_reads_and_resumes_by_itself() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(200));
+async fn full_node_rejects_writes_serves_reads_and_recovers() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(200);
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
     put(&client, "unwanted").await.unwrap();
     disk.fill();
-    let reason = short(&node).await;
+    let reason = wait_for_low_space(&node).await;
     assert!(reason.starts_with("writes are refused, reads continue: "), "{reason}");
     client.cas_delete("notes", "unwanted", 2).await.unwrap();
-    assert!(client.get("notes", "unwanted").await.unwrap().record.is_none(), "a deletion passes");
-    let refused = put(&client, "meanwhile").await.unwrap_err();
-    assert!(matches!(&refused, Error::NoSpace { quota, .. } if quota == "disk"), "{refused}");
+    assert!(client.get("notes", "unwanted").await.unwrap().record.is_none(), "deletions are accepted");
+    let error = put(&client, "meanwhile").await.unwrap_err();
+    assert!(matches!(&error, Error::NoSpace { quota, .. } if quota == "disk"), "{error}");
     let request = CasRequest {
         namespace: "notes".to_owned(),
         key: "meanwhile".into(),
         value: "v".into(),
         ..CasRequest::default()
     };
-    let status = KvCasClient::new(node.caller(&cloud.operator()).await).compare_and_swap(request).await;
-    let status = status.unwrap_err();
+    let mut cas = KvCasClient::new(node.caller(&cloud.operator()).await);
+    let status = cas.compare_and_swap(request).await.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().starts_with("the disk is full, nothing was written: "), "{}", status.message());
     assert!(client.get("notes", "before").await.unwrap().record.is_some());
     assert!(client.get("notes", "meanwhile").await.unwrap().record.is_none());
     disk.free();
-    resumed(&client, Instant::now()).await;
-    ready(&node).await;
+    assert_writes_resume(&client, Instant::now()).await;
+    wait_until_ready(&node).await;
     node.stop().await;
 }
 
@@ -106,10 +109,10 @@ async fn full_cluster_accepts_only_deletions_at_every_node() {
         nodes.push(cloud.start(config).await.unwrap());
     }
     for node in &nodes {
-        ready(node).await;
+        wait_until_ready(node).await;
     }
     let client = cloud.client(&nodes);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     for node in &nodes {
         put(&client, &node.endpoint).await.unwrap();
     }
@@ -139,12 +142,12 @@ async fn full_cluster_accepts_only_deletions_at_every_node() {
     }
 }
 
-/// Writes until told to stop, and counts what is refused for want of room; returns what was acknowledged.
+/// Writes until `stop` is cancelled, counting `NoSpace` errors. Returns the acknowledged keys.
 async fn write(
     client: RdbClient,
     writer: usize,
     stop: CancellationToken,
-    refused: Arc<AtomicU32>,
+    rejections: Arc<AtomicU32>,
 ) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for number in 0.. {
@@ -155,7 +158,7 @@ async fn write(
         match client.cas_put("notes", key.clone(), vec![7; 64 << 10], 0).await {
             Ok(_) => acknowledged.push(key),
             Err(Error::NoSpace { .. }) => {
-                refused.fetch_add(1, Ordering::Relaxed);
+                rejections.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             Err(Error::Indeterminate { .. } | Error::Unavailable { .. }) => {}
@@ -165,21 +168,22 @@ async fn write(
     acknowledged
 }
 
-/// Writers, as many as given, until `stop`.
-fn writers(
+/// Spawns `count` writers that run until `stop` is cancelled. Returns them and their shared count of
+/// `NoSpace` errors.
+fn spawn_writers(
     client: &RdbClient,
     count: usize,
     stop: &CancellationToken,
 ) -> (JoinSet<Vec<String>>, Arc<AtomicU32>) {
-    let refused = Arc::new(AtomicU32::new(0));
+    let rejections = Arc::new(AtomicU32::new(0));
     let mut writers = JoinSet::new();
     for writer in 0..count {
-        writers.spawn(write(client.clone(), writer, stop.clone(), Arc::clone(&refused)));
+        writers.spawn(write(client.clone(), writer, stop.clone(), Arc::clone(&rejections)));
     }
-    (writers, refused)
+    (writers, rejections)
 }
 
-/// Bytes that do not compress.
+/// Returns incompressible bytes.
 fn noise(count: usize) -> Vec<u8> {
     let mut state = 1_u64;
     let next = |_| {
@@ -191,13 +195,14 @@ fn noise(count: usize) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_deletion() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
+async fn large_namespace_is_limited_first_and_can_reuse_freed_space() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(300);
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
-    create(&client, "large", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "large", NamespaceMode::Strong).await;
     let value = noise(512 << 10);
     for number in 0.. {
         match client.cas_put("large", number.to_string(), value.clone(), 0).await {
@@ -216,17 +221,18 @@ async fn large_namespace_is_stopped_before_the_others_and_grows_back_after_a_del
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn deleted_namespaces_give_the_small_disk_that_they_have_filled_its_room_back() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
+async fn deleting_namespaces_reclaims_space_on_full_disk() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(300);
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
-    // Each is too small to be stopped before the disk is full.
-    let (names, value): (Vec<_>, _) =
-        ((0..150).map(|number| format!("n{number}")).collect(), noise(900 << 10));
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    // Each namespace is too small to hit its own limit before the disk is full.
+    let names: Vec<_> = (0..150).map(|number| format!("n{number}")).collect();
+    let value = noise(900 << 10);
     for name in &names {
-        create(&client, name, NamespaceMode::Strong).await;
+        create_namespace(&client, name, NamespaceMode::Strong).await;
     }
     for (number, name) in names.iter().cycle().enumerate() {
         match client.cas_put(name, number.to_string(), value.clone(), 0).await {
@@ -244,26 +250,27 @@ async fn deleted_namespaces_give_the_small_disk_that_they_have_filled_its_room_b
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(160));
+async fn log_and_database_recover_from_enospc_without_loss() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(160);
     let node = start(&cloud, &disk, 1, &[free_address()], 0).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     disk.fill();
     let stop = CancellationToken::new();
-    let (writers, refused) = writers(&client, 4, &stop);
-    let reason = short(&node).await;
+    let (writers, rejections) = spawn_writers(&client, 4, &stop);
+    let reason = wait_for_low_space(&node).await;
     assert!(reason.contains("disk"), "{reason}");
     wait_for("writes are refused", async || {
         matches!(put(&client, "meanwhile").await, Err(Error::NoSpace { .. })).then_some(())
     })
     .await;
-    // A write that was under way when the disk was full may wait for room until its deadline.
-    wait_for("a writer was refused", async || (refused.load(Ordering::Relaxed) > 0).then_some(())).await;
+    // A write that was in flight when the disk filled up may block until its deadline.
+    wait_for("a writer was refused", async || (rejections.load(Ordering::Relaxed) > 0).then_some(())).await;
     disk.free();
-    resumed(&client, Instant::now()).await;
-    ready(&node).await;
+    assert_writes_resume(&client, Instant::now()).await;
+    wait_until_ready(&node).await;
     stop.cancel();
     for key in writers.join_all().await.iter().flatten() {
         assert!(client.get("notes", key.clone()).await.unwrap().record.is_some(), "{key} is lost");
@@ -273,47 +280,49 @@ async fn log_and_database_that_meet_a_full_disk_lose_nothing_and_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn node_that_somebody_else_fills_under_load_goes_on_to_serve_reads() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(400));
+async fn reads_continue_when_disk_is_filled_externally_under_load() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(400);
     let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     let stop = CancellationToken::new();
-    let (writers, _refused) = writers(&client, 4, &stop);
+    let (writers, _rejections) = spawn_writers(&client, 4, &stop);
     wait_for("something was written", async || client.get("notes", "0/50").await.ok()?.record).await;
     disk.fill();
-    short(&node).await;
-    for _again in 0..50 {
+    wait_for_low_space(&node).await;
+    for _attempt in 0..50 {
         assert!(client.get("notes", "0/50").await.unwrap().record.is_some());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     stop.cancel();
     writers.join_all().await;
     disk.free();
-    resumed(&client, Instant::now()).await;
-    ready(&node).await;
+    assert_writes_resume(&client, Instant::now()).await;
+    wait_until_ready(&node).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn node_on_a_full_disk_stops_when_it_is_told_to() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(100));
+async fn node_shuts_down_on_full_disk() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(100);
     let node = start(&cloud, &disk, 1, &[free_address()], 0).await;
-    ready(&node).await;
+    wait_until_ready(&node).await;
     let client = cloud.client([&node]);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     disk.fill();
     let stop = CancellationToken::new();
-    let (writers, _refused) = writers(&client, 1, &stop);
-    short(&node).await;
+    let (writers, _rejections) = spawn_writers(&client, 1, &stop);
+    wait_for_low_space(&node).await;
     stop.cancel();
     node.stop().await;
     writers.join_all().await;
 }
 
-async fn leader(client: &RdbClient) -> usize {
+async fn leader_index(client: &RdbClient) -> usize {
     wait_for("there is a leader", async || {
         let status = client.cluster().status().await.ok()?;
         usize::try_from(status.regions.first()?.leader_id).ok()?.checked_sub(1)
@@ -323,7 +332,7 @@ async fn leader(client: &RdbClient) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "needs root"]
-async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() {
+async fn full_leader_steps_down_and_full_cluster_rejects_writes() {
     let cloud = Cloud::new();
     let disks: Vec<Disk> = (0..3).map(|_| Disk::of_mib(200)).collect();
     let members: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
@@ -332,21 +341,22 @@ async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() 
         nodes.push(start(&cloud, disk, id, &members, 64 << 20).await);
     }
     for node in &nodes {
-        ready(node).await;
+        wait_until_ready(node).await;
     }
     let client = cloud.client(&nodes);
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     put(&client, "before").await.unwrap();
-    let full = leader(&client).await;
-    disks[full].fill();
-    short(&nodes[full]).await;
-    wait_for("another node leads", async || (leader(&client).await != full).then_some(())).await;
+    let full_node = leader_index(&client).await;
+    disks[full_node].fill();
+    wait_for_low_space(&nodes[full_node]).await;
+    wait_for("another node is the leader", async || (leader_index(&client).await != full_node).then_some(()))
+        .await;
     for number in 0..50 {
         put(&client, &format!("with one full/{number}")).await.unwrap();
     }
-    for (index, disk) in disks.iter().enumerate().filter(|(index, _)| *index != full) {
+    for (index, disk) in disks.iter().enumerate().filter(|(index, _)| *index != full_node) {
         disk.fill();
-        short(&nodes[index]).await;
+        wait_for_low_space(&nodes[index]).await;
     }
     wait_for("writes are refused", async || {
         matches!(put(&client, "meanwhile").await, Err(Error::NoSpace { .. })).then_some(())
@@ -356,23 +366,24 @@ async fn leader_that_is_short_of_space_hands_over_and_three_full_disks_refuse() 
         assert!(cloud.client([node]).get("notes", "before").await.unwrap().record.is_some());
     }
     disks.iter().for_each(Disk::free);
-    resumed(&client, Instant::now()).await;
+    assert_writes_resume(&client, Instant::now()).await;
     for node in &nodes {
-        ready(node).await;
-        let one = cloud.client([node]);
-        assert!(one.get("notes", "with one full/49").await.unwrap().record.is_some());
+        wait_until_ready(node).await;
+        let node_client = cloud.client([node]);
+        assert!(node_client.get("notes", "with one full/49").await.unwrap().record.is_some());
     }
     for node in nodes {
         node.stop().await;
     }
 }
 
-/// It hears the leader all the time, so that says nothing of how old its records are.
+/// The follower keeps receiving heartbeats, so leader contact is no measure of its staleness.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "needs root"]
-async fn follower_that_has_no_room_for_the_log_tells_how_old_its_records_are() {
+async fn follower_with_full_disk_reports_lag() {
     const AGE_MAX: Duration = Duration::from_secs(1);
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(160));
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(160);
     let members: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
     let mut nodes = vec![start(&cloud, &disk, 1, &members, 0).await];
     for id in 2..=3 {
@@ -380,25 +391,26 @@ async fn follower_that_has_no_room_for_the_log_tells_how_old_its_records_are() {
         nodes.push(cloud.start(cloud.config(id, address, &members)).await.unwrap());
     }
     for node in &nodes {
-        ready(node).await;
+        wait_until_ready(node).await;
     }
-    let (follower, client) = (cloud.client([&nodes[0]]), cloud.client(&nodes[1..]));
+    let follower = cloud.client([&nodes[0]]);
+    let client = cloud.client(&nodes[1..]);
     client.cluster().transfer_leader(2).await.unwrap();
-    create(&client, "sessions", NamespaceMode::Eventual).await;
+    create_namespace(&client, "sessions", NamespaceMode::Eventual).await;
     client.raw_put("sessions", "k", "v").await.unwrap();
-    let fresh = async || follower.raw_get_within("sessions", "k", AGE_MAX).await;
-    wait_for("the follower has it", async || fresh().await.ok()?.record).await;
+    let fresh_read = async || follower.raw_get_within("sessions", "k", AGE_MAX).await;
+    wait_for("the follower has the record", async || fresh_read().await.ok()?.record).await;
     disk.fill();
-    let refused = wait_for("the follower is behind and refuses", async || {
+    let error = wait_for("the follower lags and rejects the read", async || {
         client.raw_put("sessions", "other", vec![7; 256 << 10]).await.unwrap();
         let lag_ms = follower.raw_get("sessions", "k").await.unwrap().staleness.lag_ms;
-        // Between the two reads it may make room for itself and catch up.
-        if u128::from(lag_ms) > 2 * AGE_MAX.as_millis() { fresh().await.err() } else { None }
+        // Between the two reads, the follower may free some space and catch up.
+        if u128::from(lag_ms) > 2 * AGE_MAX.as_millis() { fresh_read().await.err() } else { None }
     })
     .await;
-    assert!(matches!(refused, Error::Unavailable { .. }), "{refused:?}");
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     disk.free();
-    wait_for("the follower has caught up", async || fresh().await.ok()?.record).await;
+    wait_for("the follower has caught up", async || fresh_read().await.ok()?.record).await;
     for node in nodes {
         node.stop().await;
     }

@@ -1,4 +1,4 @@
-//! Nodes that are killed without warning: what was acknowledged is there, and writes go on soon.
+//! Nodes killed with SIGKILL: acknowledged writes survive, and writes resume quickly.
 
 use std::{
     net::SocketAddr,
@@ -16,12 +16,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::cloud::{Cloud, create, free_address, wait_for};
+use crate::cloud::{Cloud, create_namespace, free_address, wait_for};
 
 const WRITERS: usize = 8;
 const ROUNDS: usize = 3;
-/// How long writes may pause. On two busy cores eight falls in a row cost 0.7 to 0.83 s each; the rest is for slower
-/// machines.
+/// How long writes may pause. On two busy cores, eight consecutive failovers took 0.7 to 0.83 s each; the
+/// rest is a margin for slower hosts.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 struct Processes<'a> {
@@ -57,12 +57,12 @@ impl<'a> Processes<'a> {
         self.children[index].take().unwrap().kill().await.unwrap();
     }
 
-    fn revive(&mut self, index: usize) {
+    fn restart(&mut self, index: usize) {
         self.children[index] = Some(self.spawn(index));
     }
 }
 
-async fn leader(client: &RdbClient) -> usize {
+async fn leader_index(client: &RdbClient) -> usize {
     wait_for("there is a leader", async || {
         let status = client.cluster().status().await.ok()?;
         usize::try_from(status.regions.first()?.leader_id).ok()?.checked_sub(1)
@@ -70,7 +70,8 @@ async fn leader(client: &RdbClient) -> usize {
     .await
 }
 
-/// Writes new records until told to stop; returns those that were acknowledged, and when.
+/// Writes new records until `stop` is cancelled. Returns the acknowledged keys with their acknowledgement
+/// times.
 async fn write(client: RdbClient, writer: usize, stop: CancellationToken) -> Vec<(String, Instant)> {
     let mut acknowledged = Vec::new();
     for number in 0.. {
@@ -80,7 +81,7 @@ async fn write(client: RdbClient, writer: usize, stop: CancellationToken) -> Vec
         let key = format!("{writer}/{number}");
         match client.cas_put("notes", key.clone(), key.clone(), 0).await {
             Ok(Swap::Done(_)) => acknowledged.push((key, Instant::now())),
-            Ok(conflict) => panic!("{key} was there before it was written: {conflict:?}"),
+            Ok(conflict) => panic!("{key} existed before it was written: {conflict:?}"),
             Err(Error::Indeterminate { .. } | Error::Unavailable { .. }) => {}
             Err(error) => panic!("{error}"),
         }
@@ -89,18 +90,18 @@ async fn write(client: RdbClient, writer: usize, stop: CancellationToken) -> Vec
 }
 
 fn longest_pause(acknowledged: &[(String, Instant)]) -> Duration {
-    let mut moments: Vec<Instant> = acknowledged.iter().map(|(_, at)| *at).collect();
-    moments.sort_unstable();
-    moments.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+    let mut times: Vec<Instant> = acknowledged.iter().map(|(_, time)| *time).collect();
+    times.sort_unstable();
+    times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an idle host"]
-async fn killed_leader_costs_a_short_pause_and_no_acknowledged_write() {
+async fn leader_kill_pauses_briefly_and_loses_no_write() {
     let cloud = Cloud::new();
     let mut processes = Processes::start(&cloud).await;
-    let client = cloud.client_of(processes.endpoints());
-    create(&client, "notes", NamespaceMode::Strong).await;
+    let client = cloud.client_for_endpoints(processes.endpoints());
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     let stop = CancellationToken::new();
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
@@ -108,17 +109,17 @@ async fn killed_leader_costs_a_short_pause_and_no_acknowledged_write() {
     }
     for _round in 0..ROUNDS {
         sleep(Duration::from_millis(1_500)).await;
-        let fallen = leader(&client).await;
-        processes.kill(fallen).await;
+        let victim = leader_index(&client).await;
+        processes.kill(victim).await;
         sleep(Duration::from_millis(2_500)).await;
-        processes.revive(fallen);
+        processes.restart(victim);
     }
     stop.cancel();
     let acknowledged = writers.join_all().await.concat();
-    let found: Vec<_> = client.scan_prefix("notes", "").try_collect().await.unwrap();
+    let records: Vec<_> = client.scan_prefix("notes", "").try_collect().await.unwrap();
     for (key, _) in &acknowledged {
-        let there = found.binary_search_by(|record| record.key[..].cmp(key.as_bytes()));
-        assert!(there.is_ok(), "{key} was acknowledged and is lost");
+        let position = records.binary_search_by(|record| record.key[..].cmp(key.as_bytes()));
+        assert!(position.is_ok(), "{key} was acknowledged and is lost");
     }
     let pause = longest_pause(&acknowledged);
     println!("{} writes, longest pause {pause:?}", acknowledged.len());

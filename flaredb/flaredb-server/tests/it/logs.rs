@@ -1,4 +1,4 @@
-//! A node's log, as the programs read it that people search it with.
+//! The format of a node's JSON log, which log search tools depend on.
 
 use std::process::Stdio;
 
@@ -21,16 +21,16 @@ async fn leader_is_a_number_in_the_log() {
     command.arg("serve").arg("--config").arg(cloud.write("node.json", &config)).env_clear();
     let mut node = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut log = BufReader::new(node.stderr.take().unwrap()).lines();
-    let elected = async {
+    let election = async {
         loop {
             let line = log.next_line().await.unwrap().unwrap();
             let event: Value = serde_json::from_str(&line).unwrap_or_default();
-            // While nobody leads, the field is left out.
+            // The field is omitted while there is no leader.
             if event["message"] == "leadership changed" && !event["leader"].is_null() {
                 break event;
             }
         }
     };
-    let event = timeout(TIMEOUT, elected).await.unwrap();
+    let event = timeout(TIMEOUT, election).await.unwrap();
     assert_eq!(event["leader"], 1, "{event}");
 }

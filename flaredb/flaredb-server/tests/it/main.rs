@@ -1,4 +1,4 @@
-//! The server as its callers see it: whole processes over TLS on real ports, with real data folders.
+//! Integration tests of the server, with TLS, real ports and real data directories.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 

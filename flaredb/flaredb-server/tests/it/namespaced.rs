@@ -7,12 +7,12 @@ mod example;
 use flaredb_proto::{limits::VALUE_BYTES_MAX, v1::NamespaceMode};
 use tonic::Code;
 
-use crate::cloud::{Cloud, create};
+use crate::cloud::{Cloud, create_namespace};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn example_runs_twice() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let ca_file = cloud.write("example.crt", &cloud.ca.cert_pem);
     let token_file = cloud.write("example.token", cloud.admin_token());
     let args = [node.endpoint.clone(), ca_file.display().to_string(), token_file.display().to_string()];
@@ -32,9 +32,9 @@ async fn example_runs_twice() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bound_client_works_in_both_modes() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
-    create(&client, "cache", NamespaceMode::Eventual).await;
+    create_namespace(&client, "cache", NamespaceMode::Eventual).await;
     let mut strong = client.namespace("");
     let mut eventual = client.namespace("cache");
     let key = || b"k".to_vec();
@@ -46,7 +46,7 @@ async fn bound_client_works_in_both_modes() {
     eventual.raw_put(key(), vec![3]).await.unwrap();
     assert_eq!(eventual.raw_get(key()).await.unwrap(), Some(vec![3]));
 
-    // These take two pages.
+    // Scanning these records takes two pages.
     let records = [0, 1, u8::MAX].map(|suffix| (vec![b'j', suffix], vec![suffix; VALUE_BYTES_MAX]));
     for (key, value) in records.clone() {
         strong.cas_put(key.clone(), value.clone(), 0).await.unwrap();

@@ -1,4 +1,4 @@
-//! Namespaces: their life, their modes, their bounds.
+//! Namespace lifecycle, modes and limits.
 
 use flaredb_client::Error;
 use flaredb_proto::{
@@ -10,87 +10,90 @@ use flaredb_proto::{
 };
 use tonic::Code;
 
-use crate::cloud::{Cloud, create, namespace_names};
+use crate::cloud::{Cloud, create_namespace, namespace_names};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn namespace_is_made_listed_described_and_deleted_with_everything_in_it() {
+async fn namespace_create_list_describe_delete() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
     let namespaces = client.namespaces();
-    create(&client, "notes", NamespaceMode::Strong).await;
-    let again = CreateNamespaceRequest {
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let duplicate = CreateNamespaceRequest {
         name: "notes".to_owned(),
         mode: NamespaceMode::Eventual.into(),
         ..CreateNamespaceRequest::default()
     };
-    assert!(matches!(namespaces.create(again).await, Err(Error::AlreadyExists { .. })));
+    assert!(matches!(namespaces.create(duplicate).await, Err(Error::AlreadyExists { .. })));
     client.cas_put("notes", "key", "value", 0).await.unwrap();
-    let described = namespaces.describe("notes").await.unwrap();
-    assert_eq!((described.mode(), described.keys, described.bytes), (NamespaceMode::Strong, 1, 8));
+    let description = namespaces.describe("notes").await.unwrap();
+    assert_eq!((description.mode(), description.keys, description.bytes), (NamespaceMode::Strong, 1, 8));
     let default = namespaces.describe("default").await.unwrap();
-    assert_eq!(namespaces.list().await.unwrap(), [described, default]);
+    assert_eq!(namespaces.list().await.unwrap(), [description, default]);
     namespaces.delete("notes").await.unwrap();
     assert_eq!(namespace_names(&client).await, ["default"]);
-    for gone in [
+    for result in [
         namespaces.describe("notes").await.map(drop),
         namespaces.delete("notes").await,
         client.get("notes", "key").await.map(drop),
         client.cas_put("notes", "key", "value", 0).await.map(drop),
     ] {
-        assert!(matches!(gone, Err(Error::NotFound { .. })), "{gone:?}");
+        assert!(matches!(result, Err(Error::NotFound { .. })), "{result:?}");
     }
-    create(&client, "notes", NamespaceMode::Strong).await;
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
     assert_eq!(client.get("notes", "key").await.unwrap().record, None);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_mode_refuses_the_operations_of_the_other_and_says_which_it_is() {
+async fn wrong_mode_operations_fail_and_name_the_mode() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
-    create(&client, "strong", NamespaceMode::Strong).await;
-    create(&client, "eventual", NamespaceMode::Eventual).await;
+    create_namespace(&client, "strong", NamespaceMode::Strong).await;
+    create_namespace(&client, "eventual", NamespaceMode::Eventual).await;
     let caller = node.caller(&cloud.operator()).await;
-    let (mut cas, mut raw) = (KvCasClient::new(caller.clone()), KvRawClient::new(caller));
-    let (namespace, key) = ("strong".to_owned(), "k".into());
+    let mut cas = KvCasClient::new(caller.clone());
+    let mut raw = KvRawClient::new(caller);
+    let namespace = "strong".to_owned();
+    let key = "k".into();
     let put = RawPutRequest { namespace, key, ..RawPutRequest::default() };
     let get = RawGetRequest { namespace: "strong".to_owned(), key: "k".into(), ..RawGetRequest::default() };
-    for refused in [raw.raw_put(put).await.map(drop), raw.raw_get(get).await.map(drop)] {
-        let status = refused.unwrap_err();
+    for result in [raw.raw_put(put).await.map(drop), raw.raw_get(get).await.map(drop)] {
+        let status = result.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert_eq!(status.message(), "namespace \"strong\" is strong: this operation is refused there");
     }
-    let (namespace, key) = ("eventual".to_owned(), "k".into());
+    let namespace = "eventual".to_owned();
+    let key = "k".into();
     let put = CasRequest { namespace, key, ..CasRequest::default() };
     let get = GetRequest { namespace: "eventual".to_owned(), key: "k".into() };
-    for refused in [cas.compare_and_swap(put).await.map(drop), cas.get(get).await.map(drop)] {
-        let status = refused.unwrap_err();
+    for result in [cas.compare_and_swap(put).await.map(drop), cas.get(get).await.map(drop)] {
+        let status = result.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert_eq!(status.message(), "namespace \"eventual\" is eventual: this operation is refused there");
     }
-    let mixed = client.raw_put("strong", "k", "v").await;
+    let wrong_mode = client.raw_put("strong", "k", "v").await;
     assert!(
-        matches!(mixed, Err(Error::WrongMode { namespace, mode }) if namespace == "strong" && mode == "strong")
+        matches!(wrong_mode, Err(Error::WrongMode { namespace, mode }) if namespace == "strong" && mode == "strong")
     );
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_or_outside_the_prefix_or_the_quota_changes_nothing() {
+async fn size_prefix_and_quota_violations_change_nothing() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
-    let bounded = CreateNamespaceRequest {
+    let create_request = CreateNamespaceRequest {
         name: "own".to_owned(),
         mode: NamespaceMode::Strong.into(),
         key_prefix: "/own/".into(),
         keys_max: 1,
         ..CreateNamespaceRequest::default()
     };
-    client.namespaces().create(bounded).await.unwrap();
-    // Past the client's own check, so that it is the server that refuses.
+    client.namespaces().create(create_request).await.unwrap();
+    // Use the generated client to skip client-side validation, so that the server's is tested.
     let mut cas = KvCasClient::new(node.caller(&cloud.operator()).await);
     let put = |key: &'static str, bytes| CasRequest {
         namespace: "own".to_owned(),
@@ -104,11 +107,11 @@ async fn what_is_too_large_or_outside_the_prefix_or_the_quota_changes_nothing() 
         assert!(status.message().starts_with(field), "{}", status.message());
     }
     assert_eq!(cas.compare_and_swap(put("/own/a", 17 << 20)).await.unwrap_err().code(), Code::OutOfRange);
-    let described = client.namespaces().describe("own").await.unwrap();
-    assert_eq!((described.keys, described.revision), (0, 0));
+    let description = client.namespaces().describe("own").await.unwrap();
+    assert_eq!((description.keys, description.revision), (0, 0));
     client.cas_put("own", "/own/a", vec![7; VALUE_BYTES_MAX], 0).await.unwrap();
-    let full = client.cas_put("own", "/own/b", "", 0).await;
-    assert!(matches!(full, Err(Error::NoSpace { limit: 1, .. })), "{full:?}");
+    let over_quota = client.cas_put("own", "/own/b", "", 0).await;
+    assert!(matches!(over_quota, Err(Error::NoSpace { limit: 1, .. })), "{over_quota:?}");
     assert_eq!(client.namespaces().describe("own").await.unwrap().revision, 1);
     node.stop().await;
 }

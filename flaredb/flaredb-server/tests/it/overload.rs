@@ -1,4 +1,4 @@
-//! More callers than a node can serve: the rest is refused clearly, and those who are served notice little.
+//! Overload: excess requests are rejected with a clear error, and throughput does not collapse.
 
 use std::{
     collections::BTreeMap,
@@ -9,21 +9,24 @@ use flaredb_proto::v1::{CasRequest, NamespaceMode, WatchRequest, kv_cas_client::
 use tokio::{sync::Barrier, task::JoinSet};
 use tonic::{Code, Status};
 
-use crate::cloud::{Caller, Cloud, Running, create, free_address, wait_for};
+use crate::cloud::{Caller, Cloud, RunningNode, create_namespace, free_address, wait_for};
 
-/// What the node of these tests serves at once.
-const SERVED: u32 = 16;
-/// What a caller does who is told to try again in a moment: it waits as our client does, longer each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// The node's concurrency limit in these tests.
+const CONCURRENCY: u32 = 16;
+/// Rejected callers back off exponentially, as `flaredb-client` does.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
-async fn small(cloud: &Cloud, change: impl FnOnce(&mut flaredb_server::Config)) -> Running {
+async fn start_with_limits(
+    cloud: &Cloud,
+    configure: impl FnOnce(&mut flaredb_server::Config),
+) -> RunningNode {
     let address = free_address();
     let mut config = cloud.config(1, address, &[address]);
-    change(&mut config);
+    configure(&mut config);
     let node = cloud.start(config).await.unwrap();
     wait_for("the node is ready", async || node.process.health().readiness().is_ready().then_some(())).await;
-    create(&cloud.client([&node]), "notes", NamespaceMode::Strong).await;
+    create_namespace(&cloud.client([&node]), "notes", NamespaceMode::Strong).await;
     node
 }
 
@@ -36,71 +39,75 @@ fn put(key: String) -> CasRequest {
     }
 }
 
-/// What some callers meet that write without a pause for a while, by code; and a message of each.
+/// Writes continuously from all callers for `period`. Returns a count and a sample message for each status
+/// code.
 async fn load(callers: &[Caller], round: &'static str, period: Duration) -> BTreeMap<i32, (u32, String)> {
     let start = std::sync::Arc::new(Barrier::new(callers.len()));
     let mut writers = JoinSet::new();
     for (writer, caller) in callers.iter().cloned().enumerate() {
         let start = std::sync::Arc::clone(&start);
         writers.spawn(async move {
-            let (mut client, mut met, mut pause) = (KvCasClient::new(caller), Vec::new(), FIRST_PAUSE);
+            let mut client = KvCasClient::new(caller);
+            let mut outcomes = Vec::new();
+            let mut backoff = BACKOFF_MIN;
             start.wait().await;
             let end = Instant::now() + period;
             for number in 0.. {
                 if Instant::now() >= end {
                     break;
                 }
-                let refused = client.compare_and_swap(put(format!("{round}/{writer}/{number}"))).await.err();
-                if refused.is_some() {
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(LONGEST_PAUSE);
+                let error = client.compare_and_swap(put(format!("{round}/{writer}/{number}"))).await.err();
+                if error.is_some() {
+                    tokio::time::sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
                 } else {
-                    pause = FIRST_PAUSE;
+                    backoff = BACKOFF_MIN;
                 }
-                met.push(refused);
+                outcomes.push(error);
             }
-            met
+            outcomes
         });
     }
     let mut codes = BTreeMap::new();
     for status in writers.join_all().await.concat() {
-        let (code, words) = status
+        let (code, message) = status
             .map_or((Code::Ok, String::new()), |status: Status| (status.code(), status.message().to_owned()));
-        codes.entry(i32::from(code)).or_insert((0, words)).0 += 1;
+        codes.entry(i32::from(code)).or_insert((0, message)).0 += 1;
     }
     codes
 }
 
-/// Runs ten times the callers that fit; returns the words of the refusals.
-async fn overload(cloud: &Cloud, node: &Running) -> String {
+/// Runs ten times as many callers as the limit allows, and returns the rejection message.
+async fn overload(cloud: &Cloud, node: &RunningNode) -> String {
     const PERIOD: Duration = Duration::from_secs(2);
     let mut callers = Vec::new();
-    for _ in 0..SERVED * 10 {
+    for _ in 0..CONCURRENCY * 10 {
         callers.push(node.caller(&cloud.operator()).await);
     }
-    let few = SERVED as usize;
-    let best = load(&callers[..few], "alone", PERIOD).await;
-    assert_eq!(best.keys().collect::<Vec<_>>(), [&i32::from(Code::Ok)], "{best:?}");
-    let crowd = load(&callers, "crowd", PERIOD).await;
-    let codes: Vec<i32> = crowd.keys().copied().collect();
-    assert_eq!(codes, [Code::Ok, Code::ResourceExhausted].map(i32::from), "{crowd:?}");
-    let after = load(&callers[..few], "after", PERIOD).await;
-    let served = |met: &BTreeMap<i32, (u32, String)>| met[&i32::from(Code::Ok)].0;
-    // The callers share the machine with the node and with other tests, so this only tells a collapse; what the rates
-    // are is the benchmark's to measure.
+    let limit = CONCURRENCY as usize;
+    let baseline = load(&callers[..limit], "alone", PERIOD).await;
+    assert_eq!(baseline.keys().collect::<Vec<_>>(), [&i32::from(Code::Ok)], "{baseline:?}");
+    let under_overload = load(&callers, "crowd", PERIOD).await;
+    let codes: Vec<i32> = under_overload.keys().copied().collect();
+    assert_eq!(codes, [Code::Ok, Code::ResourceExhausted].map(i32::from), "{under_overload:?}");
+    let after_overload = load(&callers[..limit], "after", PERIOD).await;
+    let ok_count = |outcomes: &BTreeMap<i32, (u32, String)>| outcomes[&i32::from(Code::Ok)].0;
+    // The callers share the host with the node and with other tests, so this only detects a collapse. The
+    // benchmark measures the actual rates.
     assert!(
-        served(&crowd) * 10 > served(&best) && served(&after) * 10 > served(&best),
-        "{best:?} {crowd:?} {after:?}"
+        ok_count(&under_overload) * 10 > ok_count(&baseline)
+            && ok_count(&after_overload) * 10 > ok_count(&baseline),
+        "{baseline:?} {under_overload:?} {after_overload:?}"
     );
-    crowd[&i32::from(Code::ResourceExhausted)].1.clone()
+    under_overload[&i32::from(Code::ResourceExhausted)].1.clone()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "needs an idle host"]
-async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
+async fn excess_writes_are_rejected_and_others_served() {
     let cloud = Cloud::new();
-    let node = small(&cloud, |config| {
-        config.storage.proposals_max = SERVED;
+    let node = start_with_limits(&cloud, |config| {
+        config.storage.proposals_max = CONCURRENCY;
         config.storage.proposal_wait_ms = 0;
     })
     .await;
@@ -110,29 +117,27 @@ async fn writes_beyond_the_bound_are_refused_and_the_others_served() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "needs an idle host"]
-async fn calls_beyond_the_bound_are_refused_and_the_others_served() {
+async fn excess_calls_are_rejected_and_others_served() {
     let cloud = Cloud::new();
-    let node = small(&cloud, |config| config.server.requests_max = SERVED).await;
+    let node = start_with_limits(&cloud, |config| config.server.requests_max = CONCURRENCY).await;
     assert_eq!(overload(&cloud, &node).await, "the limit of 16 calls in flight is reached; try again");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an idle host"]
-async fn watches_beyond_the_bound_are_refused_until_others_end() {
+async fn excess_watches_are_rejected_until_one_closes() {
     let cloud = Cloud::new();
-    let node = small(&cloud, |config| config.storage.watches_max = 2).await;
+    let node = start_with_limits(&cloud, |config| config.storage.watches_max = 2).await;
     let mut client = KvCasClient::new(node.caller(&cloud.operator()).await);
     let request = || WatchRequest { namespace: "notes".to_owned(), ..WatchRequest::default() };
     let first = client.watch(request()).await.unwrap();
     let _second = client.watch(request()).await.unwrap();
-    let refused = client.watch(request()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().starts_with("2 watches are already in progress"), "{}", refused.message());
+    let error = client.watch(request()).await.unwrap_err();
+    assert_eq!(error.code(), Code::ResourceExhausted);
+    assert!(error.message().starts_with("2 watches are already in progress"), "{}", error.message());
     drop(first);
-    wait_for("there is room for another watch", async || {
-        client.clone().watch(request()).await.ok().map(drop)
-    })
-    .await;
+    wait_for("another watch is accepted", async || client.clone().watch(request()).await.ok().map(drop))
+        .await;
     node.stop().await;
 }

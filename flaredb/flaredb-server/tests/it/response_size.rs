@@ -11,19 +11,19 @@ use flaredb_proto::{
 };
 use futures::TryStreamExt as _;
 
-use crate::cloud::{Cloud, create};
+use crate::cloud::{Cloud, create_namespace};
 
 const KEYS: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_conflicts_and_fragments_fit_default_limit() {
     let cloud = Cloud::new();
-    let node = cloud.single().await;
+    let node = cloud.start_single_node().await;
     let client = cloud.client([&node]);
     let value = Bytes::from(vec![7; VALUE_BYTES_MAX]);
     let writes = KEYS.map(|key| Write { key: key.into(), op: Some(Op::Put(value.clone())) }).into();
     let revision = client.commit(CommitRequest { writes, ..CommitRequest::default() }).await.unwrap();
-    create(&client, "cache", NamespaceMode::Eventual).await;
+    create_namespace(&client, "cache", NamespaceMode::Eventual).await;
     for key in KEYS {
         client.raw_put("cache", key, &value).await.unwrap();
     }

@@ -11,16 +11,17 @@ use rand::{
 use tokio::time::timeout;
 
 use super::{Cluster, flush_often};
-use crate::{cloud::wait_for, damaged_files::files};
+use crate::{cloud::wait_for, damaged_files::check_open_files};
 
 const SECTOR_BYTES: usize = 512;
 /// Long enough for two voters to elect a leader.
 const ELECTION_WINDOW: Duration = Duration::from_millis(1_500);
 
-/// Damages one file, and describes the damage. The kinds of file take turns, and every other turn is the log's.
+/// Damages one file, and describes the damage. Even rounds target the Raft log; odd rounds cycle through the
+/// kinds of file.
 fn damage(dir: &Path, round: usize, random: &mut StdRng) -> String {
     let mut kinds: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for path in files(dir).into_iter().filter(|path| !path.starts_with(dir.join("damaged"))) {
+    for path in check_open_files(dir).into_iter().filter(|path| !path.starts_with(dir.join("damaged"))) {
         let name = path.file_name().unwrap().to_string_lossy();
         let kind = name.replace(|character: char| character.is_ascii_digit(), "");
         kinds.entry(kind).or_default().push(path);
@@ -72,7 +73,7 @@ async fn damage_to_one_replica_loses_no_write() {
         // These two are a majority, which must not elect a leader that lacks the writes.
         cluster.spawn(damaged);
         cluster.spawn(lagging);
-        let client = cluster.client_of(damaged);
+        let client = cluster.node_client(damaged);
         wait_for("the damaged node runs", async || client.cluster().status().await.ok()).await;
         let key = format!("early-{round}");
         let client = cluster.client();
