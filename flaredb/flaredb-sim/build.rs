@@ -1,4 +1,4 @@
-//! Lets the program's own `getrandom` stand in for the C library's, also where it is looked up by name.
+//! Exports the binary's `getrandom`, so that it overrides libc's even for lookups through `dlsym`.
 
 fn main() {
     println!("cargo:rustc-link-arg-bins=-Wl,--export-dynamic-symbol=getrandom");

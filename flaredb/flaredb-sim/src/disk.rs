@@ -1,7 +1,8 @@
-//! The disk of a simulated node's log: what was not synced is lost when the power goes, in whole or in part.
+//! The simulated disk under a node's Raft log. A power cut loses some or all unsynced writes.
 //!
-//! The engine lists its folder through the operating system, so each file also stands there, empty. Creating, deleting
-//! and renaming survive at once; the engine syncs the folder after each of them, which cannot be seen from here.
+//! raft-engine lists its directory through the operating system, so each file also has an empty placeholder
+//! there. Creations, deletions and renames are durable immediately, because the engine follows each with a
+//! directory sync that this module cannot observe.
 
 use std::{
     collections::BTreeMap,
@@ -18,41 +19,40 @@ use flaredb_raft::simulation::{SimulatedDisk, SimulatedFile};
 
 use crate::rng::SeededRng;
 
-/// What a call says that was made to fail.
-pub(crate) const MADE_TO_FAIL: &str = "it was made to fail";
+/// The error message of injected failures.
+pub(crate) const INJECTED_FAILURE: &str = "it was made to fail";
 
-/// A disk that outlives the node's runs.
+/// An in-memory disk that persists across restarts of its node.
 #[derive(Debug)]
 pub(crate) struct Disk {
     files: Mutex<BTreeMap<PathBuf, Arc<File>>>,
-    dice: Mutex<SeededRng>,
-    /// Shortest and longest write, in milliseconds.
+    rng: Mutex<SeededRng>,
+    /// The minimum and maximum write latency, in milliseconds.
     write_ms: Mutex<(u64, u64)>,
-    /// Whether the next sync fails.
-    fails: Arc<AtomicBool>,
+    fail_next_sync: Arc<AtomicBool>,
 }
 
-/// What one run of the node sees of the disk; nothing any more once that run has ended.
+/// One process's access to the disk, which is revoked when the process exits.
 #[derive(Debug)]
 pub(crate) struct Mount {
     disk: Arc<Disk>,
-    gone: Mutex<bool>,
+    unmounted: Mutex<bool>,
 }
 
-/// A file with what of it survives.
+/// An in-memory file.
 #[derive(Debug)]
 struct File {
     content: Mutex<Content>,
-    fails: Arc<AtomicBool>,
+    fail_next_sync: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Content {
-    /// What is read.
-    present: Vec<u8>,
-    /// What survives.
+    /// The bytes that reads return, including unsynced writes.
+    visible: Vec<u8>,
+    /// The bytes that survive any power cut.
     synced: Vec<u8>,
-    /// What was written since, in order.
+    /// The writes since the last sync, in order, with their offsets.
     unsynced: Vec<(usize, Vec<u8>)>,
 }
 
@@ -60,7 +60,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn put(bytes: &mut Vec<u8>, offset: usize, new: &[u8]) {
+fn copy_at(bytes: &mut Vec<u8>, offset: usize, new: &[u8]) {
     let end = offset + new.len();
     if bytes.len() < end {
         bytes.resize(end, 0);
@@ -68,21 +68,23 @@ fn put(bytes: &mut Vec<u8>, offset: usize, new: &[u8]) {
     bytes[offset..end].copy_from_slice(new);
 }
 
-/// With the C library's search: a build for tests would take a second for each of our own.
-fn is_in(needle: &[u8], hay: &[u8]) -> bool {
+/// Uses libc's `memmem`, because a search written in Rust takes about a second in an unoptimized test build.
+fn is_subslice(needle: &[u8], haystack: &[u8]) -> bool {
     // SAFETY: both are valid for reads of their whole length, which is all that memmem reads.
-    let found = unsafe { libc::memmem(hay.as_ptr().cast(), hay.len(), needle.as_ptr().cast(), needle.len()) };
-    !found.is_null()
+    let position = unsafe {
+        libc::memmem(haystack.as_ptr().cast(), haystack.len(), needle.as_ptr().cast(), needle.len())
+    };
+    !position.is_null()
 }
 
 impl Content {
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
-        put(&mut self.present, offset, bytes);
+        copy_at(&mut self.visible, offset, bytes);
         self.unsynced.push((offset, bytes.to_vec()));
     }
 
     pub(crate) fn truncate(&mut self, length: usize) {
-        self.present.truncate(length);
+        self.visible.truncate(length);
         self.synced.truncate(length);
         self.unsynced.retain_mut(|(offset, bytes)| {
             bytes.truncate(length.saturating_sub(*offset));
@@ -92,53 +94,53 @@ impl Content {
 
     pub(crate) fn sync(&mut self) {
         for (offset, bytes) in std::mem::take(&mut self.unsynced) {
-            put(&mut self.synced, offset, &bytes);
+            copy_at(&mut self.synced, offset, &bytes);
         }
     }
 
-    /// What is there if everything that was written got to the platter.
-    pub(crate) fn whole(mut self) -> Self {
+    /// Returns the content after a power cut that loses no writes.
+    pub(crate) fn with_all_writes(mut self) -> Self {
         self.sync();
         self
     }
 
-    /// What is there if nothing did that was not synced.
-    pub(crate) fn synced(&self) -> Self {
-        Self { present: self.synced.clone(), synced: self.synced.clone(), unsynced: Vec::new() }
+    /// Returns the content after a power cut that loses all unsynced writes.
+    pub(crate) fn synced_only(&self) -> Self {
+        Self { visible: self.synced.clone(), synced: self.synced.clone(), unsynced: Vec::new() }
     }
 
-    /// What is there after a power cut: all that was synced, and of the rest what happened to get to the platter.
-    pub(crate) fn after_power_cut(&self, dice: &mut SeededRng) -> Self {
-        let mut survived = self.synced.clone();
-        let whole = dice.index(self.unsynced.len() + 1);
-        for (at, (offset, bytes)) in self.unsynced.iter().enumerate() {
-            let length = match at.cmp(&whole) {
+    /// Returns the synced content plus a random prefix of the unsynced writes, the last of which may be torn.
+    pub(crate) fn after_power_cut(&self, rng: &mut SeededRng) -> Self {
+        let mut surviving_bytes = self.synced.clone();
+        let complete_writes = rng.index(self.unsynced.len() + 1);
+        for (index, (offset, bytes)) in self.unsynced.iter().enumerate() {
+            let length = match index.cmp(&complete_writes) {
                 std::cmp::Ordering::Less => bytes.len(),
-                std::cmp::Ordering::Equal => dice.index(bytes.len() + 1),
+                std::cmp::Ordering::Equal => rng.index(bytes.len() + 1),
                 std::cmp::Ordering::Greater => break,
             };
-            put(&mut survived, *offset, &bytes[..length]);
+            copy_at(&mut surviving_bytes, *offset, &bytes[..length]);
         }
-        Self { present: survived.clone(), synced: survived, unsynced: Vec::new() }
+        Self { visible: surviving_bytes.clone(), synced: surviving_bytes, unsynced: Vec::new() }
     }
 }
 
 impl Disk {
-    pub(crate) fn new(dice: SeededRng) -> Arc<Self> {
+    pub(crate) fn new(rng: SeededRng) -> Arc<Self> {
         Arc::new(Self {
             files: Mutex::default(),
-            dice: Mutex::new(dice),
+            rng: Mutex::new(rng),
             write_ms: Mutex::new((0, 4)),
-            fails: Arc::default(),
+            fail_next_sync: Arc::default(),
         })
     }
 
-    /// A disk with files on it, whose folder is there.
-    pub(crate) fn with(
+    /// Creates a disk with the given files. Their directory must exist.
+    pub(crate) fn with_files(
         files: impl IntoIterator<Item = (PathBuf, Content)>,
-        dice: SeededRng,
+        rng: SeededRng,
     ) -> io::Result<Arc<Self>> {
-        let disk = Self::new(dice);
+        let disk = Self::new(rng);
         for (path, content) in files {
             fs::File::create(&path)?;
             let file = disk.file(content);
@@ -148,90 +150,90 @@ impl Disk {
     }
 
     fn file(&self, content: Content) -> Arc<File> {
-        Arc::new(File { content: Mutex::new(content), fails: Arc::clone(&self.fails) })
+        Arc::new(File { content: Mutex::new(content), fail_next_sync: Arc::clone(&self.fail_next_sync) })
     }
 
-    /// Lets the next sync fail, or not.
-    pub(crate) fn set_fails(&self, fails: bool) {
-        self.fails.store(fails, Ordering::Relaxed);
+    pub(crate) fn set_fail_next_sync(&self, fail_next_sync: bool) {
+        self.fail_next_sync.store(fail_next_sync, Ordering::Relaxed);
     }
 
-    /// Whether the next sync fails.
-    pub(crate) fn fails(&self) -> bool {
-        self.fails.load(Ordering::Relaxed)
+    pub(crate) fn next_sync_fails(&self) -> bool {
+        self.fail_next_sync.load(Ordering::Relaxed)
     }
 
-    /// Makes the disk slower or faster.
+    /// Gives each write a random latency of up to `write_ms_max`.
     pub(crate) fn set_write_ms_max(&self, write_ms_max: u64) {
         *lock(&self.write_ms) = (0, write_ms_max);
     }
 
-    /// Makes every write take this long.
+    /// Gives every write a fixed latency of `sync_ms`.
     pub(crate) fn set_sync_ms(&self, sync_ms: u64) {
         *lock(&self.write_ms) = (sync_ms, sync_ms);
     }
 
     pub(crate) fn mount(self: &Arc<Self>) -> Arc<Mount> {
-        Arc::new(Mount { disk: Arc::clone(self), gone: Mutex::new(false) })
+        Arc::new(Mount { disk: Arc::clone(self), unmounted: Mutex::new(false) })
     }
 
-    /// Whether these bytes would be there after a power cut that takes all that it can.
-    pub(crate) fn would_keep(&self, bytes: &[u8]) -> bool {
-        // What is looked for was written lately.
-        lock(&self.files).values().rev().any(|file| is_in(bytes, &lock(&file.content).synced))
+    /// True if `bytes` occur in the synced content of any file, and so would survive any power cut.
+    pub(crate) fn has_synced(&self, bytes: &[u8]) -> bool {
+        // Search the newest files first, because the bytes were written recently.
+        lock(&self.files).values().rev().any(|file| is_subslice(bytes, &lock(&file.content).synced))
     }
 
-    /// Overwrites up to one sector of a file, after a power cut. Half of all damage is near the end of the log.
+    /// Overwrites up to one sector of a file, after a power cut. Half of all damage is near the end of the
+    /// log.
     pub(crate) fn damage(&self) {
-        let mut dice = lock(&self.dice);
+        let mut rng = lock(&self.rng);
         let files = lock(&self.files);
-        let is_at_tail = dice.permille(500);
+        let is_at_tail = rng.permille(500);
         let file = match is_at_tail {
             true => files.iter().rfind(|(path, _)| path.extension().is_some_and(|kind| kind == "raftlog")),
-            false => files.iter().nth(dice.index(files.len().max(1))),
+            false => files.iter().nth(rng.index(files.len().max(1))),
         };
         let Some((_, file)) = file else { return };
         let mut content = lock(&file.content);
-        let length = content.present.len();
-        let end = if is_at_tail { length } else { dice.index(length + 1) };
-        let start = end.saturating_sub(1 + dice.index(512));
-        let fill = if dice.permille(500) { 0 } else { 0xa5 };
+        let length = content.visible.len();
+        let end = if is_at_tail { length } else { rng.index(length + 1) };
+        let start = end.saturating_sub(1 + rng.index(512));
+        let fill = if rng.permille(500) { 0 } else { 0xa5 };
         content.write(start, &vec![fill; end - start]);
         content.sync();
     }
 
-    /// Puts an empty disk in place of this one.
-    pub(crate) fn empty(&self) {
+    /// Removes all files, simulating a disk replacement.
+    pub(crate) fn wipe(&self) {
         lock(&self.files).clear();
     }
 
-    /// Cuts the power: every file is what survives of it, and handles on what was there are of no effect.
+    /// Simulates a power cut: unsynced writes may be lost, and existing file handles no longer affect the
+    /// disk.
     pub(crate) fn cut_power(&self) {
-        let mut dice = lock(&self.dice);
-        self.replace(|content| content.after_power_cut(&mut dice));
+        let mut rng = lock(&self.rng);
+        self.replace(|content| content.after_power_cut(&mut rng));
     }
 
-    /// Ends the process and nothing else: the kernel still has what was not synced.
+    /// Simulates a process exit: unsynced writes remain in the page cache.
     pub(crate) fn end_process(&self) {
         self.replace(Content::clone);
     }
 
-    fn replace(&self, mut survive: impl FnMut(&Content) -> Content) {
+    fn replace(&self, mut surviving_content: impl FnMut(&Content) -> Content) {
         for file in lock(&self.files).values_mut() {
-            let content = survive(&lock(&file.content));
+            let content = surviving_content(&lock(&file.content));
             *file = self.file(content);
         }
     }
 }
 
 impl Mount {
-    /// Takes the disk away from a run that has ended.
+    /// Revokes the disk access of a process that has exited.
     pub(crate) fn unmount(&self) {
-        *lock(&self.gone) = true;
+        *lock(&self.unmounted) = true;
     }
 
     fn files(&self) -> io::Result<MutexGuard<'_, BTreeMap<PathBuf, Arc<File>>>> {
-        match *lock(&self.gone) {
+        match *lock(&self.unmounted) {
             true => Err(io::Error::other("the disk is gone")),
             false => Ok(lock(&self.disk.files)),
         }
@@ -266,16 +268,16 @@ impl SimulatedDisk for Mount {
 
     fn write_delay(&self) -> Duration {
         let (shortest, longest) = *lock(&self.disk.write_ms);
-        Duration::from_millis(lock(&self.disk.dice).within(shortest, longest))
+        Duration::from_millis(lock(&self.disk.rng).between(shortest, longest))
     }
 }
 
 impl SimulatedFile for File {
     fn read_at(&self, offset: usize, bytes: &mut [u8]) -> io::Result<usize> {
         let content = lock(&self.content);
-        let there = content.present.get(offset..).unwrap_or_default();
-        let length = there.len().min(bytes.len());
-        bytes[..length].copy_from_slice(&there[..length]);
+        let available = content.visible.get(offset..).unwrap_or_default();
+        let length = available.len().min(bytes.len());
+        bytes[..length].copy_from_slice(&available[..length]);
         Ok(length)
     }
 
@@ -290,17 +292,18 @@ impl SimulatedFile for File {
     }
 
     fn size(&self) -> io::Result<usize> {
-        Ok(lock(&self.content).present.len())
+        Ok(lock(&self.content).visible.len())
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.fails.swap(false, Ordering::Relaxed) {
-            // The kernel takes what it could not write for written. The first write is torn.
+        if self.fail_next_sync.swap(false, Ordering::Relaxed) {
+            // After a failed sync, the kernel marks the dirty pages clean, so they are never written. The
+            // first write is torn.
             let mut content = lock(&self.content);
             if let Some((offset, bytes)) = std::mem::take(&mut content.unsynced).first() {
-                put(&mut content.synced, *offset, &bytes[..bytes.len() / 2]);
+                copy_at(&mut content.synced, *offset, &bytes[..bytes.len() / 2]);
             }
-            return Err(io::Error::other(MADE_TO_FAIL));
+            return Err(io::Error::other(INJECTED_FAILURE));
         }
         lock(&self.content).sync();
         Ok(())

@@ -1,7 +1,7 @@
 //! The durability check: an acknowledged entry must survive on a quorum of disks.
 //!
-//! It looks for the proposed bytes in what the power would leave of each log, and so asks nothing of the code that it
-//! judges. A log that is purged no longer has them; then the state must have been flushed beyond them.
+//! The check searches the synced part of each log for the proposed bytes, so it does not rely on the code
+//! under test. If the entry has been purged from a log, that node's state must have been flushed past it.
 
 use std::{
     collections::BTreeMap,
@@ -11,58 +11,60 @@ use std::{
 
 use crate::disk::Disk;
 
-/// The disks of all machines. Clones are the same ones.
+/// Tracks the durable data of all nodes. Clones share the same state.
 #[derive(Clone, Default)]
-pub(crate) struct Durable(Arc<Mutex<BTreeMap<u64, Machine>>>);
+pub(crate) struct DurabilityTracker(Arc<Mutex<BTreeMap<u64, NodeStorage>>>);
 
-struct Machine {
+struct NodeStorage {
     disk: Arc<Disk>,
-    /// How far its state is on its disk.
-    flushed: u64,
-    /// How far a disk was that is gone. What it held was acknowledged and may be counted on; its place is taken by the
-    /// others, of which one disk alone is ever replaced at a time.
-    lost: u64,
+    /// The log index up to which the node's state is flushed.
+    flushed_index: u64,
+    /// The cluster's last log index when this node's disk was replaced. Entries up to it still count for this
+    /// node, which may have acknowledged them. Other nodes still have them, because only one disk is replaced
+    /// at a time.
+    lost_index: u64,
 }
 
-impl fmt::Debug for Durable {
+impl fmt::Debug for DurabilityTracker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Durable")
     }
 }
 
-impl Durable {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Machine>> {
+impl DurabilityTracker {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, NodeStorage>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn add(&self, node: u64, disk: Arc<Disk>) {
-        self.lock().insert(node, Machine { disk, flushed: 0, lost: 0 });
+        self.lock().insert(node, NodeStorage { disk, flushed_index: 0, lost_index: 0 });
     }
 
-    /// Takes note of how far a node's state is on its disk.
-    pub(crate) fn flushed(&self, node: u64, index: u64) {
-        if let Some(machine) = self.lock().get_mut(&node) {
-            machine.flushed = machine.flushed.max(index);
+    /// Records that a node's state is flushed up to `index`.
+    pub(crate) fn record_flush(&self, node: u64, index: u64) {
+        if let Some(storage) = self.lock().get_mut(&node) {
+            storage.flushed_index = storage.flushed_index.max(index);
         }
     }
 
-    /// Takes note of a node whose disk was replaced when the longest log ended at `end`.
-    pub(crate) fn replaced(&self, node: u64, end: u64) {
-        if let Some(machine) = self.lock().get_mut(&node) {
-            (machine.flushed, machine.lost) = (0, end);
+    /// Records that a node's disk was replaced while the longest log ended at the given index.
+    pub(crate) fn record_disk_loss(&self, node: u64, last_index: u64) {
+        if let Some(storage) = self.lock().get_mut(&node) {
+            storage.flushed_index = 0;
+            storage.lost_index = last_index;
         }
     }
 
-    /// How many machines would still have a command, applied at `index`, if the power of all were cut now.
+    /// Counts the nodes that would still have `command`, applied at `index`, if all lost power now.
     pub(crate) fn holders(&self, command: &[u8], index: u64) -> usize {
-        let holds = |machine: &&Machine| {
-            machine.flushed.max(machine.lost) >= index || machine.disk.would_keep(command)
+        let has_entry = |storage: &&NodeStorage| {
+            storage.flushed_index.max(storage.lost_index) >= index || storage.disk.has_synced(command)
         };
-        self.lock().values().filter(holds).count()
+        self.lock().values().filter(has_entry).count()
     }
 }
 
-/// How many disks make a quorum of so many voters, or of one fewer: the membership may be about to change.
+/// Returns the quorum size for one voter fewer than `voters`, because a membership change may be in progress.
 pub(crate) fn quorum(voters: usize) -> usize {
     voters.saturating_sub(1) / 2 + 1
 }
@@ -77,7 +79,8 @@ mod tests {
     #[test]
     fn disk_holds_an_entry_once_it_is_synced_or_flushed() {
         let dir = tempfile::tempdir().unwrap();
-        let (durable, disk) = (Durable::default(), Disk::new(SeededRng::new(1)));
+        let durable = DurabilityTracker::default();
+        let disk = Disk::new(SeededRng::new(1));
         durable.add(1, Arc::clone(&disk));
         let file = disk.mount().create(&dir.path().join("log")).unwrap();
         file.write_at(3, b"entry").unwrap();
@@ -85,14 +88,14 @@ mod tests {
         file.sync().unwrap();
         assert_eq!(durable.holders(b"entry", 7), 1);
         assert_eq!(durable.holders(b"other", 7), 0);
-        durable.flushed(1, 7);
+        durable.record_flush(1, 7);
         assert_eq!(durable.holders(b"other", 7), 1);
-        durable.replaced(1, 5);
+        durable.record_disk_loss(1, 5);
         assert_eq!([5, 7].map(|index| durable.holders(b"other", index)), [1, 0]);
     }
 
     #[test]
-    fn quorum_is_one_of_the_membership_before_or_after_a_change() {
+    fn quorum_allows_for_membership_change() {
         assert_eq!([3, 4, 5, 6].map(quorum), [2, 2, 3, 3]);
     }
 }

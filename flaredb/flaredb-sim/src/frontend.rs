@@ -1,6 +1,7 @@
 //! A minimal client frontend that uses the same replica calls as the server.
 //!
-//! A write is proposed, a read waits for a read index and then reads the store, a watch reads the store as it is.
+//! A write is proposed to Raft. A read waits for a read index and then reads the store. A watch reads the
+//! local store without waiting.
 
 use std::fmt;
 
@@ -17,60 +18,62 @@ use prost::Message as _;
 
 use crate::{
     checker::Checker,
-    durable::{Durable, quorum},
+    durable::{DurabilityTracker, quorum},
 };
 
-/// The namespace of compared writes.
+/// The Strong namespace, for compare-and-swap writes.
 pub(crate) const STRONG: NamespaceId = NamespaceId(1);
-/// The namespace where the last timestamp wins.
+/// The Eventual namespace, for last-writer-wins writes.
 pub(crate) const EVENTUAL: NamespaceId = NamespaceId(2);
 
-/// A change of who belongs to the region.
+/// A membership change or another administrative operation on the region.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Change {
+pub(crate) enum AdminOp {
+    /// Adds a node as a learner.
     Learn(u64),
     Promote(u64),
     Remove(u64),
+    /// Transfers leadership to another voter.
     Transfer,
     Checkpoint,
-    /// Every node knows the newest format of the state by now.
+    /// Raises the state's storage format to the newest version.
     Upgrade,
 }
 
 /// A client's request.
 #[derive(Clone, Debug)]
-pub(crate) enum Ask {
+pub(crate) enum ClientRequest {
     Write(Command),
     Get(Bytes),
-    /// A linearizable scan of everything, at the present revision or an earlier one.
+    /// A linearizable scan of all keys, at the current revision or the given one.
     Scan(Option<u64>),
-    /// What a watch would bring from a revision on.
+    /// Reads the watch events starting at a revision.
     Events(u64),
-    /// An eventual record, as this replica has it.
+    /// Reads an Eventual record from the local replica.
     RawGet(Bytes),
-    Change(Change),
+    Change(AdminOp),
 }
 
-/// What a node answers.
+/// A node's response to a client.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum ClientResponse {
     Done(u64),
     Conflicts(Vec<Conflict>),
-    /// It did not happen.
+    /// The request failed and had no effect.
     Not,
-    /// It did not happen here; somebody else may do it.
+    /// The request had no effect and can be retried at the leader, whose id is included if known.
     NotLeader(Option<u64>),
-    /// It may have happened.
+    /// The request may or may not have been applied.
     Unknown,
     Record(Option<Versioned>, u64),
     Page(ScanPage),
     Events(EventBatch),
-    /// What was asked for is not of the history that this cluster has.
+    /// The requested revision is not in this cluster's history.
     TooOld,
     Raw(Option<RawRecord>),
 }
 
-impl fmt::Display for Ask {
+impl fmt::Display for ClientRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Write(Command::CasPut(put)) => write!(f, "put {:?}={:?}", put.key, put.value),
@@ -81,113 +84,117 @@ impl fmt::Display for Ask {
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for ClientResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Page(page) => write!(f, "page of {} at {}", page.records.len(), page.revision),
             Self::Events(batch) => write!(f, "{} revisions", batch.revisions.len()),
-            Self::Record(found, revision) => {
-                write!(f, "{:?} at {revision}", found.as_ref().map(|found| found.version))
+            Self::Record(record, revision) => {
+                write!(f, "{:?} at {revision}", record.as_ref().map(|record| record.version))
             }
             other => write!(f, "{other:?}"),
         }
     }
 }
 
-/// A node's replica as its clients reach it.
+/// Serves client requests from a node's replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Frontend {
     pub(crate) group: Group,
     pub(crate) state: Region,
-    pub(crate) judge: Checker,
-    pub(crate) durable: Durable,
+    pub(crate) checker: Checker,
+    pub(crate) durability: DurabilityTracker,
 }
 
 impl Frontend {
-    pub(crate) async fn answer(&self, ask: Ask) -> Answer {
-        match ask {
-            Ask::Write(command) => self.write(command).await,
-            Ask::Get(key) => self.get(&key).await,
-            Ask::Scan(revision) => self.scan(revision).await,
-            Ask::Events(from) => self.events(from),
-            Ask::RawGet(key) => self.state.raw_get(EVENTUAL, &key).map_or(Answer::Not, Answer::Raw),
-            Ask::Change(change) => self.change(change).await,
+    pub(crate) async fn handle(&self, request: ClientRequest) -> ClientResponse {
+        match request {
+            ClientRequest::Write(command) => self.write(command).await,
+            ClientRequest::Get(key) => self.get(&key).await,
+            ClientRequest::Scan(revision) => self.scan(revision).await,
+            ClientRequest::Events(from) => self.events(from),
+            ClientRequest::RawGet(key) => {
+                self.state.raw_get(EVENTUAL, &key).map_or(ClientResponse::Not, ClientResponse::Raw)
+            }
+            ClientRequest::Change(change) => self.run_admin_op(change).await,
         }
     }
 
-    async fn write(&self, command: Command) -> Answer {
+    async fn write(&self, command: Command) -> ClientResponse {
         let command = Bytes::from(FlareRequest { command: Some(command) }.encode_to_vec());
-        let proposed = match self.group.propose(command.clone()).await {
+        let decode_result = match self.group.propose(command.clone()).await {
             Ok(response) => {
-                self.acknowledges(&command);
+                self.check_durability(&command);
                 FlareResponse::decode(response)
             }
-            Err(error) => return not_proposed(&error),
+            Err(error) => return propose_error_response(&error),
         };
-        match proposed.map(|response| response.outcome) {
-            Ok(Some(Outcome::Done(revision))) => Answer::Done(revision),
-            Ok(Some(Outcome::Conflicts(found))) => Answer::Conflicts(found.conflicts),
-            Ok(Some(Outcome::Namespace(namespace))) => Answer::Done(u64::from(namespace.id)),
-            Ok(Some(Outcome::Refused(_)) | _) | Err(_) => Answer::Not,
+        match decode_result.map(|response| response.outcome) {
+            Ok(Some(Outcome::Done(revision))) => ClientResponse::Done(revision),
+            Ok(Some(Outcome::Conflicts(list))) => ClientResponse::Conflicts(list.conflicts),
+            Ok(Some(Outcome::Namespace(namespace))) => ClientResponse::Done(u64::from(namespace.id)),
+            Ok(Some(Outcome::Refused(_)) | _) | Err(_) => ClientResponse::Not,
         }
     }
 
-    fn acknowledges(&self, command: &[u8]) {
+    fn check_durability(&self, command: &[u8]) {
         let status = self.group.status();
         let voters = status.members.iter().filter(|member| member.voter).count();
-        self.judge.acknowledges(status.node_id, command, &self.durable, quorum(voters));
+        self.checker.check_durability(status.node_id, command, &self.durability, quorum(voters));
     }
 
-    async fn get(&self, key: &[u8]) -> Answer {
+    async fn get(&self, key: &[u8]) -> ClientResponse {
         if self.group.read_index().await.is_err() {
-            return Answer::Not;
+            return ClientResponse::Not;
         }
-        self.state.get(STRONG, key).map_or(Answer::Not, |(found, revision)| Answer::Record(found, revision))
+        self.state
+            .get(STRONG, key)
+            .map_or(ClientResponse::Not, |(record, revision)| ClientResponse::Record(record, revision))
     }
 
-    async fn scan(&self, revision: Option<u64>) -> Answer {
+    async fn scan(&self, revision: Option<u64>) -> ClientResponse {
         if self.group.read_index().await.is_err() {
-            return Answer::Not;
+            return ClientResponse::Not;
         }
         let range = ScanRange { revision, ..ScanRange::default() };
-        self.state.scan(STRONG, range).map_or(Answer::Not, Answer::Page)
+        self.state.scan(STRONG, range).map_or(ClientResponse::Not, ClientResponse::Page)
     }
 
-    fn events(&self, from: u64) -> Answer {
+    fn events(&self, from: u64) -> ClientResponse {
         let limits = EventLimits { revisions_max: 64, bytes_max: 64 << 10 };
         match self.state.events(STRONG, b"", from, limits) {
-            Ok(batch) => Answer::Events(batch),
-            Err(ReadError::TooOld { .. }) => Answer::TooOld,
-            Err(ReadError::Installing | _) => Answer::Not,
+            Ok(batch) => ClientResponse::Events(batch),
+            Err(ReadError::TooOld { .. }) => ClientResponse::TooOld,
+            Err(ReadError::Installing | _) => ClientResponse::Not,
         }
     }
 
-    async fn change(&self, change: Change) -> Answer {
-        let changed = match change {
-            Change::Learn(id) => self.group.add_learner(id, crate::host::endpoint(id)).await,
-            Change::Promote(id) => self.group.promote(id).await,
-            Change::Remove(id) => self.group.remove(id).await,
-            Change::Transfer => self.group.transfer_leader(None).await.map(drop),
-            Change::Checkpoint => self.group.checkpoint().await.map_err(|_stopped| ChangeError::Stopped),
-            Change::Upgrade => {
-                let raised = self.group.propose(format::raise(format::NEWEST)).await;
-                raised.map(drop).map_err(|_unknown| ChangeError::Indeterminate)
+    async fn run_admin_op(&self, change: AdminOp) -> ClientResponse {
+        let result = match change {
+            AdminOp::Learn(id) => self.group.add_learner(id, crate::host::endpoint(id)).await,
+            AdminOp::Promote(id) => self.group.promote(id).await,
+            AdminOp::Remove(id) => self.group.remove(id).await,
+            AdminOp::Transfer => self.group.transfer_leader(None).await.map(drop),
+            AdminOp::Checkpoint => self.group.checkpoint().await.map_err(|_stopped| ChangeError::Stopped),
+            AdminOp::Upgrade => {
+                let proposal = self.group.propose(format::raise(format::NEWEST)).await;
+                proposal.map(drop).map_err(|_error| ChangeError::Indeterminate)
             }
         };
-        match changed {
-            Ok(()) => Answer::Done(0),
-            Err(ChangeError::NotLeader { id, .. }) => Answer::NotLeader(id),
-            Err(ChangeError::Indeterminate | ChangeError::Stopped) => Answer::Unknown,
-            Err(_) => Answer::Not,
+        match result {
+            Ok(()) => ClientResponse::Done(0),
+            Err(ChangeError::NotLeader { id, .. }) => ClientResponse::NotLeader(id),
+            Err(ChangeError::Indeterminate | ChangeError::Stopped) => ClientResponse::Unknown,
+            Err(_) => ClientResponse::Not,
         }
     }
 }
 
-fn not_proposed(error: &ProposeError) -> Answer {
+fn propose_error_response(error: &ProposeError) -> ClientResponse {
     match error {
-        ProposeError::NotLeader { id, .. } => Answer::NotLeader(*id),
-        ProposeError::Unavailable => Answer::NotLeader(None),
-        ProposeError::TooLarge { .. } | ProposeError::NoSpace => Answer::Not,
-        ProposeError::Indeterminate | ProposeError::Stopped => Answer::Unknown,
+        ProposeError::NotLeader { id, .. } => ClientResponse::NotLeader(*id),
+        ProposeError::Unavailable => ClientResponse::NotLeader(None),
+        ProposeError::TooLarge { .. } | ProposeError::NoSpace => ClientResponse::Not,
+        ProposeError::Indeterminate | ProposeError::Stopped => ClientResponse::Unknown,
     }
 }

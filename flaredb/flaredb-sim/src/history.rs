@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use flaredb_engine::{RevisionEvents, ScanPage, Versioned};
 
-/// A record's new value; `None` deletes.
+/// A key and its new value, or `None` for a deletion.
 pub(crate) type Change = (Bytes, Option<Bytes>);
 
-/// What a client asked for.
+/// The request of an operation.
 #[derive(Clone, Debug)]
-pub(crate) enum What {
-    /// A batch under compares; a single put or delete is one.
+pub(crate) enum OpKind {
+    /// A batch of writes guarded by compares. A single put or delete is a batch of one.
     Write {
         compares: Vec<(Bytes, u64)>,
         writes: Vec<Change>,
@@ -27,33 +27,33 @@ pub(crate) enum What {
     },
 }
 
-/// What it was told.
+/// The outcome of an operation, as the client saw it.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// It happened, at this revision.
+    /// The write was applied at this revision.
     Done(u64),
-    /// It did not happen: these keys had these versions.
+    /// The write was not applied, because these keys had these versions.
     Conflicts(Vec<(Bytes, u64)>),
-    /// It did not happen.
-    Not,
-    /// It may have happened, or may still.
+    /// The operation failed and had no effect.
+    Failed,
+    /// The write may have been applied, or may be applied later.
     Unknown,
     Record(Option<Versioned>, u64),
     Page(ScanPage),
 }
 
-/// One operation. Its times count begins and ends of operations.
+/// A client operation. Its times come from a logical clock that ticks whenever an operation starts or ends.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) client: u64,
-    pub(crate) began: u64,
-    /// Later than everything while it is under way, and for ever if its outcome is not known.
-    pub(crate) ended: u64,
-    pub(crate) what: What,
+    pub(crate) start_time: u64,
+    /// `u64::MAX` while the operation is in flight, and permanently if its outcome is unknown.
+    pub(crate) end_time: u64,
+    pub(crate) kind: OpKind,
     pub(crate) outcome: Outcome,
 }
 
-/// The record of a run. Clones are of the same run.
+/// The client history of a run. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History(Arc<Mutex<Inner>>);
 
@@ -61,8 +61,8 @@ pub(crate) struct History(Arc<Mutex<Inner>>);
 struct Inner {
     time: u64,
     ops: Vec<Op>,
-    /// What each watcher got.
-    watched: Vec<Vec<RevisionEvents>>,
+    /// The revisions that each watcher received.
+    watch_logs: Vec<Vec<RevisionEvents>>,
 }
 
 impl History {
@@ -70,22 +70,25 @@ impl History {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A client begins; returns the operation's number.
-    pub(crate) fn begin(&self, client: u64, what: impl FnOnce(usize) -> What) -> usize {
+    /// Records the start of an operation, and returns its index.
+    pub(crate) fn begin(&self, client: u64, build_kind: impl FnOnce(usize) -> OpKind) -> usize {
         let mut inner = self.lock();
         inner.time += 1;
-        let (number, began) = (inner.ops.len(), inner.time);
-        let op = Op { client, began, ended: u64::MAX, what: what(number), outcome: Outcome::Unknown };
+        let index = inner.ops.len();
+        let start_time = inner.time;
+        let op =
+            Op { client, start_time, end_time: u64::MAX, kind: build_kind(index), outcome: Outcome::Unknown };
         inner.ops.push(op);
-        number
+        index
     }
 
-    pub(crate) fn end(&self, number: usize, outcome: Outcome) {
+    pub(crate) fn end(&self, index: usize, outcome: Outcome) {
         let mut inner = self.lock();
         inner.time += 1;
-        let ended = if matches!(outcome, Outcome::Unknown) { u64::MAX } else { inner.time };
-        if let Some(op) = inner.ops.get_mut(number) {
-            (op.outcome, op.ended) = (outcome, ended);
+        let end_time = if matches!(outcome, Outcome::Unknown) { u64::MAX } else { inner.time };
+        if let Some(op) = inner.ops.get_mut(index) {
+            op.outcome = outcome;
+            op.end_time = end_time;
         }
     }
 
@@ -93,20 +96,20 @@ impl History {
         self.lock().ops.clone()
     }
 
-    /// A new watcher; returns its number.
-    pub(crate) fn watcher(&self) -> usize {
+    /// Registers a watcher, and returns its index.
+    pub(crate) fn add_watcher(&self) -> usize {
         let mut inner = self.lock();
-        inner.watched.push(Vec::new());
-        inner.watched.len() - 1
+        inner.watch_logs.push(Vec::new());
+        inner.watch_logs.len() - 1
     }
 
-    pub(crate) fn watched(&self, watcher: usize, revisions: Vec<RevisionEvents>) {
-        if let Some(watched) = self.lock().watched.get_mut(watcher) {
-            watched.extend(revisions);
+    pub(crate) fn record_watch_events(&self, watcher: usize, revisions: Vec<RevisionEvents>) {
+        if let Some(log) = self.lock().watch_logs.get_mut(watcher) {
+            log.extend(revisions);
         }
     }
 
-    pub(crate) fn all_watched(&self) -> Vec<Vec<RevisionEvents>> {
-        self.lock().watched.clone()
+    pub(crate) fn watch_logs(&self) -> Vec<Vec<RevisionEvents>> {
+        self.lock().watch_logs.clone()
     }
 }

@@ -1,4 +1,4 @@
-//! One machine: its disk, which outlives everything, and the run of its node, with a clock and tasks of its own.
+//! A simulated host: a disk that persists across restarts, and a node process with its own clock and runtime.
 
 use std::{
     fs, io,
@@ -21,42 +21,42 @@ use tokio_util::task::TaskTracker;
 
 use crate::{
     checker::Checker,
-    disk::{Disk, MADE_TO_FAIL, Mount},
-    durable::Durable,
+    disk::{Disk, INJECTED_FAILURE, Mount},
+    durable::DurabilityTracker,
     frontend::Frontend,
     net::{Inbound, Net},
-    replica::{Replica, Steps},
+    replica::{InstallFailpoint, Replica},
     rng::SeededRng,
     wire::{self, Wire},
 };
 
 const REGION: u64 = 1;
-/// What the log says when its engine has panicked, as it does when a sync fails.
+/// Part of the Raft log's error message after raft-engine panics, which it does when a sync fails.
 const PANICKED: &str = "panicked";
 
-/// Where a node is reached.
+/// Returns a node's address on the simulated network.
 pub(crate) fn endpoint(id: u64) -> String {
     format!("node-{id}")
 }
 
-fn node_of(endpoint: &str) -> u64 {
+fn node_id_from_endpoint(endpoint: &str) -> u64 {
     endpoint.strip_prefix("node-").and_then(|id| id.parse().ok()).unwrap_or_default()
 }
 
-/// What all hosts share.
+/// State and settings shared by all hosts.
 #[derive(Clone)]
-pub(crate) struct Site {
+pub(crate) struct ClusterEnv {
     pub(crate) net: Net,
-    pub(crate) judge: Checker,
-    pub(crate) durable: Durable,
-    /// The nodes from 1 to this one are the region's first members.
-    pub(crate) first_members: u64,
-    /// Entries that stay in the log behind a purge.
+    pub(crate) checker: Checker,
+    pub(crate) durability: DurabilityTracker,
+    /// The number of initial members, whose ids start at 1.
+    pub(crate) initial_members: u64,
+    /// The number of entries that a purge leaves in the log.
     pub(crate) entries_kept: u64,
     pub(crate) checkpoint_ms: u64,
 }
 
-/// How far a run is.
+/// The lifecycle stage of a node process.
 #[derive(Debug)]
 pub(crate) enum Stage {
     Starting,
@@ -67,61 +67,63 @@ pub(crate) enum Stage {
     Stopped,
 }
 
-/// A node that runs.
-struct Run {
+/// A simulated node process.
+struct NodeProcess {
     runtime: Runtime,
     stage: Arc<Mutex<Stage>>,
     mount: Arc<Mount>,
-    began: Instant,
+    started_at: Instant,
     clock_us: u64,
-    /// A sync has failed: the process has ended, though its memory is still here.
-    ended: Arc<AtomicBool>,
+    /// Set after a fatal error such as a failed sync. The process counts as exited, although its runtime has
+    /// not been dropped yet.
+    exited: Arc<AtomicBool>,
 }
 
-/// A machine.
+/// A simulated host that runs one node.
 pub(crate) struct Host {
     pub(crate) id: u64,
-    site: Site,
+    env: ClusterEnv,
     disk: Arc<Disk>,
     dir: PathBuf,
-    states: u64,
+    /// The suffix of the current state directory. Each crash switches to a new one.
+    state_generation: u64,
     /// Whether damage was injected since the last rebuild.
     may_be_damaged: bool,
-    run: Option<Run>,
-    /// Milliseconds that the node has slept through.
+    process: Option<NodeProcess>,
+    /// The time that has passed while the node was paused.
     missed_ms: u64,
     pub(crate) paused: bool,
-    /// How fast its clock goes, in thousandths.
-    rate: u64,
-    /// In which step of an installation the process ends.
-    pub(crate) steps: Steps,
+    /// The speed of the host's clock in thousandths; 1000 is exact.
+    clock_rate: u64,
+    /// Injects a crash into a snapshot installation.
+    pub(crate) install_failpoint: InstallFailpoint,
 }
 
 impl Host {
-    pub(crate) fn new(id: u64, site: Site, dir: &Path, mut dice: SeededRng) -> Result<Self> {
+    pub(crate) fn new(id: u64, env: ClusterEnv, dir: &Path, mut rng: SeededRng) -> Result<Self> {
         let dir = dir.join(id.to_string());
         fs::create_dir_all(&dir)?;
-        let rate = dice.within(900, 1100);
-        let disk = Disk::new(dice);
-        site.durable.add(id, Arc::clone(&disk));
-        let steps = Steps::default();
+        let clock_rate = rng.between(900, 1100);
+        let disk = Disk::new(rng);
+        env.durability.add(id, Arc::clone(&disk));
+        let install_failpoint = InstallFailpoint::default();
         Ok(Self {
-            rate,
+            clock_rate,
             id,
-            site,
+            env,
             disk,
             dir,
-            states: 0,
+            state_generation: 0,
             may_be_damaged: false,
-            run: None,
+            process: None,
             missed_ms: 0,
             paused: false,
-            steps,
+            install_failpoint,
         })
     }
 
     fn state_dir(&self) -> PathBuf {
-        self.dir.join(format!("state-{}", self.states))
+        self.dir.join(format!("state-{}", self.state_generation))
     }
 
     pub(crate) fn disk(&self) -> &Disk {
@@ -129,88 +131,92 @@ impl Host {
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.run.is_some()
+        self.process.is_some()
     }
 
-    /// Runs the node.
+    /// Starts the node process.
     pub(crate) fn start(&mut self) -> Result<()> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
-        self.disk.set_fails(false);
+        self.disk.set_fail_next_sync(false);
         let mount = self.disk.mount();
         let stage = Arc::new(Mutex::new(Stage::Starting));
-        let ended = Arc::new(AtomicBool::new(false));
+        let exited = Arc::new(AtomicBool::new(false));
         let setup = Setup {
             id: self.id,
-            site: self.site.clone(),
+            env: self.env.clone(),
             mount: Arc::clone(&mount),
             state_dir: self.state_dir(),
             raft_dir: self.dir.join("raft"),
-            inbox: self.site.net.up(self.id),
+            inbox: self.env.net.connect(self.id),
             stage: Arc::clone(&stage),
-            ended: Arc::clone(&ended),
-            steps: self.steps.clone(),
+            exited: Arc::clone(&exited),
+            install_failpoint: self.install_failpoint.clone(),
         };
         runtime.spawn(setup.run());
-        let began = runtime.block_on(async { Instant::now() });
-        (self.paused, self.missed_ms) = (false, 0);
-        self.run = Some(Run { runtime, stage, mount, began, clock_us: 0, ended });
+        let started_at = runtime.block_on(async { Instant::now() });
+        self.paused = false;
+        self.missed_ms = 0;
+        self.process = Some(NodeProcess { runtime, stage, mount, started_at, clock_us: 0, exited });
         Ok(())
     }
 
-    /// Lets the node's time go on.
+    /// Runs the node for `ms` of simulated time, unless it is paused.
     pub(crate) fn step(&mut self, ms: u64) {
-        let Some(run) = &mut self.run else { return };
+        let Some(process) = &mut self.process else { return };
         if self.paused {
             self.missed_ms += ms;
             return;
         }
         let missed_ms = std::mem::take(&mut self.missed_ms);
-        run.clock_us += (missed_ms + ms) * self.rate;
-        let until = run.began + Duration::from_micros(run.clock_us);
-        run.runtime.block_on(async {
+        process.clock_us += (missed_ms + ms) * self.clock_rate;
+        let deadline = process.started_at + Duration::from_micros(process.clock_us);
+        process.runtime.block_on(async {
             if missed_ms > 0 {
-                tokio::time::advance(Duration::from_micros(missed_ms * self.rate)).await;
+                tokio::time::advance(Duration::from_micros(missed_ms * self.clock_rate)).await;
             }
-            tokio::time::sleep_until(until).await;
+            tokio::time::sleep_until(deadline).await;
         });
     }
 
-    /// Ends the node at once. With `power`, what was not synced is lost.
-    pub(crate) fn crash(&mut self, power: bool) -> Result<()> {
-        let Some(run) = self.run.take() else { return Ok(()) };
-        run.mount.unmount();
-        self.site.net.down(self.id, power);
-        match power {
+    /// Kills the node. If the crash is a power cut, unsynced writes may be lost.
+    pub(crate) fn crash(&mut self, power_cut: bool) -> Result<()> {
+        let Some(process) = self.process.take() else { return Ok(()) };
+        process.mount.unmount();
+        self.env.net.disconnect(self.id, power_cut);
+        match power_cut {
             true => self.disk.cut_power(),
             false => self.disk.end_process(),
         }
-        let left = self.state_dir();
-        self.states += 1;
-        copy_state(&left, &self.state_dir()).context("the state of a crashed node cannot be copied")?;
-        drop(run);
-        // What is left of the node's memory still holds it, as no process does after its end.
-        remove_if_there(&self.dir.join("raft/log/LOCK"))?;
+        let old_state_dir = self.state_dir();
+        self.state_generation += 1;
+        copy_state(&old_state_dir, &self.state_dir())
+            .context("the state of a crashed node cannot be copied")?;
+        drop(process);
+        // Leftover objects of the simulated process still hold the lock, which a real process would release
+        // on exit.
+        remove_if_exists(&self.dir.join("raft/log/LOCK"))?;
         Ok(())
     }
 
-    /// Ends the node and puts an empty disk in place of its own, at a moment at which the longest log ends at `end`.
-    pub(crate) fn replace_disk(&mut self, end: u64) -> Result<()> {
+    /// Kills the node and replaces its disk with an empty one. `last_index` is the end of the cluster's
+    /// longest log.
+    pub(crate) fn replace_disk(&mut self, last_index: u64) -> Result<()> {
         self.crash(true)?;
-        self.site.judge.forgets(self.id);
-        self.site.durable.replaced(self.id, end);
-        self.disk.empty();
+        self.env.checker.reset_node(self.id);
+        self.env.durability.record_disk_loss(self.id, last_index);
+        self.disk.wipe();
         fs::remove_dir_all(self.state_dir())?;
-        self.states += 1;
+        self.state_generation += 1;
         fs::remove_dir_all(self.dir.join("raft"))?;
         Ok(())
     }
 
-    /// Ends the node and damages its log, at a moment at which the longest log ends at `end`.
-    pub(crate) fn damage_log(&mut self, end: u64) -> Result<()> {
+    /// Kills the node and damages its log. `last_index` is the end of the cluster's longest log.
+    pub(crate) fn damage_log(&mut self, last_index: u64) -> Result<()> {
         self.crash(true)?;
         self.disk.cut_power();
-        self.site.durable.replaced(self.id, end);
+        self.env.durability.record_disk_loss(self.id, last_index);
         self.disk.damage();
         self.may_be_damaged = true;
         Ok(())
@@ -220,7 +226,7 @@ impl Host {
         RaftDir::new(self.dir.join("raft"))
     }
 
-    /// Does what a server does when it finds damage: moves the files aside and starts with an empty replica.
+    /// Recovers from damage like the real server: moves the files aside and starts with an empty replica.
     pub(crate) fn rebuild(&mut self, damage: &str) -> Result<()> {
         ensure!(
             std::mem::take(&mut self.may_be_damaged),
@@ -228,68 +234,69 @@ impl Host {
             self.id
         );
         self.crash(true)?;
-        self.site.judge.forgets(self.id);
-        self.states += 1;
-        self.raft_dir().move_aside(&self.dir.join(format!("damaged-{}", self.states)))?;
-        self.disk.empty();
+        self.env.checker.reset_node(self.id);
+        self.state_generation += 1;
+        self.raft_dir().move_aside(&self.dir.join(format!("damaged-{}", self.state_generation)))?;
+        self.disk.wipe();
         self.start()
     }
 
-    /// Whether the process has ended by itself, because a sync failed.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.run.as_ref().is_some_and(|run| run.ended.load(Ordering::Relaxed))
+    /// True if the process has exited after a fatal error, such as a failed sync.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.exited.load(Ordering::Relaxed))
     }
 
-    /// Takes note of a node that has stopped in order; false while it has not.
-    pub(crate) fn has_stopped(&mut self) -> bool {
-        let stopped = self.stage(|stage| matches!(stage, Stage::Stopped)).unwrap_or(true);
-        if let Some(run) = self.run.take_if(|_| stopped) {
-            self.site.net.down(self.id, false);
-            run.mount.unmount();
+    /// Cleans up after a graceful shutdown. Returns false if the node is still running.
+    pub(crate) fn reap_if_stopped(&mut self) -> bool {
+        let is_stopped = self.with_stage(|stage| matches!(stage, Stage::Stopped)).unwrap_or(true);
+        if let Some(process) = self.process.take_if(|_| is_stopped) {
+            self.env.net.disconnect(self.id, false);
+            process.mount.unmount();
             self.disk.end_process();
         }
-        stopped
+        is_stopped
     }
 
-    pub(crate) fn stage<T>(&self, look: impl FnOnce(&Stage) -> T) -> Option<T> {
-        let run = self.run.as_ref()?;
-        Some(look(&run.stage.lock().unwrap_or_else(PoisonError::into_inner)))
+    pub(crate) fn with_stage<T>(&self, inspect: impl FnOnce(&Stage) -> T) -> Option<T> {
+        let process = self.process.as_ref()?;
+        Some(inspect(&process.stage.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
-    /// The node's replica, if it serves.
+    /// Returns the node's frontend if it is serving.
     pub(crate) fn frontend(&self) -> Option<Frontend> {
-        self.stage(|stage| match stage {
+        self.with_stage(|stage| match stage {
             Stage::Serving(frontend) => Some(frontend.clone()),
             _ => None,
         })
         .flatten()
     }
 
-    /// Runs something on the node's own time.
-    pub(crate) fn block_on<T>(&self, what: impl Future<Output = T>) -> Option<T> {
-        Some(self.run.as_ref()?.runtime.block_on(what))
+    /// Runs a future on the node's runtime. Returns `None` if the node is down.
+    pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        Some(self.process.as_ref()?.runtime.block_on(future))
     }
 }
 
-fn remove_if_there(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-/// What RocksDB has written, as a crash leaves it: its memory tables are not in it.
+/// Copies RocksDB's files as a crash would leave them, without the contents of the memtables.
 fn copy_state(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     if !from.exists() {
         return Ok(());
     }
-    // The manifest first: every table that it names is there by then, and stays.
-    for name in names(from)?.iter().filter(|name| name.starts_with("MANIFEST")) {
+    // Copy the manifest first: every table that it lists already exists, and is not deleted.
+    for name in file_names(from)?.iter().filter(|name| name.starts_with("MANIFEST")) {
         fs::copy(from.join(name), to.join(name))?;
     }
-    let left = |name: &&String| *name != "LOCK" && !name.starts_with("LOG") && !name.starts_with("MANIFEST");
-    for name in names(from)?.iter().filter(left) {
+    let should_copy =
+        |name: &&String| *name != "LOCK" && !name.starts_with("LOG") && !name.starts_with("MANIFEST");
+    for name in file_names(from)?.iter().filter(should_copy) {
         match name.ends_with(".sst") {
             true => fs::hard_link(from.join(name), to.join(name))?,
             false => drop(fs::copy(from.join(name), to.join(name))?),
@@ -298,41 +305,44 @@ fn copy_state(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn names(dir: &Path) -> io::Result<Vec<String>> {
+fn file_names(dir: &Path) -> io::Result<Vec<String>> {
     fs::read_dir(dir)?.map(|file| Ok(file?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-/// What a node is started with.
+/// The inputs of a node process's main task.
 struct Setup {
     id: u64,
-    site: Site,
+    env: ClusterEnv,
     mount: Arc<Mount>,
     state_dir: PathBuf,
     raft_dir: PathBuf,
     inbox: mpsc::Receiver<Inbound>,
     stage: Arc<Mutex<Stage>>,
-    ended: Arc<AtomicBool>,
-    steps: Steps,
+    exited: Arc<AtomicBool>,
+    install_failpoint: InstallFailpoint,
 }
 
 impl Setup {
-    /// What a process does that must not go on: nothing leaves it any more.
-    fn fatal(&self) -> FatalHook {
-        let (site, id) = (self.site.clone(), self.id);
-        let (ended, mount) = (Arc::clone(&self.ended), Arc::clone(&self.mount));
+    /// Returns the fatal error hook, which simulates a process exit by disconnecting the disk and the
+    /// network.
+    fn fatal_hook(&self) -> FatalHook {
+        let env = self.env.clone();
+        let id = self.id;
+        let exited = Arc::clone(&self.exited);
+        let mount = Arc::clone(&self.mount);
         FatalHook::new(move |error| {
             let source = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
-            let made = source.contains(MADE_TO_FAIL) || source.contains(PANICKED);
-            if !made && !ended.load(Ordering::Relaxed) {
-                site.judge.find(format_args!("node {id} ended: {error:?}"));
+            let is_injected = source.contains(INJECTED_FAILURE) || source.contains(PANICKED);
+            if !is_injected && !exited.load(Ordering::Relaxed) {
+                env.checker.report(format_args!("node {id} ended: {error:?}"));
             }
-            ended.store(true, Ordering::Relaxed);
+            exited.store(true, Ordering::Relaxed);
             mount.unmount();
-            site.net.down(id, false);
+            env.net.disconnect(id, false);
         })
     }
 
-    fn set(&self, stage: Stage) {
+    fn set_stage(&self, stage: Stage) {
         *self.stage.lock().unwrap_or_else(PoisonError::into_inner) = stage;
     }
 
@@ -340,20 +350,20 @@ impl Setup {
         let tasks = TaskTracker::new();
         match self.open(&tasks).await {
             Ok((node, frontend)) => {
-                self.set(Stage::Serving(frontend.clone()));
+                self.set_stage(Stage::Serving(frontend.clone()));
                 self.serve(&node, &frontend, &tasks).await;
-                self.set(Stage::Starting);
+                self.set_stage(Stage::Starting);
                 drop(frontend);
                 node.shutdown().await;
                 drop(node);
-                self.set(Stage::Stopped);
+                self.set_stage(Stage::Stopped);
             }
-            Err(error) if format!("{error:#}").contains(MADE_TO_FAIL) => {
-                self.ended.store(true, Ordering::Relaxed)
+            Err(error) if format!("{error:#}").contains(INJECTED_FAILURE) => {
+                self.exited.store(true, Ordering::Relaxed)
             }
             Err(error) => match error.downcast_ref().and_then(OpenError::damage) {
-                Some(damage) => self.set(Stage::Damaged(damage)),
-                None => self.set(Stage::Failed(format!("{error:#}"))),
+                Some(damage) => self.set_stage(Stage::Damaged(damage)),
+                None => self.set_stage(Stage::Failed(format!("{error:#}"))),
             },
         }
     }
@@ -363,28 +373,36 @@ impl Setup {
         engine.keep_files()?;
         let state = engine.region(RegionId(REGION))?;
         let node = Node::open(self.config(tasks)).await?;
-        let Site { judge, durable, .. } = &self.site;
-        let (judge, durable) = (judge.clone(), durable.clone());
+        let ClusterEnv { checker, durability, .. } = &self.env;
+        let checker = checker.clone();
+        let durability = durability.clone();
         let replica = Replica {
             node: self.id,
             state: state.clone(),
-            judge: judge.clone(),
-            durable: durable.clone(),
-            steps: self.steps.clone(),
+            checker: checker.clone(),
+            durability: durability.clone(),
+            install_failpoint: self.install_failpoint.clone(),
         };
         let group = node.region(REGION, Arc::new(replica)).await?;
-        if self.id <= self.site.first_members {
-            let members = (1..=self.site.first_members).map(|id| (id, endpoint(id)));
+        if self.id <= self.env.initial_members {
+            let members = (1..=self.env.initial_members).map(|id| (id, endpoint(id)));
             drop(tasks.spawn(group.form(members.collect())));
         }
-        Ok((node, Frontend { group, state, judge, durable }))
+        Ok((node, Frontend { group, state, checker, durability }))
     }
 
     fn config(&self, tasks: &TaskTracker) -> NodeConfig {
-        let (net, from, tasks) = (self.site.net.clone(), self.id, tasks.clone());
+        let net = self.env.net.clone();
+        let from = self.id;
+        let tasks = tasks.clone();
         NodeConfig {
             connector: Connector::links(move |endpoint| {
-                Arc::new(Wire { net: net.clone(), from, to: node_of(endpoint), tasks: tasks.clone() })
+                Arc::new(Wire {
+                    net: net.clone(),
+                    from,
+                    to: node_id_from_endpoint(endpoint),
+                    tasks: tasks.clone(),
+                })
             }),
             timing: Timing {
                 propose_timeout: Duration::from_secs(2),
@@ -403,21 +421,23 @@ impl Setup {
             },
             checkpoint: CheckpointConfig {
                 log_bytes: 64 << 10,
-                interval: Duration::from_millis(self.site.checkpoint_ms),
-                entries_kept: self.site.entries_kept,
+                interval: Duration::from_millis(self.env.checkpoint_ms),
+                entries_kept: self.env.entries_kept,
             },
-            fatal: self.fatal(),
+            fatal: self.fatal_hook(),
             simulated: Some(Arc::clone(&self.mount) as _),
             ..NodeConfig::new("simulated", self.id, &self.raft_dir)
         }
     }
 
-    /// Serves what arrives until it is told to stop.
+    /// Serves inbound messages until it receives [`Inbound::Stop`].
     async fn serve(&mut self, node: &Node, frontend: &Frontend, tasks: &TaskTracker) {
         let service: TransportServer = node.service();
-        let (net, id) = (self.site.net.clone(), self.id);
+        let net = self.env.net.clone();
+        let id = self.id;
         while let Some(inbound) = self.inbox.recv().await {
-            let (net, service) = (net.clone(), service.clone());
+            let net = net.clone();
+            let service = service.clone();
             match inbound {
                 Inbound::Call { from, head, body, reply } => {
                     drop(tasks.spawn(wire::serve(net, (id, from), service, (head, body), reply)));
@@ -425,11 +445,11 @@ impl Setup {
                 Inbound::Stream { head, id: stream, frames } => {
                     drop(tasks.spawn(wire::serve_stream(net, stream, service, head, frames)));
                 }
-                Inbound::Ask { ask, reply } => {
+                Inbound::Request { request, reply } => {
                     let frontend = frontend.clone();
                     drop(tasks.spawn(async move {
-                        let answer = frontend.answer(ask).await;
-                        net.answer(id, reply, answer);
+                        let response = frontend.handle(request).await;
+                        net.send_response(id, reply, response);
                     }));
                 }
                 Inbound::Stop => return,

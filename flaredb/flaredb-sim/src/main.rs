@@ -1,33 +1,39 @@
-//! Plays FlareDB's replicas under faults, everything from one seed, and checks that nothing was lost.
+//! A deterministic simulation that runs FlareDB's replicas under faults derived from one seed, and checks
+//! that no data is lost.
 //!
-//! What is **real**: the state machine (flaredb-engine over RocksDB), the Raft host (flaredb-raft: openraft, the log
-//! store over raft-engine, the state-machine host, checkpoints, snapshots, membership, read index, and the transport's
-//! client and service with their protobuf messages).
+//! The **real** components are the state machine (flaredb-engine over RocksDB) and the Raft host
+//! (flaredb-raft: openraft, the log store over raft-engine, the state-machine host, checkpoints, snapshots,
+//! membership, read index, and the transport's client and service with their protobuf messages).
 //!
-//! What is **replaced**:
-//! - *time*: each node has a current-thread runtime whose paused clock the simulation moves; all nodes run on one thread;
-//! - *randomness*: `getrandom` goes on from the seed (hash maps, election timeouts, wake orders);
-//! - *threads*: the log writer is a task, blocking calls run on the spot; RocksDB's own threads flush and compact, which
-//!   is waited for or has no effect that is seen;
-//! - *the log's disk*: in memory, where what was not synced is lost with the power, in whole or in part;
-//! - *RocksDB's disk*: a folder in memory, of which a crash keeps what RocksDB had written to files, not its tables in
-//!   memory;
-//! - *the network*: gRPC's calls and streams, without HTTP/2 and TCP between client and service;
-//! - *the server's API and the client library*: the plainest form of them, see `frontend` and `client`.
+//! The **simulated** components are:
+//! - *time*: each node has a current-thread runtime whose paused clock the simulation advances; all nodes run
+//!   on one thread;
+//! - *randomness*: `getrandom` is derived from the seed (hash maps, election timeouts, wake order);
+//! - *threads*: the log writer is a task and blocking calls run inline; RocksDB's background flushes and
+//!   compactions are either awaited or have no observable effect;
+//! - *the log's disk*: held in memory; a power cut loses some or all unsynced writes;
+//! - *RocksDB's disk*: a tmpfs directory; a crash keeps RocksDB's files and loses its memtables;
+//! - *the network*: gRPC calls and streams, without HTTP/2 and TCP between client and service;
+//! - *the server's API and the client library*: minimal versions, see `frontend` and `client`.
 //!
-//! What goes wrong: power cuts, killed processes, restarts in order, partitions in one direction or both, lost, late and
-//! repeated messages, paused nodes, clocks that go too fast or too slow, slow disks, syncs that fail (the process ends),
-//! processes that end between two steps of installing a snapshot, disks that are replaced by empty ones, a node that stays
-//! away and a member, transfers of leadership, checkpoints that purge the log behind a follower's back, changes of
-//! members, an upgrade to the newest format of the state. In the end all faults stop, the power of all nodes is cut once
-//! more, and within bounded time a write must succeed and all members must agree. After some runs, a backup from the middle
-//! of the run is restored into a new cluster, whose clients know more of the old one than the backup does (`restore`).
-//! Some runs also lose their leader while syncs stay slow, and must elect and keep another (`slow_syncs`).
-//! A failed sync tears the last write, also on all nodes at once, and one node at a time may have a bad sector in its log.
+//! The injected faults are:
+//! - *nodes*: power cuts, kills, graceful restarts, pauses, clock drift, crashes between the steps of a
+//!   snapshot installation, and a member that stays down;
+//! - *network*: one-way and two-way partitions, and lost, delayed and duplicated messages;
+//! - *disks*: slow writes, replacement by an empty disk, a bad sector in the log of one node at a time, and
+//!   failed syncs, which tear the last write and terminate the process, possibly on all nodes at once;
+//! - *operations*: leadership transfers, checkpoints that purge entries a follower still needs, membership
+//!   changes, and an upgrade to the newest storage format.
 //!
-//! What must hold at every step is in `judge` (log matching, leader completeness, state machine order, purged ≤ flushed
-//! ≤ applied ≤ committed); what is acknowledged must be on a quorum of disks at that moment, which `durable` looks at;
-//! what clients were told is compared with the revisions in `oracle`.
+//! At the end of a run, all faults stop and all nodes lose power once more. Within a bounded time, a write
+//! must then succeed and all members must converge. Some runs restore a mid-run backup into a new cluster
+//! whose clients have seen newer revisions (`restore`). Some also lose their leader while syncs are slow, and
+//! must elect and keep another (`slow_syncs`).
+//!
+//! `checker` and `world` verify the invariants throughout the run: log matching, leader completeness, state
+//! machine order, and purged ≤ flushed ≤ applied ≤ committed. `durable` verifies that a write is on a quorum
+//! of disks when it is acknowledged. `oracle` compares the responses that clients received with the final
+//! revisions.
 
 mod checker;
 mod client;
@@ -60,157 +66,160 @@ use clap::{Args, Parser, Subcommand, ValueEnum as _};
 
 use crate::{
     planted::Bug,
-    seeds::{Plan, Played},
+    seeds::{Plan, SeedResult},
 };
 
-/// Plays FlareDB's replicas under faults, everything from one seed.
+/// Simulates FlareDB's replicas under faults, deterministically from a seed.
 #[derive(Debug, Parser)]
 #[command(
     after_help = "Examples:\n  flaredb-sim --seeds 300\n  flaredb-sim --seeds 200 --plant all\n  flaredb-sim one --seed 17 --verbose"
 )]
 struct Cli {
     #[command(subcommand)]
-    verb: Option<Verb>,
+    command: Option<Command>,
     #[command(flatten)]
-    many: Many,
+    batch: BatchArgs,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
-    /// Plays one seed and says what happened.
-    One(One),
-    /// Cuts the power of a log after any byte that it has written, and opens it again.
-    PowerCut(PowerCut),
+enum Command {
+    /// Runs one seed and prints the result.
+    One(SingleSeedArgs),
+    /// Simulates power cuts at arbitrary bytes of a Raft log's writes, and checks that the log recovers.
+    PowerCut(PowerCutArgs),
 }
 
 #[derive(Debug, Args)]
-struct One {
+struct SingleSeedArgs {
     /// The seed.
     #[arg(long)]
     seed: u64,
-    /// Switches a bug on.
+    /// Enables a planted bug.
     #[arg(long)]
     plant: Option<Bug>,
-    /// An empty folder for the nodes; a new one if it is not given.
+    /// An empty directory for the nodes' data; defaults to a temporary one.
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// Prints everything that happened.
+    /// Prints the full event trace.
     #[arg(long)]
     verbose: bool,
 }
 
 #[derive(Debug, Args)]
-struct PowerCut {
-    /// How many points of the recording to cut at.
+struct PowerCutArgs {
+    /// The number of power cuts to simulate.
     #[arg(long, default_value_t = 10_000)]
     points: u64,
-    /// What the recording follows from.
+    /// The seed for the workload and the cut points.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Switches a bug on.
+    /// Enables a planted bug.
     #[arg(long)]
     plant: Option<Bug>,
 }
 
 #[derive(Debug, Args)]
-struct Many {
-    /// How many seeds to play.
+struct BatchArgs {
+    /// The number of seeds to run.
     #[arg(long, default_value_t = 300)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Switches a bug on, which must be found; `all`: each in turn.
+    /// Enables a planted bug, which the simulation must find; `all` enables each in turn.
     #[arg(long)]
     plant: Option<String>,
-    /// How many runs at once; all processors if it is not given.
+    /// The number of parallel runs; defaults to the number of CPUs.
     #[arg(long)]
     jobs: Option<usize>,
 }
 
-fn say(line: impl std::fmt::Display) {
-    // Who closes the pipe wants no more of it.
+fn print_line(line: impl std::fmt::Display) {
+    // Ignore write errors, because the reader may have closed the pipe.
     let _closed = writeln!(std::io::stdout(), "{line}");
 }
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    let done = match (&cli.verb, cli.many.plant.as_deref()) {
-        (Some(Verb::One(one)), _) => play_one(one),
-        (Some(Verb::PowerCut(cut)), _) => cut_power(cut),
-        (None, None) => play_many(&cli.many),
-        (None, Some(name)) => find_planted(&cli.many, name),
+    let result = match (&cli.command, cli.batch.plant.as_deref()) {
+        (Some(Command::One(args)), _) => run_single_seed(args),
+        (Some(Command::PowerCut(args)), _) => cut_power(args),
+        (None, None) => run_seeds(&cli.batch),
+        (None, Some(name)) => find_planted(&cli.batch, name),
     };
-    match done {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            say(format_args!("flaredb-sim: {error:#}"));
+            print_line(format_args!("flaredb-sim: {error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn play_one(one: &One) -> Result<bool> {
-    if let Some(bug) = one.plant {
+fn run_single_seed(args: &SingleSeedArgs) -> Result<bool> {
+    if let Some(bug) = args.plant {
         planted::plant(bug)?;
     }
-    let own = tempfile::tempdir_in(run::scratch())?;
-    let dir = one.dir.as_deref().unwrap_or_else(|| own.path());
-    let verdict = run::play(one.seed, dir, one.verbose)?;
-    if one.verbose {
-        verdict.lines.iter().for_each(say);
+    let temp_dir = tempfile::tempdir_in(run::scratch_dir())?;
+    let dir = args.dir.as_deref().unwrap_or_else(|| temp_dir.path());
+    let verdict = run::simulate(args.seed, dir, args.verbose)?;
+    if args.verbose {
+        verdict.lines.iter().for_each(print_line);
     }
-    let (seed, trace, events) = (one.seed, verdict.trace, verdict.events);
-    say(format_args!("seed {seed}: trace {trace:016x} of {events} events"));
-    say(format_args!("counts {}", verdict.counts.map(|count| count.to_string()).join(" ")));
+    let seed = args.seed;
+    let trace = verdict.trace;
+    let events = verdict.events;
+    print_line(format_args!("seed {seed}: trace {trace:016x} of {events} events"));
+    print_line(format_args!("counts {}", verdict.counts.map(|count| count.to_string()).join(" ")));
     for finding in &verdict.findings {
-        say(format_args!("found: {finding}"));
+        print_line(format_args!("found: {finding}"));
     }
     Ok(verdict.findings.is_empty())
 }
 
-fn processors() -> usize {
+fn cpu_count() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-fn cut_power(cut: &PowerCut) -> Result<bool> {
-    if let Some(bug) = cut.plant {
+fn cut_power(args: &PowerCutArgs) -> Result<bool> {
+    if let Some(bug) = args.plant {
         planted::plant(bug)?;
     }
-    let cuts = power_cut::run(cut.points, cut.seed, processors())?;
-    let power_cut::Cuts { points, steps, syncs, acknowledged, findings } = &cuts;
-    findings.iter().take(20).for_each(say);
-    say(format_args!(
+    let report = power_cut::run(args.points, args.seed, cpu_count())?;
+    let power_cut::PowerCutReport { points, steps, syncs, acknowledged, findings } = &report;
+    findings.iter().take(20).for_each(print_line);
+    print_line(format_args!(
         "{points} cuts in {steps} steps with {syncs} syncs and {acknowledged} acknowledged entries: {} failed",
         findings.len()
     ));
     Ok(findings.is_empty())
 }
 
-impl Many {
+impl BatchArgs {
     fn plan(&self, bug: Option<Bug>) -> Plan {
         Plan {
             seeds: self.from..self.from.saturating_add(self.seeds),
             bug,
-            jobs: self.jobs.unwrap_or_else(processors),
-            first: bug.is_some(),
+            jobs: self.jobs.unwrap_or_else(cpu_count),
+            stop_on_failure: bug.is_some(),
         }
     }
 }
 
-fn play_many(many: &Many) -> Result<bool> {
-    let began = std::time::Instant::now();
-    let played = seeds::play(&many.plan(None), |played| {
-        if let Some(finding) = played.findings.first() {
-            say(format_args!("seed {} failed: {finding}", played.seed));
+fn run_seeds(args: &BatchArgs) -> Result<bool> {
+    let started_at = std::time::Instant::now();
+    let results = seeds::run_all(&args.plan(None), |result| {
+        if let Some(finding) = result.findings.first() {
+            print_line(format_args!("seed {} failed: {finding}", result.seed));
         }
     })?;
-    let total = |at: usize| played.iter().map(|played| played.counts[at]).sum::<u64>();
-    let (secs, took) = (total(3) / 1000, began.elapsed().as_secs());
-    say(format_args!(
-        "{} operations, {} revisions, {} faults, {} leaders, {} snapshots installed, {} memberships in {secs} \
-         simulated s, {took} s",
+    let total = |index: usize| results.iter().map(|result| result.counts[index]).sum::<u64>();
+    let simulated_secs = total(3) / 1000;
+    let wall_secs = started_at.elapsed().as_secs();
+    print_line(format_args!(
+        "{} operations, {} revisions, {} faults, {} leaders, {} snapshots installed, {} memberships in {simulated_secs} \
+         simulated s, {wall_secs} s",
         total(0),
         total(1),
         total(2),
@@ -218,31 +227,31 @@ fn play_many(many: &Many) -> Result<bool> {
         total(5),
         total(6),
     ));
-    let failed = played.iter().filter(|played| !played.findings.is_empty()).count();
-    say(format_args!("{} passed, {failed} failed", played.len() - failed));
-    Ok(failed == 0)
+    let failed_count = results.iter().filter(|result| !result.findings.is_empty()).count();
+    print_line(format_args!("{} passed, {failed_count} failed", results.len() - failed_count));
+    Ok(failed_count == 0)
 }
 
-/// Switches bugs on one by one; each must be found.
-fn find_planted(many: &Many, name: &str) -> Result<bool> {
-    planted::check_built()?;
+/// Enables the named planted bugs one at a time. Returns true if the simulation finds all of them.
+fn find_planted(args: &BatchArgs, name: &str) -> Result<bool> {
+    planted::check_feature_enabled()?;
     let bugs = match name {
         "all" => Bug::value_variants().to_vec(),
         name => vec![Bug::from_str(name, false).map_err(anyhow::Error::msg)?],
     };
-    let mut missed = 0;
+    let mut missed_count = 0;
     for bug in bugs {
-        let played = seeds::play(&many.plan(Some(bug)), |_| {})?;
-        let found = played.iter().find(|played| !played.findings.is_empty());
-        missed += usize::from(found.is_none());
-        match found {
-            Some(Played { seed, findings, .. }) => {
+        let results = seeds::run_all(&args.plan(Some(bug)), |_| {})?;
+        let failure = results.iter().find(|result| !result.findings.is_empty());
+        missed_count += usize::from(failure.is_none());
+        match failure {
+            Some(SeedResult { seed, findings, .. }) => {
                 let first = findings.first().map_or("", String::as_str);
-                say(format_args!("{:<24} found at seed {seed}: {first}", bug.name()));
+                print_line(format_args!("{:<24} found at seed {seed}: {first}", bug.name()));
             }
-            None => say(format_args!("{:<24} NOT FOUND in {} seeds", bug.name(), many.seeds)),
+            None => print_line(format_args!("{:<24} NOT FOUND in {} seeds", bug.name(), args.seeds)),
         }
     }
-    say(format_args!("{missed} planted bugs were not found"));
-    Ok(missed == 0)
+    print_line(format_args!("{missed_count} planted bugs were not found"));
+    Ok(missed_count == 0)
 }

@@ -1,8 +1,8 @@
-//! The network between the nodes and their clients: everything that is on its way, and what becomes of it.
+//! The simulated network between nodes and clients.
 //!
-//! It carries what gRPC would: calls with one request and one answer, and streams of frames in both directions. A call
-//! may be late, lost, repeated or overtaken by another. A stream, being a connection, is in order; what is lost on it
-//! comes later, or the stream breaks. Cuts have a direction.
+//! Like gRPC, it carries unary calls and bidirectional streams of frames. A call may be delayed, lost,
+//! duplicated or reordered. A stream preserves order, like a TCP connection: a lost frame is retransmitted,
+//! or the stream breaks. Partitions are directional.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,28 +15,28 @@ use flaredb_raft::simulation::http::{HeaderMap, Uri};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    frontend::{Answer, Ask},
+    frontend::{ClientRequest, ClientResponse},
     rng::SeededRng,
     trace::Trace,
 };
 
-/// The clients' address; nodes have their id.
+/// The address of all clients. A node's address is its id.
 pub(crate) const CLIENTS: u64 = 0;
-/// What may wait at one end.
+/// The capacity of each receive queue.
 const QUEUE_MAX: usize = 8192;
-/// After this long in vain an end gives a connection up, as keep-alives make it.
-const SILENCE_MS: u64 = 4000;
-/// After this long what was lost on a connection is sent again.
+/// How long it takes for keep-alives to detect a dead connection.
+const KEEPALIVE_TIMEOUT_MS: u64 = 4000;
+/// The retransmission delay of a lost frame.
 const RESEND_MS: u64 = 200;
 
-/// The head of a call.
+/// The URI and headers of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct Head {
     pub(crate) uri: Uri,
     pub(crate) headers: HeaderMap,
 }
 
-/// A whole answer.
+/// A complete unary response.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     pub(crate) headers: HeaderMap,
@@ -46,22 +46,22 @@ pub(crate) struct Reply {
 
 /// The connection broke.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Broken;
+pub(crate) struct ConnectionBroken;
 
-pub(crate) type ReplyTo = oneshot::Sender<Result<Reply, Broken>>;
+pub(crate) type ReplyTo = oneshot::Sender<Result<Reply, ConnectionBroken>>;
 
-/// What arrives at a node.
+/// A message in a node's inbox.
 pub(crate) enum Inbound {
     Call { from: u64, head: Head, body: Bytes, reply: Option<ReplyTo> },
     Stream { head: Head, id: u64, frames: mpsc::Receiver<Frame> },
-    Ask { ask: Ask, reply: oneshot::Sender<Answer> },
+    Request { request: ClientRequest, reply: oneshot::Sender<ClientResponse> },
     Stop,
 }
 
-/// A piece of a stream.
+/// A frame of a stream.
 #[derive(Debug)]
 pub(crate) enum Frame {
-    /// The headers of the answer.
+    /// The response headers.
     Headers(HeaderMap),
     Data(Bytes),
     Trailers(HeaderMap),
@@ -69,14 +69,14 @@ pub(crate) enum Frame {
     Reset,
 }
 
-/// Which end of a stream something goes to.
+/// One of the two ends of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     Caller = 0,
     Callee = 1,
 }
 
-impl End {
+impl StreamEnd {
     fn other(self) -> Self {
         match self {
             Self::Caller => Self::Callee,
@@ -94,9 +94,9 @@ struct Stream {
 
 enum Delivery {
     Inbound { to: u64, inbound: Inbound },
-    Reply { reply: ReplyTo, content: Result<Reply, Broken> },
-    Answer { reply: oneshot::Sender<Answer>, answer: Answer },
-    Frame { stream: u64, to: End, frame: Frame },
+    Reply { reply: ReplyTo, content: Result<Reply, ConnectionBroken> },
+    Response { reply: oneshot::Sender<ClientResponse>, response: ClientResponse },
+    Frame { stream: u64, to: StreamEnd, frame: Frame },
 }
 
 impl fmt::Display for Delivery {
@@ -106,11 +106,11 @@ impl fmt::Display for Delivery {
                 write!(f, "{from}>{to} {} {}", head.uri.path(), body.len())
             }
             Self::Inbound { to, inbound: Inbound::Stream { id, .. } } => write!(f, ">{to} opens {id}"),
-            Self::Inbound { to, inbound: Inbound::Ask { ask, .. } } => write!(f, ">{to} {ask}"),
+            Self::Inbound { to, inbound: Inbound::Request { request, .. } } => write!(f, ">{to} {request}"),
             Self::Inbound { to, inbound: Inbound::Stop } => write!(f, ">{to} stop"),
             Self::Reply { content: Ok(reply), .. } => write!(f, "reply {}", reply.body.len()),
-            Self::Reply { content: Err(Broken), .. } => write!(f, "broken"),
-            Self::Answer { answer, .. } => write!(f, "answer {answer}"),
+            Self::Reply { content: Err(ConnectionBroken), .. } => write!(f, "broken"),
+            Self::Response { response, .. } => write!(f, "answer {response}"),
             Self::Frame { stream, to, frame: Frame::Data(bytes) } => {
                 write!(f, "stream {stream} {to:?} {}", bytes.len())
             }
@@ -119,81 +119,83 @@ impl fmt::Display for Delivery {
     }
 }
 
-/// How well the network works.
+/// The network's loss rate, duplication rate and maximum delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Quality {
     pub(crate) lost_permille: u64,
-    pub(crate) repeated_permille: u64,
+    pub(crate) duplicated_permille: u64,
     pub(crate) delay_ms_max: u64,
 }
 
 impl Quality {
-    pub(crate) const GOOD: Self = Self { lost_permille: 0, repeated_permille: 0, delay_ms_max: 3 };
+    pub(crate) const GOOD: Self = Self { lost_permille: 0, duplicated_permille: 0, delay_ms_max: 3 };
 }
 
 struct Inner {
     now_ms: u64,
-    dice: SeededRng,
+    rng: SeededRng,
     trace: Trace,
     quality: Quality,
-    cuts: BTreeSet<(u64, u64)>,
+    cut_links: BTreeSet<(u64, u64)>,
     inboxes: BTreeMap<u64, mpsc::Sender<Inbound>>,
     streams: BTreeMap<u64, Stream>,
     streams_opened: u64,
-    on_the_way: BTreeMap<(u64, u64), Delivery>,
-    sent: u64,
+    /// Undelivered messages, keyed by due time and sequence number.
+    in_flight: BTreeMap<(u64, u64), Delivery>,
+    sent_count: u64,
 }
 
-/// The network. Clones are the same one.
+/// The simulated network. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Net(Arc<Mutex<Inner>>);
 
-/// What becomes of a message.
-enum Fate {
+/// The outcome of sending a message.
+enum SendOutcome {
     Arrives(u64),
     Lost,
-    /// There is no way, and the sender does not hear so.
+    /// The link is cut or the sender is down. The sender is not notified.
     Cut,
 }
 
 impl Inner {
-    fn fate(&mut self, from: u64, to: u64) -> Fate {
-        let up = |node| node == CLIENTS || self.inboxes.contains_key(&node);
-        if self.cuts.contains(&(from, to)) || !up(from) {
-            return Fate::Cut;
+    fn send_outcome(&mut self, from: u64, to: u64) -> SendOutcome {
+        let is_up = |node| node == CLIENTS || self.inboxes.contains_key(&node);
+        if self.cut_links.contains(&(from, to)) || !is_up(from) {
+            return SendOutcome::Cut;
         }
-        if self.dice.permille(self.quality.lost_permille) {
-            return Fate::Lost;
+        if self.rng.permille(self.quality.lost_permille) {
+            return SendOutcome::Lost;
         }
-        Fate::Arrives(self.now_ms + self.dice.within(1, self.quality.delay_ms_max))
+        SendOutcome::Arrives(self.now_ms + self.rng.between(1, self.quality.delay_ms_max))
     }
 
-    fn put(&mut self, due_ms: u64, delivery: Delivery) {
-        self.sent += 1;
-        self.on_the_way.insert((due_ms, self.sent), delivery);
+    fn schedule(&mut self, due_ms: u64, delivery: Delivery) {
+        self.sent_count += 1;
+        self.in_flight.insert((due_ms, self.sent_count), delivery);
     }
 
-    /// Tells who waits that the connection broke, or leaves it to its own deadline.
-    fn lose(&mut self, reply: ReplyTo) {
-        if self.dice.permille(500) {
-            let due_ms = self.now_ms + self.dice.within(1, 300);
-            self.put(due_ms, Delivery::Reply { reply, content: Err(Broken) });
+    /// Handles a lost call: either reports a broken connection to the caller, or lets the caller time out.
+    fn fail_call(&mut self, reply: ReplyTo) {
+        if self.rng.permille(500) {
+            let due_ms = self.now_ms + self.rng.between(1, 300);
+            self.schedule(due_ms, Delivery::Reply { reply, content: Err(ConnectionBroken) });
         }
     }
 
-    fn reset(&mut self, stream: u64, to: End, due_ms: u64) {
-        self.put(due_ms, Delivery::Frame { stream, to, frame: Frame::Reset });
+    fn reset(&mut self, stream: u64, to: StreamEnd, due_ms: u64) {
+        self.schedule(due_ms, Delivery::Frame { stream, to, frame: Frame::Reset });
     }
 
-    fn send_frame(&mut self, id: u64, to: End, frame: Frame) -> bool {
+    fn send_frame(&mut self, id: u64, to: StreamEnd, frame: Frame) -> bool {
         let Some(stream) = self.streams.get(&id).filter(|stream| !stream.broken) else { return false };
-        let (sender, receiver) = (stream.ends[to.other() as usize], stream.ends[to as usize]);
+        let sender = stream.ends[to.other() as usize];
+        let receiver = stream.ends[to as usize];
         let last_ms = stream.last_due_ms[to as usize];
-        let due_ms = match self.fate(sender, receiver) {
-            Fate::Arrives(due_ms) => due_ms,
-            Fate::Lost => self.now_ms + RESEND_MS,
-            Fate::Cut => {
-                self.break_stream(id, SILENCE_MS);
+        let due_ms = match self.send_outcome(sender, receiver) {
+            SendOutcome::Arrives(due_ms) => due_ms,
+            SendOutcome::Lost => self.now_ms + RESEND_MS,
+            SendOutcome::Cut => {
+                self.break_stream(id, KEEPALIVE_TIMEOUT_MS);
                 return false;
             }
         };
@@ -201,7 +203,7 @@ impl Inner {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.last_due_ms[to as usize] = due_ms;
         }
-        self.put(due_ms, Delivery::Frame { stream: id, to, frame });
+        self.schedule(due_ms, Delivery::Frame { stream: id, to, frame });
         true
     }
 
@@ -209,24 +211,24 @@ impl Inner {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.broken) else { return };
         stream.broken = true;
         let due_ms = self.now_ms + after_ms;
-        self.reset(id, End::Caller, due_ms);
-        self.reset(id, End::Callee, due_ms);
+        self.reset(id, StreamEnd::Caller, due_ms);
+        self.reset(id, StreamEnd::Callee, due_ms);
     }
 
     fn deliver(&mut self, delivery: Delivery) {
-        self.trace.note(format_args!("{delivery}"));
+        self.trace.record(format_args!("{delivery}"));
         match delivery {
             Delivery::Inbound { to, inbound } => self.deliver_inbound(to, inbound),
-            // Who no longer waits has given up.
+            // The receiver may be gone if the caller has timed out.
             Delivery::Reply { reply, content } => drop(reply.send(content)),
-            Delivery::Answer { reply, answer } => drop(reply.send(answer)),
+            Delivery::Response { reply, response } => drop(reply.send(response)),
             Delivery::Frame { stream: id, to, frame } => {
-                let last = matches!(frame, Frame::Reset);
+                let is_reset = matches!(frame, Frame::Reset);
                 let Some(stream) = self.streams.get(&id) else { return };
-                let taken = stream.queues[to as usize].try_send(frame).is_ok();
-                if last && to == End::Callee {
+                let is_queued = stream.queues[to as usize].try_send(frame).is_ok();
+                if is_reset && to == StreamEnd::Callee {
                     self.streams.remove(&id);
-                } else if !taken {
+                } else if !is_queued {
                     self.break_stream(id, 1);
                 }
             }
@@ -238,7 +240,7 @@ impl Inner {
             Inbound::Stream { id, .. } => Some(*id),
             _ => None,
         };
-        let refused = match self.inboxes.get(&to) {
+        let undelivered = match self.inboxes.get(&to) {
             Some(inbox) => inbox.try_send(inbound).err().map(|error| match error {
                 mpsc::error::TrySendError::Full(inbound) | mpsc::error::TrySendError::Closed(inbound) => {
                     inbound
@@ -246,29 +248,29 @@ impl Inner {
             }),
             None => Some(inbound),
         };
-        let Some(refused) = refused else { return };
+        let Some(undelivered) = undelivered else { return };
         if let Some(id) = stream {
             self.break_stream(id, 1);
         }
-        if let Inbound::Call { reply: Some(reply), .. } = refused {
-            self.lose(reply);
+        if let Inbound::Call { reply: Some(reply), .. } = undelivered {
+            self.fail_call(reply);
         }
     }
 }
 
 impl Net {
-    pub(crate) fn new(dice: SeededRng, trace: Trace) -> Self {
+    pub(crate) fn new(rng: SeededRng, trace: Trace) -> Self {
         Self(Arc::new(Mutex::new(Inner {
             now_ms: 0,
-            dice,
+            rng,
             trace,
             quality: Quality::GOOD,
-            cuts: BTreeSet::new(),
+            cut_links: BTreeSet::new(),
             inboxes: BTreeMap::new(),
             streams: BTreeMap::new(),
             streams_opened: 0,
-            on_the_way: BTreeMap::new(),
-            sent: 0,
+            in_flight: BTreeMap::new(),
+            sent_count: 0,
         })))
     }
 
@@ -281,123 +283,133 @@ impl Net {
     }
 
     pub(crate) fn cut(&self, from: u64, to: u64) {
-        self.lock().cuts.insert((from, to));
+        self.lock().cut_links.insert((from, to));
     }
 
     pub(crate) fn heal(&self) {
-        self.lock().cuts.clear();
+        self.lock().cut_links.clear();
     }
 
-    /// A node runs from now on; returns where it finds what arrives.
-    pub(crate) fn up(&self, node: u64) -> mpsc::Receiver<Inbound> {
-        let (inbox, arriving) = mpsc::channel(QUEUE_MAX);
+    /// Connects a node to the network, and returns its inbox.
+    pub(crate) fn connect(&self, node: u64) -> mpsc::Receiver<Inbound> {
+        let (inbox, receiver) = mpsc::channel(QUEUE_MAX);
         self.lock().inboxes.insert(node, inbox);
-        arriving
+        receiver
     }
 
-    /// A node runs no longer. Its kernel says so to its peers, or it is silent like the rest of it.
-    pub(crate) fn down(&self, node: u64, silent: bool) {
+    /// Disconnects a node. Its streams are reset promptly or, if `silent` (a power cut), after the keep-alive
+    /// timeout.
+    pub(crate) fn disconnect(&self, node: u64, silent: bool) {
         let mut inner = self.lock();
         inner.inboxes.remove(&node);
-        let of_node = |(id, stream): (&u64, &Stream)| stream.ends.contains(&node).then_some(*id);
-        let broken: Vec<u64> = inner.streams.iter().filter_map(of_node).collect();
-        for id in broken {
-            let after_ms = if silent { SILENCE_MS } else { inner.dice.within(1, 10) };
+        let involves_node = |(id, stream): (&u64, &Stream)| stream.ends.contains(&node).then_some(*id);
+        let stream_ids: Vec<u64> = inner.streams.iter().filter_map(involves_node).collect();
+        for id in stream_ids {
+            let after_ms = if silent { KEEPALIVE_TIMEOUT_MS } else { inner.rng.between(1, 10) };
             inner.break_stream(id, after_ms);
         }
     }
 
-    /// Brings what is due.
+    /// Delivers all messages that are due at `now_ms`.
     pub(crate) fn deliver(&self, now_ms: u64) {
         let mut inner = self.lock();
         inner.now_ms = now_ms;
-        while let Some(first) = inner.on_the_way.first_entry().filter(|first| first.key().0 <= now_ms) {
+        while let Some(first) = inner.in_flight.first_entry().filter(|first| first.key().0 <= now_ms) {
             let delivery = first.remove();
             inner.deliver(delivery);
         }
     }
 
-    /// Sends a call on its way.
+    /// Sends a unary call between two nodes.
     pub(crate) fn call(&self, ends: (u64, u64), head: Head, body: Bytes, reply: ReplyTo) {
         let (from, to) = ends;
         let mut inner = self.lock();
-        match inner.fate(from, to) {
-            Fate::Arrives(due_ms) => {
-                let repeated_permille = inner.quality.repeated_permille;
-                if inner.dice.permille(repeated_permille) {
-                    let again_ms = due_ms + inner.dice.below(50);
-                    let again = Inbound::Call { from, head: head.clone(), body: body.clone(), reply: None };
-                    inner.put(again_ms, Delivery::Inbound { to, inbound: again });
+        match inner.send_outcome(from, to) {
+            SendOutcome::Arrives(due_ms) => {
+                let duplicated_permille = inner.quality.duplicated_permille;
+                if inner.rng.permille(duplicated_permille) {
+                    let duplicate_ms = due_ms + inner.rng.below(50);
+                    let duplicate =
+                        Inbound::Call { from, head: head.clone(), body: body.clone(), reply: None };
+                    inner.schedule(duplicate_ms, Delivery::Inbound { to, inbound: duplicate });
                 }
                 let inbound = Inbound::Call { from, head, body, reply: Some(reply) };
-                inner.put(due_ms, Delivery::Inbound { to, inbound });
+                inner.schedule(due_ms, Delivery::Inbound { to, inbound });
             }
-            Fate::Lost => inner.lose(reply),
-            Fate::Cut => {}
+            SendOutcome::Lost => inner.fail_call(reply),
+            SendOutcome::Cut => {}
         }
     }
 
     pub(crate) fn reply(&self, ends: (u64, u64), reply: ReplyTo, content: Reply) {
         let mut inner = self.lock();
-        match inner.fate(ends.0, ends.1) {
-            Fate::Arrives(due_ms) => inner.put(due_ms, Delivery::Reply { reply, content: Ok(content) }),
-            Fate::Lost => inner.lose(reply),
-            Fate::Cut => {}
+        match inner.send_outcome(ends.0, ends.1) {
+            SendOutcome::Arrives(due_ms) => {
+                inner.schedule(due_ms, Delivery::Reply { reply, content: Ok(content) })
+            }
+            SendOutcome::Lost => inner.fail_call(reply),
+            SendOutcome::Cut => {}
         }
     }
 
-    /// Asks a node something in a client's name.
-    pub(crate) fn ask(&self, to: u64, ask: Ask) -> oneshot::Receiver<Answer> {
-        let (reply, answered) = oneshot::channel();
+    /// Sends a client request to a node.
+    pub(crate) fn send_request(&self, to: u64, request: ClientRequest) -> oneshot::Receiver<ClientResponse> {
+        let (reply, receiver) = oneshot::channel();
         let mut inner = self.lock();
-        if let Fate::Arrives(due_ms) = inner.fate(CLIENTS, to) {
-            inner.put(due_ms, Delivery::Inbound { to, inbound: Inbound::Ask { ask, reply } });
+        if let SendOutcome::Arrives(due_ms) = inner.send_outcome(CLIENTS, to) {
+            inner.schedule(due_ms, Delivery::Inbound { to, inbound: Inbound::Request { request, reply } });
         }
-        answered
+        receiver
     }
 
-    pub(crate) fn answer(&self, from: u64, reply: oneshot::Sender<Answer>, answer: Answer) {
+    pub(crate) fn send_response(
+        &self,
+        from: u64,
+        reply: oneshot::Sender<ClientResponse>,
+        response: ClientResponse,
+    ) {
         let mut inner = self.lock();
-        if let Fate::Arrives(due_ms) = inner.fate(from, CLIENTS) {
-            inner.put(due_ms, Delivery::Answer { reply, answer });
+        if let SendOutcome::Arrives(due_ms) = inner.send_outcome(from, CLIENTS) {
+            inner.schedule(due_ms, Delivery::Response { reply, response });
         }
     }
 
-    /// Asks a node to stop in order.
+    /// Requests a graceful shutdown of a node.
     pub(crate) fn stop(&self, node: u64) {
         let mut inner = self.lock();
         let due_ms = inner.now_ms;
-        inner.put(due_ms, Delivery::Inbound { to: node, inbound: Inbound::Stop });
+        inner.schedule(due_ms, Delivery::Inbound { to: node, inbound: Inbound::Stop });
     }
 
-    /// Opens a stream; returns its number and what comes back on it.
+    /// Opens a stream, and returns its id and the receiver of its response frames.
     pub(crate) fn open(&self, ends: (u64, u64), head: Head) -> (u64, mpsc::Receiver<Frame>) {
         let (to_callee, frames) = mpsc::channel(QUEUE_MAX);
-        let (to_caller, answers) = mpsc::channel(QUEUE_MAX);
+        let (to_caller, response_frames) = mpsc::channel(QUEUE_MAX);
         let mut inner = self.lock();
         inner.streams_opened += 1;
         let id = inner.streams_opened;
-        let (queues, now_ms) = ([to_caller, to_callee], inner.now_ms);
+        let queues = [to_caller, to_callee];
+        let now_ms = inner.now_ms;
         let stream = Stream { ends: [ends.0, ends.1], queues, last_due_ms: [now_ms; 2], broken: false };
         inner.streams.insert(id, stream);
-        match inner.fate(ends.0, ends.1) {
-            Fate::Arrives(due_ms) => {
+        match inner.send_outcome(ends.0, ends.1) {
+            SendOutcome::Arrives(due_ms) => {
                 if let Some(stream) = inner.streams.get_mut(&id) {
-                    stream.last_due_ms[End::Callee as usize] = due_ms;
+                    stream.last_due_ms[StreamEnd::Callee as usize] = due_ms;
                 }
-                inner.put(
+                inner.schedule(
                     due_ms,
                     Delivery::Inbound { to: ends.1, inbound: Inbound::Stream { head, id, frames } },
                 );
             }
-            Fate::Lost => inner.break_stream(id, RESEND_MS),
-            Fate::Cut => inner.break_stream(id, SILENCE_MS),
+            SendOutcome::Lost => inner.break_stream(id, RESEND_MS),
+            SendOutcome::Cut => inner.break_stream(id, KEEPALIVE_TIMEOUT_MS),
         }
-        (id, answers)
+        (id, response_frames)
     }
 
-    /// Sends a piece of a stream; false if the stream is broken.
-    pub(crate) fn send_frame(&self, stream: u64, to: End, frame: Frame) -> bool {
+    /// Sends a frame. Returns false if the stream is broken.
+    pub(crate) fn send_frame(&self, stream: u64, to: StreamEnd, frame: Frame) -> bool {
         self.lock().send_frame(stream, to, frame)
     }
 }

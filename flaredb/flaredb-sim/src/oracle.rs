@@ -1,7 +1,7 @@
 //! Checks the client history against the replicas' final state.
 //!
-//! The database numbers its writes, so there is nothing to search for: the revisions are the order, and each answer is
-//! compared with what the state was at the revisions that it may have seen.
+//! Revisions give the order of writes, so there is no need to search for a linearization. Each response is
+//! compared with the state at the revisions that the operation could have observed.
 
 use std::collections::BTreeMap;
 
@@ -10,243 +10,286 @@ use flaredb_engine::{RawRecord, RevisionEvents, ScanPage};
 
 use crate::{
     checker::Checker,
-    client::op_of,
-    history::{Change, Op, Outcome, What},
+    client::op_from_value,
+    history::{Change, Op, OpKind, Outcome},
 };
 
-/// What a key was from a revision on.
+/// The changes of a key in revision order. `None` is a deletion.
 type Timeline = Vec<(u64, Option<Bytes>)>;
 
-/// What the replicas hold in the end.
-pub(crate) struct Held {
+/// The replicas' data at the end of a run.
+pub(crate) struct FinalState {
     pub(crate) revisions: Vec<RevisionEvents>,
     pub(crate) raw: BTreeMap<Bytes, Option<RawRecord>>,
 }
 
-/// Checks a run.
+/// Checks the client history of a run.
 pub(crate) struct Oracle<'a> {
-    judge: &'a Checker,
+    checker: &'a Checker,
     ops: &'a [Op],
-    held: &'a Held,
+    final_state: &'a FinalState,
     keys: BTreeMap<Bytes, Timeline>,
-    /// Ends of operations with the newest revision that was known then.
-    known: Vec<(u64, u64)>,
-    /// The operation that made each revision.
-    made_by: BTreeMap<u64, usize>,
+    /// The end time of each operation, with the newest revision that any client had observed by then.
+    observed_revisions: Vec<(u64, u64)>,
+    /// The index of the operation that wrote each revision.
+    op_by_revision: BTreeMap<u64, usize>,
 }
 
 impl<'a> Oracle<'a> {
-    pub(crate) fn new(judge: &'a Checker, ops: &'a [Op], held: &'a Held) -> Self {
+    pub(crate) fn new(checker: &'a Checker, ops: &'a [Op], final_state: &'a FinalState) -> Self {
         let mut keys: BTreeMap<Bytes, Timeline> = BTreeMap::new();
-        for revision in &held.revisions {
+        for revision in &final_state.revisions {
             for event in &revision.events {
                 let timeline = keys.entry(event.key.clone()).or_default();
                 timeline.push((revision.revision, event.value.clone()));
             }
         }
-        Self { judge, ops, held, keys, known: known(ops), made_by: BTreeMap::new() }
+        Self {
+            checker,
+            ops,
+            final_state,
+            keys,
+            observed_revisions: observed_revisions(ops),
+            op_by_revision: BTreeMap::new(),
+        }
     }
 
-    pub(crate) fn check(mut self, watched: &[Vec<RevisionEvents>]) {
-        for (at, revision) in self.held.revisions.iter().enumerate() {
-            self.check_revision(at, revision);
+    pub(crate) fn check(mut self, watch_logs: &[Vec<RevisionEvents>]) {
+        for (index, revision) in self.final_state.revisions.iter().enumerate() {
+            self.check_revision(index, revision);
         }
         for (number, op) in self.ops.iter().enumerate() {
             self.check_op(number, op);
         }
-        for (watcher, got) in watched.iter().enumerate() {
-            if self.held.revisions.get(..got.len()) != Some(got) {
-                let at = got.iter().zip(&self.held.revisions).position(|(got, held)| got != held);
-                self.judge
-                    .find(format_args!("watcher {watcher} got other revisions than there are, from {at:?}"));
+        for (watcher, received) in watch_logs.iter().enumerate() {
+            if self.final_state.revisions.get(..received.len()) != Some(received) {
+                let index = received
+                    .iter()
+                    .zip(&self.final_state.revisions)
+                    .position(|(received, expected)| received != expected);
+                self.checker.report(format_args!(
+                    "watcher {watcher} got other revisions than there are, from {index:?}"
+                ));
             }
         }
-        for (key, record) in &self.held.raw {
+        for (key, record) in &self.final_state.raw {
             self.check_raw(key, record.as_ref());
         }
     }
 
-    /// The newest revision that a client knew of before an operation began.
-    fn floor(&self, began: u64) -> u64 {
-        let ended = self.known.partition_point(|(ended, _)| *ended < began);
-        ended.checked_sub(1).and_then(|last| self.known.get(last)).map_or(0, |(_, revision)| *revision)
+    /// Returns the newest revision that any client had observed before the given time.
+    fn revision_floor(&self, start_time: u64) -> u64 {
+        let count = self.observed_revisions.partition_point(|(end_time, _)| *end_time < start_time);
+        let last_observation = count.checked_sub(1).and_then(|last| self.observed_revisions.get(last));
+        last_observation.map_or(0, |(_, revision)| *revision)
     }
 
     /// A key's version and value at a revision; version 0 if it is absent.
-    fn at(&self, key: &[u8], revision: u64) -> (u64, Option<&Bytes>) {
+    fn record_at(&self, key: &[u8], revision: u64) -> (u64, Option<&Bytes>) {
         let Some(timeline) = self.keys.get(key) else { return (0, None) };
-        let end = timeline.partition_point(|(at, _)| *at <= revision);
+        let end = timeline.partition_point(|(changed_at, _)| *changed_at <= revision);
         match end.checked_sub(1).and_then(|last| timeline.get(last)) {
             Some((version, Some(value))) => (*version, Some(value)),
             _ => (0, None),
         }
     }
 
-    /// Whether a key had a version at some revision from `floor` on.
-    fn had(&self, key: &[u8], version: u64, floor: u64) -> bool {
-        if self.at(key, floor).0 == version {
+    /// True if `key` had `version` at any revision at or after `floor`.
+    fn had_version(&self, key: &[u8], version: u64, floor: u64) -> bool {
+        if self.record_at(key, floor).0 == version {
             return true;
         }
-        let later = self.keys.get(key).into_iter().flatten().filter(|(at, _)| *at > floor);
-        later.map(|(at, value)| if value.is_some() { *at } else { 0 }).any(|at| at == version)
+        let later_changes =
+            self.keys.get(key).into_iter().flatten().filter(|(revision, _)| *revision > floor);
+        later_changes
+            .map(|(revision, value)| if value.is_some() { *revision } else { 0 })
+            .any(|revision| revision == version)
     }
 
-    /// Revisions are without a gap, and each is what one operation asked for, which was not told otherwise.
-    fn check_revision(&mut self, at: usize, revision: &RevisionEvents) {
+    /// Checks that revisions are contiguous, and that each was written by one operation whose compares held
+    /// and whose reported outcome agrees.
+    fn check_revision(&mut self, index: usize, revision: &RevisionEvents) {
         let number = revision.revision;
-        if number != at as u64 + 1 {
-            self.judge.find(format_args!("revision {number} stands where {} should", at + 1));
+        if number != index as u64 + 1 {
+            self.checker.report(format_args!("revision {number} stands where {} should", index + 1));
         }
         for event in &revision.events {
-            let before = self.at(&event.key, number - 1).0;
-            if event.previous_version != before {
-                let (key, said) = (&event.key, event.previous_version);
-                self.judge.find(format_args!("revision {number} says {key:?} was {said}, it was {before}"));
+            let previous_version = self.record_at(&event.key, number - 1).0;
+            if event.previous_version != previous_version {
+                let key = &event.key;
+                let reported_version = event.previous_version;
+                self.checker.report(format_args!(
+                    "revision {number} says {key:?} was {reported_version}, it was {previous_version}"
+                ));
             }
         }
-        let Some(op) = self.maker(revision) else {
+        let Some(op) = self.find_writer(revision) else {
             return self
-                .judge
-                .find(format_args!("nobody asked for revision {number}: {:?}", revision.events));
+                .checker
+                .report(format_args!("nobody asked for revision {number}: {:?}", revision.events));
         };
-        self.made_by.insert(number, op);
-        let Op { what: What::Write { compares, .. }, outcome, .. } = &self.ops[op] else { return };
+        self.op_by_revision.insert(number, op);
+        let Op { kind: OpKind::Write { compares, .. }, outcome, .. } = &self.ops[op] else { return };
         match outcome {
-            Outcome::Done(told) if *told != number => {
-                self.judge.find(format_args!("operation {op} made revision {number}, it was told {told}"));
+            Outcome::Done(reported_revision) if *reported_revision != number => {
+                self.checker.report(format_args!(
+                    "operation {op} made revision {number}, it was told {reported_revision}"
+                ));
             }
-            Outcome::Not | Outcome::Conflicts(_) => {
-                self.judge
-                    .find(format_args!("operation {op} was told that it failed; it made revision {number}"));
+            Outcome::Failed | Outcome::Conflicts(_) => {
+                self.checker.report(format_args!(
+                    "operation {op} was told that it failed; it made revision {number}"
+                ));
             }
             _ => {}
         }
         for (key, version) in compares {
-            let before = self.at(key, number - 1).0;
-            if before != *version {
-                self.judge.find(format_args!("operation {op} wrote over {key:?} of {before}, not {version}"));
+            let previous_version = self.record_at(key, number - 1).0;
+            if previous_version != *version {
+                self.checker.report(format_args!(
+                    "operation {op} wrote over {key:?} of {previous_version}, not {version}"
+                ));
             }
         }
     }
 
-    /// The operation that a revision is of, which made no revision before.
-    fn maker(&self, revision: &RevisionEvents) -> Option<usize> {
-        let unused = |op: &usize| !self.made_by.values().any(|made| made == op);
+    /// Finds the operation that wrote `revision`. An operation can account for only one revision.
+    fn find_writer(&self, revision: &RevisionEvents) -> Option<usize> {
+        let is_unused = |op: &usize| !self.op_by_revision.values().any(|writer| writer == op);
         let value = revision.events.iter().find_map(|event| event.value.as_deref());
         if let Some(value) = value {
-            return op_of(value).filter(unused).filter(|op| self.is_effect(*op, revision));
+            return op_from_value(value)
+                .filter(is_unused)
+                .filter(|op| self.op_matches_revision(*op, revision));
         }
-        let told =
-            |op: &usize| matches!(self.ops[*op].outcome, Outcome::Done(told) if told == revision.revision);
-        let perhaps = |op: &usize| matches!(self.ops[*op].outcome, Outcome::Unknown);
-        let fitting: Vec<usize> = (0..self.ops.len()).filter(|op| self.is_effect(*op, revision)).collect();
-        let found = fitting.iter().copied().find(told);
-        found.or_else(|| fitting.into_iter().filter(unused).find(perhaps))
+        let is_acknowledged = |op: &usize| matches!(self.ops[*op].outcome, Outcome::Done(number) if number == revision.revision);
+        let is_unknown = |op: &usize| matches!(self.ops[*op].outcome, Outcome::Unknown);
+        let candidates: Vec<usize> =
+            (0..self.ops.len()).filter(|op| self.op_matches_revision(*op, revision)).collect();
+        let acknowledged_op = candidates.iter().copied().find(is_acknowledged);
+        acknowledged_op.or_else(|| candidates.into_iter().filter(is_unused).find(is_unknown))
     }
 
-    fn is_effect(&self, op: usize, revision: &RevisionEvents) -> bool {
-        let Some(Op { what: What::Write { writes, compares }, .. }) = self.ops.get(op) else { return false };
-        let there = |(key, value): &&Change| value.is_some() || self.at(key, revision.revision - 1).0 > 0;
-        let effects = writes.iter().filter(there).map(|(key, value)| (key, value));
+    fn op_matches_revision(&self, op: usize, revision: &RevisionEvents) -> bool {
+        let Some(Op { kind: OpKind::Write { writes, compares }, .. }) = self.ops.get(op) else {
+            return false;
+        };
+        let has_effect =
+            |(key, value): &&Change| value.is_some() || self.record_at(key, revision.revision - 1).0 > 0;
+        let effects = writes.iter().filter(has_effect).map(|(key, value)| (key, value));
         let events = revision.events.iter().map(|event| (&event.key, &event.value));
-        // A delete says no more than what it deletes.
-        let deletes = writes.iter().all(|(_, value)| value.is_none());
-        let held = compares.iter().all(|(key, version)| self.at(key, revision.revision - 1).0 == *version);
-        effects.eq(events) && (!deletes || held)
+        // A deletion has no unique value that identifies its operation, so its compares must match too.
+        let is_delete_only = writes.iter().all(|(_, value)| value.is_none());
+        let compares_hold =
+            compares.iter().all(|(key, version)| self.record_at(key, revision.revision - 1).0 == *version);
+        effects.eq(events) && (!is_delete_only || compares_hold)
     }
 
     fn check_op(&self, number: usize, op: &Op) {
-        let floor = self.floor(op.began);
-        match (&op.what, &op.outcome) {
-            (What::Write { .. }, Outcome::Done(revision)) => {
-                if self.made_by.get(revision) != Some(&number) {
-                    let (client, what) = (op.client, &op.what);
-                    self.judge.find(format_args!(
-                        "client {client}'s operation {number} is lost; it was told revision {revision}: {what:?}"
+        let floor = self.revision_floor(op.start_time);
+        match (&op.kind, &op.outcome) {
+            (OpKind::Write { .. }, Outcome::Done(revision)) => {
+                if self.op_by_revision.get(revision) != Some(&number) {
+                    let client = op.client;
+                    let kind = &op.kind;
+                    self.checker.report(format_args!(
+                        "client {client}'s operation {number} is lost; it was told revision {revision}: {kind:?}"
                     ));
                 }
                 if *revision <= floor {
-                    self.judge.find(format_args!("operation {number} got {revision} when {floor} was known"));
+                    self.checker
+                        .report(format_args!("operation {number} got {revision} when {floor} was known"));
                 }
             }
-            (What::Write { .. }, Outcome::Conflicts(found)) => {
-                for (key, version) in found.iter().filter(|(key, version)| !self.had(key, *version, floor)) {
-                    self.judge.find(format_args!(
+            (OpKind::Write { .. }, Outcome::Conflicts(conflicts)) => {
+                for (key, version) in
+                    conflicts.iter().filter(|(key, version)| !self.had_version(key, *version, floor))
+                {
+                    self.checker.report(format_args!(
                         "operation {number} met {key:?} at version {version}, which it was not since {floor}"
                     ));
                 }
             }
-            (What::Get(key), Outcome::Record(found, revision)) => {
-                let version = found.as_ref().map_or(0, |found| found.version);
-                let value = found.as_ref().map(|found| &found.value);
-                let true_value = version == 0 || self.at(key, version) == (version, value);
-                if *revision < floor || !self.had(key, version, floor) || !true_value {
-                    self.judge.find(format_args!(
+            (OpKind::Get(key), Outcome::Record(record, revision)) => {
+                let version = record.as_ref().map_or(0, |record| record.version);
+                let value = record.as_ref().map(|record| &record.value);
+                let value_matches = version == 0 || self.record_at(key, version) == (version, value);
+                if *revision < floor || !self.had_version(key, version, floor) || !value_matches {
+                    self.checker.report(format_args!(
                         "operation {number} read {key:?} at version {version}, revision {revision}, when {floor} \
                          was known and it was {}",
-                        self.at(key, floor).0
+                        self.record_at(key, floor).0
                     ));
                 }
             }
-            (What::Scan(wanted), Outcome::Page(page)) => self.check_page(number, page, *wanted, floor),
+            (OpKind::Scan(requested_revision), Outcome::Page(page)) => {
+                self.check_page(number, page, *requested_revision, floor)
+            }
             _ => {}
         }
     }
 
-    fn check_page(&self, number: usize, page: &ScanPage, wanted: Option<u64>, floor: u64) {
-        let fresh = wanted.map_or(page.revision >= floor, |wanted| page.revision == wanted);
-        let there = |key: &Bytes| match self.at(key, page.revision) {
+    fn check_page(&self, number: usize, page: &ScanPage, requested_revision: Option<u64>, floor: u64) {
+        let revision_matches = requested_revision
+            .map_or(page.revision >= floor, |requested_revision| page.revision == requested_revision);
+        let live_record = |key: &Bytes| match self.record_at(key, page.revision) {
             (version, Some(value)) => Some((key.clone(), version, value.clone())),
             _ => None,
         };
-        let held = self.keys.keys().filter_map(there);
-        let read =
+        let expected = self.keys.keys().filter_map(live_record);
+        let actual =
             page.records.iter().map(|record| (record.key.clone(), record.version, record.value.clone()));
-        if !fresh || !held.eq(read) {
-            let (revision, records) = (page.revision, &page.records);
-            self.judge.find(format_args!(
-                "operation {number} scanned revision {revision} ({wanted:?}, {floor} was known): {records:?}"
+        if !revision_matches || !expected.eq(actual) {
+            let revision = page.revision;
+            let records = &page.records;
+            self.checker.report(format_args!(
+                "operation {number} scanned revision {revision} ({requested_revision:?}, {floor} was known): {records:?}"
             ));
         }
     }
 
-    /// The largest timestamp wins: of those writes that were acknowledged, and perhaps of the others.
+    /// Checks last-writer-wins: the record must come from the newest acknowledged write, or from a newer one
+    /// with an unknown outcome.
     fn check_raw(&self, key: &Bytes, record: Option<&RawRecord>) {
         let mut newest = (0, 0);
-        let mut perhaps = Vec::new();
+        let mut candidates = Vec::new();
         for op in self.ops {
-            let What::Raw { key: of, value, ts, origin } = &op.what else { continue };
+            let OpKind::Raw { key: op_key, value, ts, origin } = &op.kind else { continue };
             match &op.outcome {
-                Outcome::Done(_) if of == key => newest = newest.max((*ts, *origin)),
-                Outcome::Unknown if of == key => {}
+                Outcome::Done(_) if op_key == key => newest = newest.max((*ts, *origin)),
+                Outcome::Unknown if op_key == key => {}
                 _ => continue,
             }
-            perhaps.push(((*ts, *origin), value));
+            candidates.push(((*ts, *origin), value));
         }
-        let same = |value: &Option<Bytes>, ts: u64| match record {
+        let matches_record = |value: &Option<Bytes>, ts: u64| match record {
             Some(record) => Some(&record.value) == value.as_ref() && record.ts == ts,
             None => value.is_none(),
         };
-        let can_be = perhaps.iter().any(|(stamp, value)| *stamp >= newest && same(value, stamp.0));
-        let untouched = newest == (0, 0) && record.is_none();
-        if !can_be && !untouched {
-            self.judge.find(format_args!("{key:?} is {record:?} although {newest:?} was acknowledged"));
+        let is_possible =
+            candidates.iter().any(|(stamp, value)| *stamp >= newest && matches_record(value, stamp.0));
+        let is_untouched = newest == (0, 0) && record.is_none();
+        if !is_possible && !is_untouched {
+            self.checker.report(format_args!("{key:?} is {record:?} although {newest:?} was acknowledged"));
         }
     }
 }
 
-fn known(ops: &[Op]) -> Vec<(u64, u64)> {
-    let revision = |op: &Op| match (&op.what, &op.outcome) {
-        (What::Write { .. }, Outcome::Done(revision)) | (_, Outcome::Record(_, revision)) => Some(*revision),
-        (What::Scan(None), Outcome::Page(page)) => Some(page.revision),
+fn observed_revisions(ops: &[Op]) -> Vec<(u64, u64)> {
+    let revision = |op: &Op| match (&op.kind, &op.outcome) {
+        (OpKind::Write { .. }, Outcome::Done(revision)) | (_, Outcome::Record(_, revision)) => {
+            Some(*revision)
+        }
+        (OpKind::Scan(None), Outcome::Page(page)) => Some(page.revision),
         _ => None,
     };
-    let mut known: Vec<(u64, u64)> = ops.iter().filter_map(|op| Some((op.ended, revision(op)?))).collect();
-    known.sort_unstable();
+    let mut observations: Vec<(u64, u64)> =
+        ops.iter().filter_map(|op| Some((op.end_time, revision(op)?))).collect();
+    observations.sort_unstable();
     let mut newest = 0;
-    for (_, revision) in &mut known {
+    for (_, revision) in &mut observations {
         newest = newest.max(*revision);
         *revision = newest;
     }
-    known
+    observations
 }

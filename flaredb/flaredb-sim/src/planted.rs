@@ -1,4 +1,4 @@
-//! The planted bugs by name.
+//! Deliberately planted bugs, which verify that the simulation detects real ones.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,35 +15,32 @@ pub(crate) enum Bug {
     AcknowledgeEarly,
     /// Reads are served without a read index.
     ReadWithoutIndex,
-    /// A record that comes back counts its versions anew.
+    /// A recreated record restarts its version numbering.
     VersionReset,
     /// A delete leaves no tombstone.
     NoTombstone,
-    /// The log is purged up to what was applied, flushed or not.
+    /// The log is purged up to the applied index instead of the flushed index.
     PurgeBeforeFlush,
-    /// The applied position is written apart from the data.
+    /// The applied index is not written atomically with the data.
     PositionOutsideBatch,
-    /// A compare-and-swap whose outcome is not known is tried again.
+    /// A compare-and-swap with an unknown outcome is retried.
     RetryCompareAndSwap,
-    /// A voter whose disk was replaced votes and acknowledges at once.
+    /// A voter whose disk was replaced votes and acknowledges immediately.
     VoteWithEmptyDisk,
-    /// A snapshot that was half installed when the process ended is thrown away.
+    /// A snapshot installation that a crash interrupted is discarded.
     ForgetInstallation,
-    /// A backup is restored with the revisions that it was saved with.
+    /// A backup is restored without advancing its revisions.
     RestoreAsSaved,
 }
 
 impl Bug {
-    /// What it is called on the command line.
+    /// Returns the bug's name on the command line.
     pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 }
 
-/// Switches a bug on in this process.
-///
-/// # Errors
-/// When this build has none.
+/// Enables a bug in this process.
 #[cfg(feature = "planted")]
 pub(crate) fn plant(bug: Bug) -> anyhow::Result<()> {
     use flaredb_engine::planted as engine;
@@ -64,25 +61,21 @@ pub(crate) fn plant(bug: Bug) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Switches a bug on in this process.
-///
-/// # Errors
-/// When this build has none.
+/// Always fails, because this build lacks the `planted` feature.
 #[cfg(not(feature = "planted"))]
 pub(crate) fn plant(_bug: Bug) -> anyhow::Result<()> {
-    check_built()
+    check_feature_enabled()
 }
 
-/// Whether restores have the bug, which is in no replica.
+/// True if [`Bug::RestoreAsSaved`] is enabled. That bug is in the simulation's restore code, not in the
+/// replicas.
 pub(crate) fn restores_as_saved() -> bool {
     RESTORES_AS_SAVED.load(Ordering::Relaxed)
 }
 
-/// Whether there are bugs to switch on. A run without them would end as if it had found one.
-///
-/// # Errors
-/// When this build has none.
-pub(crate) fn check_built() -> anyhow::Result<()> {
+/// Fails unless the `planted` feature is enabled. Without this check, a run's startup failure would count as
+/// finding the bug.
+pub(crate) fn check_feature_enabled() -> anyhow::Result<()> {
     anyhow::ensure!(cfg!(feature = "planted"), "no bug is in this build; build with `--features planted`");
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! The power is cut after any byte that the log has written, and the log is opened again.
+//! Checks that the Raft log recovers from a power cut at any byte of its writes.
 //!
-//! A node works for a while on a disk that records. Then, for each of many points of that recording, a disk is made as a
-//! power cut there leaves it, and a node is started on it: it must start, and every entry that was acknowledged before
-//! must be there.
+//! A node first runs a workload on a disk that records every operation. For many points in that recording,
+//! the test then builds the disk that a power cut would leave and starts a node on it. The node must start,
+//! and must have every entry acknowledged before the cut.
 
 use std::{
     collections::BTreeMap,
@@ -24,18 +24,18 @@ use tokio::runtime::Runtime;
 use crate::{
     disk::{Content, Disk},
     entropy,
-    recording::{Recording, Step, Steps},
+    recording::{RecordingDisk, Step, Steps},
     rng::SeededRng,
-    run::scratch,
+    run::scratch_dir,
 };
 
-/// Commands that the recorded node takes.
+/// The number of commands in the recorded workload.
 const COMMANDS: u64 = 3_000;
 const WRITERS: u64 = 8;
 
-/// What came of it.
+/// The statistics and findings of a power cut test.
 #[derive(Debug)]
-pub(crate) struct Cuts {
+pub(crate) struct PowerCutReport {
     pub(crate) points: usize,
     pub(crate) steps: usize,
     pub(crate) syncs: usize,
@@ -43,31 +43,33 @@ pub(crate) struct Cuts {
     pub(crate) findings: Vec<String>,
 }
 
-/// Records once and cuts the power at so many points.
-pub(crate) fn run(points: u64, seed: u64, jobs: usize) -> Result<Cuts> {
+/// Records one workload and simulates a power cut at `points` random points in it.
+pub(crate) fn run(points: u64, seed: u64, jobs: usize) -> Result<PowerCutReport> {
     let steps = std::thread::spawn(move || record(seed))
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    let mut dice = SeededRng::new(seed);
-    let mut at: Vec<usize> = (0..points).map(|_| dice.index(steps.len())).collect();
-    at.sort_unstable();
+    let mut rng = SeededRng::new(seed);
+    let mut cut_points: Vec<usize> = (0..points).map(|_| rng.index(steps.len())).collect();
+    cut_points.sort_unstable();
     let findings: Mutex<Vec<String>> = Mutex::default();
-    let part = at.len().div_ceil(jobs.max(1)).max(1);
+    let points_per_job = cut_points.len().div_ceil(jobs.max(1)).max(1);
     std::thread::scope(|scope| {
-        let workers: Vec<_> = at
-            .chunks(part)
+        let workers: Vec<_> = cut_points
+            .chunks(points_per_job)
             .map(|points| {
-                let (steps, findings, dice) = (&steps, &findings, dice.fork());
-                scope.spawn(move || cut_at(steps, points, dice, findings))
+                let steps = &steps;
+                let findings = &findings;
+                let rng = rng.fork();
+                scope.spawn(move || cut_at(steps, points, rng, findings))
             })
             .collect();
         workers
             .into_iter()
             .try_for_each(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })?;
-    let count = |is: fn(&Step) -> bool| steps.iter().filter(|step| is(step)).count();
-    Ok(Cuts {
-        points: at.len(),
+    let count = |predicate: fn(&Step) -> bool| steps.iter().filter(|step| predicate(step)).count();
+    Ok(PowerCutReport {
+        points: cut_points.len(),
         steps: steps.len(),
         syncs: count(|step| matches!(step, Step::Sync { .. })),
         acknowledged: count(|step| matches!(step, Step::Acknowledged(_))),
@@ -75,24 +77,24 @@ pub(crate) fn run(points: u64, seed: u64, jobs: usize) -> Result<Cuts> {
     })
 }
 
-/// A state machine that holds no more than its position: what is tested is the log.
-struct Position {
+/// A state machine that stores only its applied index, because only the log is under test.
+struct IndexOnlyStateMachine {
     applied: Mutex<Applied>,
     flushed: Mutex<Applied>,
     steps: Steps,
 }
 
-impl Position {
-    fn new(at: Applied, steps: Steps) -> Self {
-        Self { applied: Mutex::new(at.clone()), flushed: Mutex::new(at), steps }
+impl IndexOnlyStateMachine {
+    fn new(initial: Applied, steps: Steps) -> Self {
+        Self { applied: Mutex::new(initial.clone()), flushed: Mutex::new(initial), steps }
     }
 
-    fn get(of: &Mutex<Applied>) -> Applied {
-        of.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn get(mutex: &Mutex<Applied>) -> Applied {
+        mutex.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl StateMachine for Position {
+impl StateMachine for IndexOnlyStateMachine {
     fn applied(&self) -> io::Result<Applied> {
         Ok(Self::get(&self.applied))
     }
@@ -114,7 +116,7 @@ impl StateMachine for Position {
     }
 
     fn snapshot(&self) -> io::Result<Box<dyn SnapshotReader>> {
-        Ok(Box::new(View(Self::get(&self.applied))))
+        Ok(Box::new(EmptySnapshot(Self::get(&self.applied))))
     }
 
     fn install(&self) -> io::Result<Box<dyn SnapshotWriter>> {
@@ -122,9 +124,9 @@ impl StateMachine for Position {
     }
 }
 
-struct View(Applied);
+struct EmptySnapshot(Applied);
 
-impl SnapshotReader for View {
+impl SnapshotReader for EmptySnapshot {
     fn applied(&self) -> Applied {
         self.0.clone()
     }
@@ -148,7 +150,7 @@ fn config(dir: &Path, disk: Arc<dyn SimulatedDisk>) -> NodeConfig {
             interval: Duration::from_secs(1),
             entries_kept: 20,
         },
-        // What follows a fatal error is a failed start or a failed write, which is seen.
+        // Fatal errors can be ignored here, because they surface as a failed start or write.
         fatal: FatalHook::new(|_error| {}),
         simulated: Some(disk),
         ..NodeConfig::new("power", 1, dir)
@@ -160,53 +162,54 @@ fn runtime() -> Result<Runtime> {
     Ok(tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?)
 }
 
-/// A node works; returns what was done to its disk.
+/// Runs the workload on a single node, and returns the recorded disk operations.
 fn record(seed: u64) -> Result<Vec<Step>> {
     entropy::seed(seed);
     let runtime = runtime()?;
-    let dir = tempfile::tempdir_in(scratch())?;
-    let (steps, mut dice) = (Steps::default(), SeededRng::new(seed));
-    let disk = Arc::new(Recording::new(Disk::new(dice.fork()).mount(), steps.clone()));
+    let dir = tempfile::tempdir_in(scratch_dir())?;
+    let steps = Steps::default();
+    let mut rng = SeededRng::new(seed);
+    let disk = Arc::new(RecordingDisk::new(Disk::new(rng.fork()).mount(), steps.clone()));
     runtime.block_on(async {
         let node = Node::open(config(dir.path(), disk)).await?;
-        let position = Position::new(Applied::default(), steps.clone());
-        let group = node.region(1, Arc::new(position)).await?;
+        let state_machine = IndexOnlyStateMachine::new(Applied::default(), steps.clone());
+        let group = node.region(1, Arc::new(state_machine)).await?;
         group.initialize([(1, "node-1".to_owned())]).await?;
         let mut leadership = group.watch_leadership();
-        leadership.wait_for(|now| now.role == Role::Leader).await?;
-        let writers = (0..WRITERS).map(|_| write(&group, &steps, dice.fork()));
+        leadership.wait_for(|current| current.role == Role::Leader).await?;
+        let writers = (0..WRITERS).map(|_| write(&group, &steps, rng.fork()));
         futures::future::try_join_all(writers).await?;
         anyhow::Ok(())
     })?;
     Ok(steps.take())
 }
 
-async fn write(group: &Group, steps: &Steps, mut dice: SeededRng) -> Result<()> {
+async fn write(group: &Group, steps: &Steps, mut rng: SeededRng) -> Result<()> {
     for _command in 0..COMMANDS / WRITERS {
-        let length = if dice.permille(50) { dice.index(12_000) } else { dice.index(600) };
+        let length = if rng.permille(50) { rng.index(12_000) } else { rng.index(600) };
         let index = group.propose(Bytes::from(vec![7; length])).await?;
         let index = index.first_chunk().map(|index| u64::from_be_bytes(*index)).context("no index")?;
         let log = group.log_summary(index).await?;
         if let Some(entry) = log.entries.first().filter(|entry| entry.index == index) {
             steps.push(Step::Acknowledged(*entry));
         }
-        let pause_ms = dice.below(40);
+        let pause_ms = rng.below(40);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
     Ok(())
 }
 
-/// What is known at a point of the recording.
+/// The files and acknowledged entries at a point in the recording.
 #[derive(Default)]
-struct Known {
+struct ReplayState {
     names: BTreeMap<PathBuf, usize>,
     files: BTreeMap<usize, Content>,
     acknowledged: BTreeMap<u64, EntrySummary>,
     flushed: Applied,
 }
 
-impl Known {
-    fn take(&mut self, step: &Step) {
+impl ReplayState {
+    fn apply(&mut self, step: &Step) {
         match step {
             Step::Create(file, path) => {
                 self.names.insert(path.clone(), *file);
@@ -236,40 +239,36 @@ impl Known {
         }
     }
 
-    /// The files in `dir` as a power cut within the next step leaves them.
-    fn cut(&self, next: &Step, dir: &Path, dice: &mut SeededRng) -> Vec<(PathBuf, Content)> {
-        let fate = dice.below(4);
-        let survives = |(path, file): (&PathBuf, &usize)| {
+    /// Returns the files, placed in `dir`, that a power cut during step `next` would leave.
+    fn files_after_power_cut(&self, next: &Step, dir: &Path, rng: &mut SeededRng) -> Vec<(PathBuf, Content)> {
+        let loss_mode = rng.below(4);
+        let surviving_file = |(path, file): (&PathBuf, &usize)| {
             let mut content = self.files.get(file)?.clone();
-            if let Step::Write { file: written, offset, bytes } = next
-                && written == file
+            if let Step::Write { file: written_file, offset, bytes } = next
+                && written_file == file
             {
-                content.write(*offset, &bytes[..dice.index(bytes.len() + 1)]);
+                content.write(*offset, &bytes[..rng.index(bytes.len() + 1)]);
             }
-            let content = match fate {
-                0 => content.synced(),
-                1 => content.after_power_cut(dice),
-                _ => content.whole(),
+            let content = match loss_mode {
+                0 => content.synced_only(),
+                1 => content.after_power_cut(rng),
+                _ => content.with_all_writes(),
             };
             Some((dir.join(path.file_name()?), content))
         };
-        self.names.iter().filter_map(survives).collect()
+        self.names.iter().filter_map(surviving_file).collect()
     }
 }
 
-fn cut_at(
-    steps: &[Step],
-    points: &[usize],
-    mut dice: SeededRng,
-    findings: &Mutex<Vec<String>>,
-) -> Result<()> {
-    let (mut known, mut taken) = (Known::default(), 0);
+fn cut_at(steps: &[Step], points: &[usize], mut rng: SeededRng, findings: &Mutex<Vec<String>>) -> Result<()> {
+    let mut state = ReplayState::default();
+    let mut replayed_count = 0;
     for &point in points {
-        for step in &steps[taken..point] {
-            known.take(step);
+        for step in &steps[replayed_count..point] {
+            state.apply(step);
         }
-        taken = point;
-        if let Err(error) = check(&known, &steps[point], &mut dice) {
+        replayed_count = point;
+        if let Err(error) = check(&state, &steps[point], &mut rng) {
             let mut findings = findings.lock().unwrap_or_else(PoisonError::into_inner);
             findings.push(format!("cut in step {point}: {error:#}"));
         }
@@ -277,35 +276,37 @@ fn cut_at(
     Ok(())
 }
 
-fn check(known: &Known, next: &Step, dice: &mut SeededRng) -> Result<()> {
-    let dir = tempfile::tempdir_in(scratch())?;
+fn check(state: &ReplayState, next: &Step, rng: &mut SeededRng) -> Result<()> {
+    let dir = tempfile::tempdir_in(scratch_dir())?;
     let log_dir = dir.path().join("log");
     std::fs::create_dir(&log_dir)?;
-    let disk = Disk::with(known.cut(next, &log_dir, dice), dice.fork())?.mount();
-    let log = runtime()?.block_on(reopen(dir.path(), disk, known.flushed.clone()))?;
-    compare(known, &log)
+    let files = state.files_after_power_cut(next, &log_dir, rng);
+    let disk = Disk::with_files(files, rng.fork())?.mount();
+    let log = runtime()?.block_on(reopen(dir.path(), disk, state.flushed.clone()))?;
+    compare(state, &log)
 }
 
 async fn reopen(dir: &Path, disk: Arc<dyn SimulatedDisk>, flushed: Applied) -> Result<LogSummary> {
     let node = Node::open(config(dir, disk)).await?;
-    let group = node.region(1, Arc::new(Position::new(flushed, Steps::default()))).await?;
+    let group = node.region(1, Arc::new(IndexOnlyStateMachine::new(flushed, Steps::default()))).await?;
     let log = group.log_summary(1).await?;
     node.shutdown().await;
     Ok(log)
 }
 
-fn compare(known: &Known, log: &LogSummary) -> Result<()> {
-    if log.purged_index > known.flushed.index {
+fn compare(state: &ReplayState, log: &LogSummary) -> Result<()> {
+    if log.purged_index > state.flushed.index {
         bail!(
             "the log is gone up to {}, the state is flushed up to {}",
             log.purged_index,
-            known.flushed.index
+            state.flushed.index
         );
     }
-    let there: BTreeMap<u64, &EntrySummary> = log.entries.iter().map(|entry| (entry.index, entry)).collect();
-    for (index, entry) in known.acknowledged.range(log.purged_index + 1..) {
-        if there.get(index) != Some(&entry) {
-            bail!("entry {index} was acknowledged, and is {:?}", there.get(index));
+    let recovered_entries: BTreeMap<u64, &EntrySummary> =
+        log.entries.iter().map(|entry| (entry.index, entry)).collect();
+    for (index, entry) in state.acknowledged.range(log.purged_index + 1..) {
+        if recovered_entries.get(index) != Some(&entry) {
+            bail!("entry {index} was acknowledged, and is {:?}", recovered_entries.get(index));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! A disk that writes down everything that is done to it, so that the power can be cut at every byte afterwards.
+//! A disk that records every operation, so that a power cut can later be simulated at any byte.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,7 @@ use flaredb_raft::{
 
 use crate::disk::Mount;
 
-/// One thing that was done. Files are numbered, because they change their names.
+/// A recorded operation. Files are identified by number, because they can be renamed.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Create(usize, PathBuf),
@@ -33,13 +33,13 @@ pub(crate) enum Step {
     Sync {
         file: usize,
     },
-    /// Not of the disk: a caller was told that this entry is committed.
+    /// A marker, not a disk operation: this entry was acknowledged as committed.
     Acknowledged(EntrySummary),
-    /// Not of this disk: the state up to here is on its own.
+    /// A marker, not a disk operation: the state machine was flushed up to this position.
     Flushed(Applied),
 }
 
-/// What was done. Clones are of the same recording.
+/// The recorded operations. Clones share the same list.
 #[derive(Clone, Default)]
 pub(crate) struct Steps(Arc<Mutex<Vec<Step>>>);
 
@@ -53,23 +53,23 @@ impl Steps {
     }
 }
 
-/// A disk that records.
-pub(crate) struct Recording {
+/// A disk wrapper that appends each modification to [`Steps`].
+pub(crate) struct RecordingDisk {
     disk: Arc<Mount>,
     steps: Steps,
     files: Mutex<BTreeMap<PathBuf, usize>>,
-    created: Mutex<usize>,
+    last_file_number: Mutex<usize>,
 }
 
-impl fmt::Debug for Recording {
+impl fmt::Debug for RecordingDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Recording")
     }
 }
 
-impl Recording {
+impl RecordingDisk {
     pub(crate) fn new(disk: Arc<Mount>, steps: Steps) -> Self {
-        Self { disk, steps, files: Mutex::default(), created: Mutex::default() }
+        Self { disk, steps, files: Mutex::default(), last_file_number: Mutex::default() }
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<PathBuf, usize>> {
@@ -83,14 +83,14 @@ struct RecordedFile {
     steps: Steps,
 }
 
-impl SimulatedDisk for Recording {
+impl SimulatedDisk for RecordingDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn SimulatedFile>> {
         let inner = self.disk.create(path)?;
-        let mut created = self.created.lock().unwrap_or_else(PoisonError::into_inner);
-        *created += 1;
-        self.files().insert(path.to_owned(), *created);
-        self.steps.push(Step::Create(*created, path.to_owned()));
-        Ok(Arc::new(RecordedFile { inner, number: *created, steps: self.steps.clone() }))
+        let mut last_file_number = self.last_file_number.lock().unwrap_or_else(PoisonError::into_inner);
+        *last_file_number += 1;
+        self.files().insert(path.to_owned(), *last_file_number);
+        self.steps.push(Step::Create(*last_file_number, path.to_owned()));
+        Ok(Arc::new(RecordedFile { inner, number: *last_file_number, steps: self.steps.clone() }))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn SimulatedFile>> {

@@ -1,4 +1,4 @@
-//! A region of the engine as the Raft host drives it, watched by the judge.
+//! Adapts an engine region to Raft's `StateMachine`, and reports its operations to the checker.
 
 use std::{
     error::Error,
@@ -14,38 +14,39 @@ use flaredb_engine::{Entry, Install, Region, Snapshot};
 use flaredb_raft::{Applied, CommandEntry, SnapshotChunk, SnapshotReader, SnapshotWriter, StateMachine};
 use prost::Message as _;
 
-use crate::{checker::Checker, disk::MADE_TO_FAIL, durable::Durable};
+use crate::{checker::Checker, disk::INJECTED_FAILURE, durable::DurabilityTracker};
 
-/// Steps of installations that a process survives. Clones count together.
+/// Counts down the snapshot installation steps until an injected failure. `u64::MAX` disables it. Clones
+/// share the counter.
 #[derive(Clone, Debug)]
-pub(crate) struct Steps(Arc<AtomicU64>);
+pub(crate) struct InstallFailpoint(Arc<AtomicU64>);
 
-impl Default for Steps {
+impl Default for InstallFailpoint {
     fn default() -> Self {
         Self(Arc::new(AtomicU64::new(u64::MAX)))
     }
 }
 
-impl Steps {
-    pub(crate) fn set(&self, left: u64) {
-        self.0.store(left, Ordering::Relaxed);
+impl InstallFailpoint {
+    pub(crate) fn set(&self, remaining_steps: u64) {
+        self.0.store(remaining_steps, Ordering::Relaxed);
     }
 
-    /// Whether the process is to end in an installation.
-    pub(crate) fn are_counted(&self) -> bool {
+    /// True if a failure is pending.
+    pub(crate) fn is_armed(&self) -> bool {
         self.0.load(Ordering::Relaxed) != u64::MAX
     }
 
-    /// Takes a step; fails if it is one too many.
-    fn take(&self) -> io::Result<()> {
+    /// Counts one step, and fails if the countdown has reached zero.
+    fn step(&self) -> io::Result<()> {
         match self.0.load(Ordering::Relaxed) {
             u64::MAX => Ok(()),
             0 => {
                 self.set(u64::MAX);
-                Err(io::Error::other(MADE_TO_FAIL))
+                Err(io::Error::other(INJECTED_FAILURE))
             }
-            left => {
-                self.set(left - 1);
+            remaining_steps => {
+                self.set(remaining_steps - 1);
                 Ok(())
             }
         }
@@ -56,9 +57,9 @@ impl Steps {
 pub(crate) struct Replica {
     pub(crate) node: u64,
     pub(crate) state: Region,
-    pub(crate) judge: Checker,
-    pub(crate) durable: Durable,
-    pub(crate) steps: Steps,
+    pub(crate) checker: Checker,
+    pub(crate) durability: DurabilityTracker,
+    pub(crate) install_failpoint: InstallFailpoint,
 }
 
 impl StateMachine for Replica {
@@ -68,77 +69,77 @@ impl StateMachine for Replica {
 
     fn apply(&self, entries: Vec<CommandEntry>, applied: Applied) -> io::Result<Vec<Bytes>> {
         for entry in &entries {
-            self.judge.applies(self.node, entry.index, crc32fast::hash(&entry.command));
+            self.checker.check_apply(self.node, entry.index, crc32fast::hash(&entry.command));
         }
         let entries: Vec<Entry<'_>> = entries.iter().map(to_engine).collect();
-        let responses = self.state.apply(&entries, from_host(applied)).map_err(fault)?;
+        let responses = self.state.apply(&entries, from_host(applied)).map_err(to_io_error)?;
         Ok(responses.iter().map(|response| response.encode_to_vec().into()).collect())
     }
 
     fn flush(&self) -> io::Result<u64> {
-        let index = self.state.flush().map_err(fault)?;
-        self.durable.flushed(self.node, index);
+        let index = self.state.flush().map_err(to_io_error)?;
+        self.durability.record_flush(self.node, index);
         Ok(index)
     }
 
     fn flushed_index(&self) -> u64 {
         let index = self.state.flushed_index();
-        self.durable.flushed(self.node, index);
+        self.durability.record_flush(self.node, index);
         index
     }
 
     fn snapshot(&self) -> io::Result<Box<dyn SnapshotReader>> {
-        Ok(Box::new(View(self.state.snapshot().map_err(fault)?)))
+        Ok(Box::new(SnapshotView(self.state.snapshot().map_err(to_io_error)?)))
     }
 
     fn install(&self) -> io::Result<Box<dyn SnapshotWriter>> {
-        self.steps.take()?;
+        self.install_failpoint.step()?;
         Ok(Box::new(Installation {
-            install: self.state.install().map_err(fault)?,
-            steps: self.steps.clone(),
+            install: self.state.install().map_err(to_io_error)?,
+            install_failpoint: self.install_failpoint.clone(),
             node: self.node,
-            judge: self.judge.clone(),
-            durable: self.durable.clone(),
+            checker: self.checker.clone(),
+            durability: self.durability.clone(),
         }))
     }
 }
 
-struct View(Snapshot);
+struct SnapshotView(Snapshot);
 
-impl SnapshotReader for View {
+impl SnapshotReader for SnapshotView {
     fn applied(&self) -> Applied {
         to_host(self.0.applied().clone())
     }
 
     fn read(&self, cursor: &[u8], bytes_max: usize) -> io::Result<SnapshotChunk> {
-        // Small pieces, so that a transfer has several.
-        let chunk = self.0.read(cursor, bytes_max.min(4 << 10)).map_err(fault)?;
+        // Use small chunks, so that a transfer needs several.
+        let chunk = self.0.read(cursor, bytes_max.min(4 << 10)).map_err(to_io_error)?;
         Ok(SnapshotChunk { data: chunk.data, next: chunk.next })
     }
 }
 
 struct Installation {
     install: Install,
-    steps: Steps,
+    install_failpoint: InstallFailpoint,
     node: u64,
-    judge: Checker,
-    durable: Durable,
+    checker: Checker,
+    durability: DurabilityTracker,
 }
 
 impl SnapshotWriter for Installation {
     fn write(&mut self, chunk: Bytes) -> io::Result<()> {
-        self.steps.take()?;
-        self.install.write(&chunk).map_err(fault)
+        self.install_failpoint.step()?;
+        self.install.write(&chunk).map_err(to_io_error)
     }
 
     fn finish(self: Box<Self>, applied: Applied) -> io::Result<()> {
-        self.steps.take()?;
+        self.install_failpoint.step()?;
         let index = applied.index;
-        self.judge.installs(self.node, index);
-        self.install.finish(from_host(applied)).map_err(fault)?;
-        self.durable.flushed(self.node, index);
-        // The log does not know of it yet.
-        self.steps.take()
+        self.checker.check_snapshot_install(self.node, index);
+        self.install.finish(from_host(applied)).map_err(to_io_error)?;
+        self.durability.record_flush(self.node, index);
+        // A crash here leaves the snapshot installed but not yet recorded in the log.
+        self.install_failpoint.step()
     }
 }
 
@@ -155,6 +156,6 @@ fn from_host(applied: Applied) -> flaredb_engine::Applied {
     flaredb_engine::Applied { index: applied.index, host: applied.host }
 }
 
-fn fault(error: impl Error + Send + Sync + 'static) -> io::Error {
+fn to_io_error(error: impl Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
 }

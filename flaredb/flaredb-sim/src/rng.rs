@@ -1,6 +1,6 @@
 //! The seeded random number generator behind every choice of a run (SplitMix64).
 
-/// A sequence of numbers. Forks go on independently of each other.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct SeededRng(u64);
 
@@ -9,7 +9,8 @@ impl SeededRng {
         Self(seed ^ 0x5eed_f1a2_edb0_0001)
     }
 
-    /// A sequence of its own, so that one part of the simulation does not shift the choices of another.
+    /// Returns an independent generator, so that one part of the simulation does not shift the choices of
+    /// another.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())
     }
@@ -22,28 +23,28 @@ impl SeededRng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next() % end.max(1)
     }
 
-    /// A number from `low` to `high`, both included.
-    pub(crate) fn within(&mut self, low: u64, high: u64) -> u64 {
+    /// Returns a number in `low..=high`.
+    pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// An index of something with `length` parts.
+    /// Returns an index in `0..length`.
     pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or_default()
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with a probability of `times` in 1000.
     pub(crate) fn permille(&mut self, times: u64) -> bool {
         self.below(1000) < times
     }
 
-    /// One of several; they are not none.
-    pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
-        from.get(self.index(from.len()))
+    /// Returns a random element, or `None` if the slice is empty.
+    pub(crate) fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        items.get(self.index(items.len()))
     }
 }

@@ -1,4 +1,4 @@
-//! One run: from the seed to the verdict.
+//! Runs the simulation for one seed: setup, fault injection, recovery and final checks.
 
 use std::{
     collections::BTreeMap,
@@ -13,12 +13,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     client::Client,
-    disk::MADE_TO_FAIL,
+    disk::INJECTED_FAILURE,
     entropy,
-    frontend::{Answer, Ask, EVENTUAL, STRONG},
+    frontend::{ClientRequest, ClientResponse, EVENTUAL, STRONG},
     history::History,
     nemesis::Nemesis,
-    oracle::{Held, Oracle},
+    oracle::{FinalState, Oracle},
     restore::Backup,
     rng::SeededRng,
     slow_syncs,
@@ -26,16 +26,16 @@ use crate::{
     world::World,
 };
 
-/// How long things go wrong.
+/// The duration of the fault injection phase.
 const FAULTS_MS: u64 = 9_000;
-/// In how long a write must succeed and all replicas agree once nothing is wrong any more.
+/// The time allowed, after all faults end, for a write to succeed and for the replicas to converge.
 const RECOVERY_MS: u64 = 15_000;
-/// In how long the log must be purged up to where it is, although a member stays away.
+/// The time allowed for the leader to purge its log up to its current end while a member is down.
 const PURGE_MS: u64 = 10_000;
 const CLIENTS: u64 = 4;
 const WATCHERS: u64 = 2;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) findings: Vec<String>,
@@ -46,41 +46,41 @@ pub(crate) struct Verdict {
     pub(crate) lines: Vec<String>,
 }
 
-/// Plays one seed in an empty folder.
-pub(crate) fn play(seed: u64, dir: &Path, verbose: bool) -> Result<Verdict> {
+/// Simulates one seed, using the empty directory `dir`.
+pub(crate) fn simulate(seed: u64, dir: &Path, verbose: bool) -> Result<Verdict> {
     entropy::seed(seed);
     flaredb_raft::simulation::block_inline();
     // Relative paths are the same in every run.
     std::env::set_current_dir(dir)?;
-    let mut dice = SeededRng::new(seed);
+    let mut rng = SeededRng::new(seed);
     let trace = Trace::new(verbose);
-    let voters = if dice.permille(120) { 5 } else { 3 };
-    let hosts = voters + u64::from(dice.permille(700));
-    let mut world = World::new(hosts, voters, Path::new("hosts"), &mut dice, trace.clone())?;
-    let judge = world.judge.clone();
-    // Runtimes catch panics of tasks.
+    let voters = if rng.permille(120) { 5 } else { 3 };
+    let hosts = voters + u64::from(rng.permille(700));
+    let mut world = World::new(hosts, voters, Path::new("hosts"), &mut rng, trace.clone())?;
+    let checker = world.checker.clone();
+    // Tokio catches task panics, so report them from a panic hook.
     std::panic::set_hook(Box::new(move |panic| {
         let panic = panic.to_string();
-        if !panic.contains(MADE_TO_FAIL) {
-            judge.find(format_args!("{panic}"));
+        if !panic.contains(INJECTED_FAILURE) {
+            checker.report(format_args!("{panic}"));
         }
     }));
-    let saves_ms = dice.permille(250).then(|| dice.within(FAULTS_MS / 2, FAULTS_MS));
+    let backup_at_ms = rng.permille(250).then(|| rng.between(FAULTS_MS / 2, FAULTS_MS));
     let mut run = Run {
         history: History::default(),
-        nemesis: Nemesis::new(dice.fork()),
-        dice,
+        nemesis: Nemesis::new(rng.fork()),
+        rng,
         revisions: 0,
-        saves_ms,
+        backup_at_ms,
         backup: None,
     };
-    if let Err(error) = run.play(&mut world) {
-        world.judge.find(format_args!("{error:#}"));
+    if let Err(error) = run.execute(&mut world) {
+        world.checker.report(format_args!("{error:#}"));
     }
     drop(std::panic::take_hook());
-    let [leaders, installed, memberships] = world.judge.noted();
+    let [leaders, snapshot_installs, memberships] = world.checker.counts();
     Ok(Verdict {
-        findings: world.judge.findings(),
+        findings: world.checker.findings(),
         trace: trace.hash(),
         events: trace.events(),
         counts: [
@@ -89,76 +89,77 @@ pub(crate) fn play(seed: u64, dir: &Path, verbose: bool) -> Result<Verdict> {
             run.nemesis.faults,
             world.now_ms,
             leaders,
-            installed,
+            snapshot_installs,
             memberships,
         ],
         lines: trace.lines(),
     })
 }
 
-/// A folder in memory where there is one.
-pub(crate) fn scratch() -> PathBuf {
-    let memory = Path::new("/dev/shm");
-    if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() }
+/// Returns `/dev/shm` if it exists, otherwise the temporary directory.
+pub(crate) fn scratch_dir() -> PathBuf {
+    let tmpfs = Path::new("/dev/shm");
+    if tmpfs.is_dir() { tmpfs.to_owned() } else { std::env::temp_dir() }
 }
 
 struct Run {
     history: History,
     nemesis: Nemesis,
-    dice: SeededRng,
+    rng: SeededRng,
     revisions: usize,
     /// When a backup is saved, if at all.
-    saves_ms: Option<u64>,
+    backup_at_ms: Option<u64>,
     backup: Option<Backup>,
 }
 
 impl Run {
-    fn play(&mut self, world: &mut World) -> Result<()> {
-        begin(world)?;
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+    fn execute(&mut self, world: &mut World) -> Result<()> {
+        set_up_cluster(world)?;
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         self.start_clients(world, &stop, &tasks);
         let end_ms = world.now_ms + FAULTS_MS;
-        while world.now_ms < end_ms && world.judge.is_content() {
-            self.nemesis.act(world)?;
+        while world.now_ms < end_ms && world.checker.has_no_findings() {
+            self.nemesis.tick(world)?;
             world.step();
-            self.save(world)?;
+            self.save_backup_if_due(world)?;
         }
-        if self.nemesis.has_buried(world) && world.entries_kept <= 1 {
-            self.nemesis.calm(world)?;
-            purge_on(world)?;
+        if self.nemesis.has_dead_host(world) && world.entries_kept <= 1 {
+            self.nemesis.heal_except_dead_host(world)?;
+            check_purge_with_dead_member(world)?;
         }
         stop.cancel();
         tasks.close();
-        self.nemesis.end_all(world)?;
+        self.nemesis.heal_all(world)?;
         world.run_until(RECOVERY_MS, |_| tasks.is_empty());
-        if !world.judge.is_content() {
+        if !world.checker.has_no_findings() {
             return Ok(());
         }
-        // What is acknowledged is on disks, not in memory.
+        // Cut the power of all nodes, to check that acknowledged writes are on disk and not just in memory.
         for host in &mut world.hosts {
             host.crash(true)?;
             host.start()?;
         }
-        recover(world)?;
-        if world.judge.is_content() && self.dice.permille(400) {
-            slow_syncs::check_failover(world, &mut self.dice)?;
-            recover(world)?;
+        check_recovery(world)?;
+        if world.checker.has_no_findings() && self.rng.permille(400) {
+            slow_syncs::check_failover(world, &mut self.rng)?;
+            check_recovery(world)?;
         }
-        let held = hold(world)?;
-        self.revisions = held.revisions.len();
+        let final_state = read_final_state(world)?;
+        self.revisions = final_state.revisions.len();
         let ops = self.history.ops();
-        Oracle::new(&world.judge, &ops, &held).check(&self.history.all_watched());
+        Oracle::new(&world.checker, &ops, &final_state).check(&self.history.watch_logs());
         match &self.backup {
-            Some(backup) if world.judge.is_content() => {
-                backup.check(world, &held.revisions, self.dice.fork())
+            Some(backup) if world.checker.has_no_findings() => {
+                backup.check(world, &final_state.revisions, self.rng.fork())
             }
             _ => Ok(()),
         }
     }
 
-    /// Saves a backup when it is time and somebody leads.
-    fn save(&mut self, world: &World) -> Result<()> {
-        if self.backup.is_none() && self.saves_ms.is_some_and(|at_ms| world.now_ms >= at_ms) {
+    /// Saves the backup once it is due and there is a leader.
+    fn save_backup_if_due(&mut self, world: &World) -> Result<()> {
+        if self.backup.is_none() && self.backup_at_ms.is_some_and(|at_ms| world.now_ms >= at_ms) {
             self.backup = Backup::save(world)?;
         }
         Ok(())
@@ -169,7 +170,7 @@ impl Run {
             let client = Client {
                 id,
                 net: world.net.clone(),
-                dice: self.dice.fork(),
+                rng: self.rng.fork(),
                 history: self.history.clone(),
                 nodes: world.hosts.len() as u64,
                 leader: 1,
@@ -185,7 +186,7 @@ impl Run {
     }
 }
 
-/// Starts all nodes, some of which are a region's first members.
+/// Starts all nodes and waits until they are serving.
 pub(crate) fn start(world: &mut World) -> Result<()> {
     for host in &mut world.hosts {
         host.start()?;
@@ -197,65 +198,65 @@ pub(crate) fn start(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// Starts all nodes and makes the namespaces.
-fn begin(world: &mut World) -> Result<()> {
+/// Starts all nodes and creates the namespaces.
+fn set_up_cluster(world: &mut World) -> Result<()> {
     start(world)?;
     for (name, mode, id) in
         [("strong", NamespaceMode::Strong, STRONG), ("eventual", NamespaceMode::Eventual, EVENTUAL)]
     {
-        let create = CreateNamespaceRequest {
+        let request = CreateNamespaceRequest {
             name: name.to_owned(),
             mode: mode.into(),
             ..CreateNamespaceRequest::default()
         };
-        let made = write(world, &Command::CreateNamespace(create))?;
-        if made != u64::from(id.0) {
-            bail!("namespace {name} got number {made}");
+        let assigned_id = write(world, &Command::CreateNamespace(request))?;
+        if assigned_id != u64::from(id.0) {
+            bail!("namespace {name} got number {assigned_id}");
         }
     }
     Ok(())
 }
 
-/// While clients write and a member stays away, the leader's log goes all the same.
-fn purge_on(world: &mut World) -> Result<()> {
+/// Checks that the leader keeps purging its log while clients write and a member is down.
+fn check_purge_with_dead_member(world: &mut World) -> Result<()> {
     let status = |world: &World| world.leader().map(|(_, leader)| leader.group.status());
-    // The first time, the log may go as far as the member has it.
-    for _time in 0..2 {
+    // Check twice, because the first purge may cover only entries that the dead member already has.
+    for _round in 0..2 {
         let Some(end) = status(world).map(|status| status.last_log_index) else { return Ok(()) };
-        let purged =
+        let is_purged =
             world.run_until(PURGE_MS, |world| status(world).is_none_or(|status| status.purged_index >= end));
         // A voter with a torn log waits for the absent member, so there may be no quorum.
-        let waits = world.serving().any(|(_, frontend)| frontend.group.is_recovering_tail());
-        if !purged && !waits && world.judge.is_content() {
+        let is_recovering = world.serving().any(|(_, frontend)| frontend.group.is_recovering_tail());
+        if !is_purged && !is_recovering && world.checker.has_no_findings() {
             bail!("a member stays away, and the log is not purged up to {end} within {PURGE_MS} ms");
         }
     }
     Ok(())
 }
 
-/// Writes something while nothing is wrong.
+/// Writes to a healthy cluster, retrying until the write succeeds.
 pub(crate) fn write(world: &mut World, command: &Command) -> Result<u64> {
-    achieve(world, &Ask::Write(command.clone()))
+    retry_until_done(world, &ClientRequest::Write(command.clone()))
 }
 
-/// Asks whoever leads until it is done.
-pub(crate) fn achieve(world: &mut World, ask: &Ask) -> Result<u64> {
+/// Retries a request at the current leader until it succeeds or [`RECOVERY_MS`] has passed.
+pub(crate) fn retry_until_done(world: &mut World, request: &ClientRequest) -> Result<u64> {
     let end_ms = world.now_ms + RECOVERY_MS;
-    while world.now_ms < end_ms && world.judge.is_content() {
+    while world.now_ms < end_ms && world.checker.has_no_findings() {
         let Some((leader, _)) = world.leader() else {
             world.run_for(20);
             continue;
         };
-        match world.ask(leader, ask.clone(), 2500) {
-            Some(Answer::Done(done)) => return Ok(done),
+        match world.call(leader, request.clone(), 2500) {
+            Some(ClientResponse::Done(result)) => return Ok(result),
             _ => world.run_for(20),
         }
     }
-    bail!("nothing is wrong, and within {RECOVERY_MS} ms this does not succeed: {ask}")
+    bail!("nothing is wrong, and within {RECOVERY_MS} ms this does not succeed: {request}")
 }
 
-/// Liveness: a write succeeds, and all members get to one position.
-fn recover(world: &mut World) -> Result<()> {
+/// Liveness: a write succeeds, and all members reach the same applied index.
+fn check_recovery(world: &mut World) -> Result<()> {
     let put = flaredb_proto::v1::KvPut {
         namespace_id: EVENTUAL.0,
         key: Bytes::from_static(b"after"),
@@ -264,40 +265,42 @@ fn recover(world: &mut World) -> Result<()> {
         origin: 1,
     };
     write(world, &Command::KvPut(put))?;
-    let agreed = world.run_until(RECOVERY_MS, |world| {
+    let has_converged = world.run_until(RECOVERY_MS, |world| {
         let Some((_, leader)) = world.leader() else { return false };
-        let (status, index) = (leader.group.status(), leader.state.applied().index);
-        let at = |id: u64| {
+        let status = leader.group.status();
+        let index = leader.state.applied().index;
+        let applied_index = |id: u64| {
             let member = world.hosts.iter().find(|host| host.id == id);
             member.and_then(|host| Some(host.frontend()?.state.applied().index))
         };
-        status.last_log_index == index && status.members.iter().all(|member| at(member.id) == Some(index))
+        status.last_log_index == index
+            && status.members.iter().all(|member| applied_index(member.id) == Some(index))
     });
-    if !agreed && world.judge.is_content() {
+    if !has_converged && world.checker.has_no_findings() {
         bail!("nothing is wrong, and the members do not agree within {RECOVERY_MS} ms");
     }
     world.compare_states();
     Ok(())
 }
 
-/// Reads everything from the leader.
-fn hold(world: &mut World) -> Result<Held> {
+/// Reads all revisions and Eventual records from the leader.
+fn read_final_state(world: &mut World) -> Result<FinalState> {
     let (leader, _) = world.leader().context("nobody leads")?;
     let mut revisions: Vec<RevisionEvents> = Vec::new();
     loop {
         let from = revisions.last().map_or(1, |last| last.revision + 1);
-        match world.ask(leader, Ask::Events(from), 2500) {
-            Some(Answer::Events(batch)) if batch.revisions.is_empty() => break,
-            Some(Answer::Events(batch)) => revisions.extend(batch.revisions),
+        match world.call(leader, ClientRequest::Events(from), 2500) {
+            Some(ClientResponse::Events(batch)) if batch.revisions.is_empty() => break,
+            Some(ClientResponse::Events(batch)) => revisions.extend(batch.revisions),
             other => bail!("the leader does not show its revisions: {other:?}"),
         }
     }
     let mut raw = BTreeMap::new();
     for key in (0..8).map(|number| Bytes::from(format!("k{number}"))) {
-        match world.ask(leader, Ask::RawGet(key.clone()), 2500) {
-            Some(Answer::Raw(record)) => drop(raw.insert(key, record)),
+        match world.call(leader, ClientRequest::RawGet(key.clone()), 2500) {
+            Some(ClientResponse::Raw(record)) => drop(raw.insert(key, record)),
             other => bail!("the leader does not show an eventual record: {other:?}"),
         }
     }
-    Ok(Held { revisions, raw })
+    Ok(FinalState { revisions, raw })
 }

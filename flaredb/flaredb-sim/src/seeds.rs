@@ -1,4 +1,4 @@
-//! Plays many seeds, each in a process of its own, so that no two runs share anything.
+//! Runs many seeds, each in its own process, so that runs share no state.
 
 use std::{
     io::Read as _,
@@ -13,46 +13,47 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use crate::{planted::Bug, run::scratch};
+use crate::{planted::Bug, run::scratch_dir};
 
-/// A run that takes longer hangs.
+/// A run that takes longer is considered hung.
 const RUN_SECS_MAX: u64 = 120;
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Which seeds to play, and how.
+/// The seeds to run and their options.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seeds: Range<u64>,
     pub(crate) bug: Option<Bug>,
     pub(crate) jobs: usize,
-    /// Whether one failure is enough.
-    pub(crate) first: bool,
+    pub(crate) stop_on_failure: bool,
 }
 
-/// What came of one seed.
+/// The result of one seed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Played {
+pub(crate) struct SeedResult {
     pub(crate) seed: u64,
     pub(crate) findings: Vec<String>,
-    /// As in the run's verdict.
+    /// The run's statistics, in the order of `Verdict::counts`.
     pub(crate) counts: [u64; 7],
 }
 
-/// Plays them and hands over each that has ended.
-pub(crate) fn play(plan: &Plan, ended: impl Fn(&Played) + Sync) -> Result<Vec<Played>> {
-    let (next, enough) = (AtomicU64::new(plan.seeds.start), AtomicBool::new(false));
-    let played: Mutex<Vec<Played>> = Mutex::default();
+/// Runs the plan's seeds in parallel, invoking the callback as each finishes. Returns the results in seed
+/// order.
+pub(crate) fn run_all(plan: &Plan, on_result: impl Fn(&SeedResult) + Sync) -> Result<Vec<SeedResult>> {
+    let next = AtomicU64::new(plan.seeds.start);
+    let should_stop = AtomicBool::new(false);
+    let results: Mutex<Vec<SeedResult>> = Mutex::default();
     std::thread::scope(|scope| {
         let work = || -> Result<()> {
-            while !enough.load(Ordering::Relaxed) {
+            while !should_stop.load(Ordering::Relaxed) {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
                 if seed >= plan.seeds.end {
                     break;
                 }
-                let result = play_one(seed, plan.bug)?;
-                ended(&result);
-                enough.fetch_or(plan.first && !result.findings.is_empty(), Ordering::Relaxed);
-                played.lock().unwrap_or_else(PoisonError::into_inner).push(result);
+                let result = run_in_subprocess(seed, plan.bug)?;
+                on_result(&result);
+                should_stop.fetch_or(plan.stop_on_failure && !result.findings.is_empty(), Ordering::Relaxed);
+                results.lock().unwrap_or_else(PoisonError::into_inner).push(result);
             }
             Ok(())
         };
@@ -61,58 +62,58 @@ pub(crate) fn play(plan: &Plan, ended: impl Fn(&Played) + Sync) -> Result<Vec<Pl
             .into_iter()
             .try_for_each(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })?;
-    let mut played = played.into_inner().unwrap_or_else(PoisonError::into_inner);
-    played.sort_by_key(|played| played.seed);
-    Ok(played)
+    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    results.sort_by_key(|result| result.seed);
+    Ok(results)
 }
 
-fn play_one(seed: u64, bug: Option<Bug>) -> Result<Played> {
+fn run_in_subprocess(seed: u64, bug: Option<Bug>) -> Result<SeedResult> {
     let mut command = Command::new(std::env::current_exe()?);
-    // What the run leaves behind, its threads may still write to.
-    let dir = tempfile::tempdir_in(scratch())?;
+    // The parent owns the directory, because the child's threads may write to it until the child exits.
+    let dir = tempfile::tempdir_in(scratch_dir())?;
     command.args(["one", "--seed", &seed.to_string(), "--dir"]).arg(dir.path());
     if let Some(bug) = bug {
         command.args(["--plant", &bug.name()]);
     }
     let child = command.env("RUST_BACKTRACE", "0").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let (output, ended) = wait(child)?;
-    let mut played = Played { seed, ..Played::default() };
+    let (output, is_success) = wait(child)?;
+    let mut result = SeedResult { seed, ..SeedResult::default() };
     for line in output.lines() {
         match line.strip_prefix("counts ") {
             Some(counts) => {
-                for (count, word) in played.counts.iter_mut().zip(counts.split(' ')) {
+                for (count, word) in result.counts.iter_mut().zip(counts.split(' ')) {
                     *count = word.parse().context("a run's counts cannot be read")?;
                 }
             }
-            None => played.findings.extend(line.strip_prefix("found: ").map(str::to_owned)),
+            None => result.findings.extend(line.strip_prefix("found: ").map(str::to_owned)),
         }
     }
-    if !ended && played.findings.is_empty() {
-        played.findings.push(format!("it does not end in order: {}", output.trim()));
+    if !is_success && result.findings.is_empty() {
+        result.findings.push(format!("it does not end in order: {}", output.trim()));
     }
-    Ok(played)
+    Ok(result)
 }
 
-/// Waits for a run; returns what it printed, and whether it says itself that all is well.
+/// Waits for a run, and returns its output and whether it exited successfully.
 fn wait(mut child: Child) -> Result<(String, bool)> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        if began.elapsed() > Duration::from_secs(RUN_SECS_MAX) {
+        if started_at.elapsed() > Duration::from_secs(RUN_SECS_MAX) {
             child.kill()?;
             child.wait()?;
             return Ok((format!("it hangs for {RUN_SECS_MAX} s"), false));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     };
     let mut output = String::new();
-    if let Some(mut printed) = child.stdout.take() {
-        printed.read_to_string(&mut output)?;
+    if let Some(mut pipe) = child.stdout.take() {
+        pipe.read_to_string(&mut output)?;
     }
-    if let Some(mut printed) = child.stderr.take() {
-        printed.read_to_string(&mut output)?;
+    if let Some(mut pipe) = child.stderr.take() {
+        pipe.read_to_string(&mut output)?;
     }
     Ok((output, status.success()))
 }

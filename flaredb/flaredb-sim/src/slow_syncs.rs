@@ -12,19 +12,20 @@ const FAST_SYNC_MS: u64 = 2;
 /// Writes during which the new leader must keep its term.
 const STEADY_WRITES: usize = 3;
 
-/// Kills the leader of a healthy cluster while syncs are slow. Afterwards all nodes run again, with fast disks.
-pub(crate) fn check_failover(world: &mut World, dice: &mut SeededRng) -> Result<()> {
-    let (sync_ms, limit_ms) = LIMITS_MS[dice.index(LIMITS_MS.len())];
-    world.trace.note(format_args!("syncs take {sync_ms} ms"));
+/// Kills the leader of a healthy cluster while syncs are slow. Afterwards all nodes run again, with fast
+/// disks.
+pub(crate) fn check_failover(world: &mut World, rng: &mut SeededRng) -> Result<()> {
+    let (sync_ms, limit_ms) = LIMITS_MS[rng.index(LIMITS_MS.len())];
+    world.trace.record(format_args!("syncs take {sync_ms} ms"));
     // A node with a fast disk cannot tell from its own syncs how long its peers need.
-    let has_fast_disks = dice.permille(400);
+    let has_fast_disks = rng.permille(400);
     for host in &world.hosts {
-        let is_fast = has_fast_disks && dice.permille(400);
+        let is_fast = has_fast_disks && rng.permille(400);
         host.disk().set_sync_ms(if is_fast { FAST_SYNC_MS } else { sync_ms });
     }
     let (leader, _) = world.leader().context("there is no leader")?;
     let slot = world.hosts.iter().position(|host| host.id == leader).context("the leader has no host")?;
-    world.hosts[slot].crash(dice.permille(500))?;
+    world.hosts[slot].crash(rng.permille(500))?;
 
     check_writes(world, limit_ms).with_context(|| format!("with syncs of {sync_ms} ms"))?;
 
@@ -45,15 +46,15 @@ fn check_writes(world: &mut World, limit_ms: u64) -> Result<()> {
     let started_ms = world.now_ms;
     write(world, &put)?;
     let outage_ms = world.now_ms - started_ms;
-    world.trace.note(format_args!("writes resumed after {outage_ms} ms"));
+    world.trace.record(format_args!("writes resumed after {outage_ms} ms"));
     ensure!(outage_ms <= limit_ms, "writes resumed after {outage_ms} ms; the limit is {limit_ms} ms");
 
-    let elected = leader_and_term(world);
+    let initial = leader_and_term(world);
     for _ in 0..STEADY_WRITES {
         write(world, &put)?;
     }
     let current = leader_and_term(world);
-    ensure!(current == elected, "leader and term changed from {elected:?} to {current:?} without a fault");
+    ensure!(current == initial, "leader and term changed from {initial:?} to {current:?} without a fault");
     Ok(())
 }
 

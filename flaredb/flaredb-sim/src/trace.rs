@@ -9,7 +9,7 @@ use std::{
 /// Lines kept for a failure's report.
 const LINES_MAX: usize = 400;
 
-/// The record of a run. Clones are of the same run.
+/// The event trace of a run. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trace(Arc<Mutex<Inner>>);
 
@@ -32,7 +32,7 @@ impl Trace {
     }
 
     /// Adds an event.
-    pub(crate) fn note(&self, event: fmt::Arguments<'_>) {
+    pub(crate) fn record(&self, event: fmt::Arguments<'_>) {
         let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let line = format!("{:>6} {event}", inner.now_ms);
         for byte in line.bytes() {

@@ -23,9 +23,9 @@ use tokio_util::{
 };
 use tonic::{Status, codegen::Service as _};
 
-use crate::net::{Broken, End, Frame, Head, Net, Reply, ReplyTo};
+use crate::net::{ConnectionBroken, Frame, Head, Net, Reply, ReplyTo, StreamEnd};
 
-/// The way from one node to another.
+/// A simulated link from one node to another.
 pub(crate) struct Wire {
     pub(crate) net: Net,
     pub(crate) from: u64,
@@ -36,10 +36,11 @@ pub(crate) struct Wire {
 impl Link for Wire {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, LinkError>> {
         let (parts, body) = request.into_parts();
-        let (net, ends) = (self.net.clone(), (self.from, self.to));
-        let streams = parts.uri.path().ends_with("/Append");
+        let net = self.net.clone();
+        let ends = (self.from, self.to);
+        let is_streaming = parts.uri.path().ends_with("/Append");
         let head = Head { uri: parts.uri, headers: parts.headers };
-        match streams {
+        match is_streaming {
             true => stream(net, ends, head, body, self.tasks.clone()).boxed(),
             false => unary(net, ends, head, body).boxed(),
         }
@@ -52,14 +53,15 @@ async fn next_frame(body: &mut Body) -> Option<Result<http_body::Frame<Bytes>, S
 
 /// Reads a body to its end.
 async fn collect(mut body: Body) -> Result<(Bytes, Option<HeaderMap>), Status> {
-    let (mut whole, mut trailers) = (BytesMut::new(), None);
+    let mut buffer = BytesMut::new();
+    let mut trailers = None;
     while let Some(frame) = next_frame(&mut body).await {
         match frame?.into_data() {
-            Ok(bytes) => whole.extend_from_slice(&bytes),
+            Ok(bytes) => buffer.extend_from_slice(&bytes),
             Err(frame) => trailers = frame.into_trailers().ok(),
         }
     }
-    Ok((whole.freeze(), trailers))
+    Ok((buffer.freeze(), trailers))
 }
 
 fn response(headers: HeaderMap, body: Body) -> Response<Body> {
@@ -70,14 +72,14 @@ fn response(headers: HeaderMap, body: Body) -> Response<Body> {
 
 async fn unary(net: Net, ends: (u64, u64), head: Head, body: Body) -> Result<Response<Body>, LinkError> {
     let (body, _trailers) = collect(body).await?;
-    let (reply, replied) = oneshot::channel();
+    let (reply, receiver) = oneshot::channel();
     net.call(ends, head, body, reply);
-    match replied.await {
+    match receiver.await {
         Ok(Ok(Reply { headers, body, trailers })) => {
-            Ok(response(headers, Body::new(Whole { body: Some(body), trailers })))
+            Ok(response(headers, Body::new(BufferedBody { body: Some(body), trailers })))
         }
-        Ok(Err(Broken)) => Err(Box::new(Status::unavailable("the connection broke"))),
-        // Nobody will ever answer: the caller has a deadline.
+        Ok(Err(ConnectionBroken)) => Err(Box::new(Status::unavailable("the connection broke"))),
+        // The call was lost silently. Hang until the caller's deadline cancels this future.
         Err(_lost) => std::future::pending().await,
     }
 }
@@ -89,21 +91,22 @@ async fn stream(
     body: Body,
     tasks: TaskTracker,
 ) -> Result<Response<Body>, LinkError> {
-    let (id, mut answers) = net.open(ends, head);
+    let (id, mut response_frames) = net.open(ends, head);
     let stop = CancellationToken::new();
-    tasks.spawn(pump(net.clone(), id, End::Callee, body, stop.clone()));
-    // Dropped when the caller no longer waits.
+    tasks.spawn(pump(net.clone(), id, StreamEnd::Callee, body, stop.clone()));
+    // Cancels the request pump when the caller drops the call.
     let guard = stop.clone().drop_guard();
-    match answers.recv().await {
-        Some(Frame::Headers(headers)) => {
-            Ok(response(headers, Body::new(Incoming { frames: answers, ended: false, _stop: guard })))
-        }
+    match response_frames.recv().await {
+        Some(Frame::Headers(headers)) => Ok(response(
+            headers,
+            Body::new(StreamingBody { frames: response_frames, is_finished: false, _stop: guard }),
+        )),
         _ => Err(Box::new(Status::unavailable("the connection broke"))),
     }
 }
 
-/// Sends a body's frames until it ends or nobody wants them any more.
-async fn pump(net: Net, id: u64, to: End, mut body: Body, stop: CancellationToken) {
+/// Sends a body's frames until it ends, the stream breaks or `stop` is cancelled.
+async fn pump(net: Net, id: u64, to: StreamEnd, mut body: Body, stop: CancellationToken) {
     loop {
         let frame = tokio::select! {
             biased;
@@ -118,14 +121,14 @@ async fn pump(net: Net, id: u64, to: End, mut body: Body, stop: CancellationToke
             },
         };
         let Some(frame) = frame else { continue };
-        let last = matches!(frame, Frame::End | Frame::Reset);
-        if !net.send_frame(id, to, frame) || last {
+        let is_last = matches!(frame, Frame::End | Frame::Reset);
+        if !net.send_frame(id, to, frame) || is_last {
             return;
         }
     }
 }
 
-/// Answers a call.
+/// Serves a unary call.
 pub(crate) async fn serve(
     net: Net,
     ends: (u64, u64),
@@ -134,16 +137,17 @@ pub(crate) async fn serve(
     reply: Option<ReplyTo>,
 ) {
     let (head, body) = call;
-    let answered = service.call(request(head, Body::new(Whole { body: Some(body), trailers: None }))).await;
-    let Ok(answer) = answered;
-    let (parts, body) = answer.into_parts();
+    let request_body = Body::new(BufferedBody { body: Some(body), trailers: None });
+    let result = service.call(request(head, request_body)).await;
+    let Ok(response) = result;
+    let (parts, body) = response.into_parts();
     let Ok((body, trailers)) = collect(body).await else { return };
     if let Some(reply) = reply {
         net.reply(ends, reply, Reply { headers: parts.headers, body, trailers });
     }
 }
 
-/// Answers a stream.
+/// Serves a streaming call.
 pub(crate) async fn serve_stream(
     net: Net,
     id: u64,
@@ -152,11 +156,12 @@ pub(crate) async fn serve_stream(
     frames: mpsc::Receiver<Frame>,
 ) {
     let stop = CancellationToken::new();
-    let body = Body::new(Incoming { frames, ended: false, _stop: CancellationToken::new().drop_guard() });
-    let Ok(answer) = service.call(request(head, body)).await;
-    let (parts, body) = answer.into_parts();
-    if net.send_frame(id, End::Caller, Frame::Headers(parts.headers)) {
-        pump(net, id, End::Caller, body, stop).await;
+    let body =
+        Body::new(StreamingBody { frames, is_finished: false, _stop: CancellationToken::new().drop_guard() });
+    let Ok(response) = service.call(request(head, body)).await;
+    let (parts, body) = response.into_parts();
+    if net.send_frame(id, StreamEnd::Caller, Frame::Headers(parts.headers)) {
+        pump(net, id, StreamEnd::Caller, body, stop).await;
     }
 }
 
@@ -168,13 +173,13 @@ fn request(head: Head, body: Body) -> Request<Body> {
     request
 }
 
-/// A body that is here already.
-struct Whole {
+/// A fully buffered body.
+struct BufferedBody {
     body: Option<Bytes>,
     trailers: Option<HeaderMap>,
 }
 
-impl http_body::Body for Whole {
+impl http_body::Body for BufferedBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -187,15 +192,15 @@ impl http_body::Body for Whole {
     }
 }
 
-/// A body that arrives in pieces.
-struct Incoming {
+/// A body that arrives frame by frame.
+struct StreamingBody {
     frames: mpsc::Receiver<Frame>,
-    ended: bool,
-    /// Ends what goes the other way when this end is no longer wanted.
+    is_finished: bool,
+    /// Cancels the opposite direction of the stream when this body is dropped.
     _stop: DropGuard,
 }
 
-impl http_body::Body for Incoming {
+impl http_body::Body for StreamingBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -203,7 +208,7 @@ impl http_body::Body for Incoming {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<http_body::Frame<Bytes>, Status>>> {
-        if self.ended {
+        if self.is_finished {
             return Poll::Ready(None);
         }
         loop {
@@ -214,11 +219,11 @@ impl http_body::Body for Incoming {
                 }
                 Some(Frame::Headers(_)) => {}
                 Some(Frame::End) => {
-                    self.ended = true;
+                    self.is_finished = true;
                     return Poll::Ready(None);
                 }
                 Some(Frame::Reset) | None => {
-                    self.ended = true;
+                    self.is_finished = true;
                     return Poll::Ready(Some(Err(Status::unavailable("the connection broke"))));
                 }
             }
