@@ -1,4 +1,4 @@
-//! Keeps the DNS records that load balancers and floating IPs own in step with their addresses.
+//! Keeps the DNS records owned by load balancers and floating IPs in sync with their addresses.
 
 mod hosts;
 
@@ -17,16 +17,16 @@ use tokio::time::{Instant, sleep};
 use tonic::{Status, transport::Channel};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Records that somebody has changed by hand are repaired after this time.
+/// Names are republished at this interval, which repairs manually edited records.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Addresses by their names.
+/// Addresses by DNS name.
 pub type Names = BTreeMap<String, BTreeSet<IpAddr>>;
 
 /// Host names by project ID.
 pub type Hosts = BTreeMap<String, BTreeSet<String>>;
 
-/// FlashDNS's API for owned names. The default has no FlashDNS to call.
+/// A client of FlashDNS's API for owned names. The default value is not connected to any FlashDNS.
 #[derive(Debug, Clone, Default)]
 pub struct Publisher {
     client: Option<OwnedNamesClient<Channel>>,
@@ -35,20 +35,20 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// For the service `owner`, by its setting `dns_api`.
+    /// Creates a publisher for the service `owner`. `url` is the service's `dns_api` setting.
     ///
     /// # Errors
-    /// When that is no URL.
+    /// If `url` is not a URL.
     pub fn new(owner: &'static str, url: Option<&str>, context: &Context) -> Result<Self, ConfigError> {
         let channel = url.map(|url| crate::channel("dns_api", url, context)).transpose()?;
         let hosts = channel.clone().map(HostNamesClient::new);
         Ok(Self { client: channel.map(OwnedNamesClient::new), hosts, owner })
     }
 
-    /// The canonical form of a name that may be owned. An empty name stands for none.
+    /// Checks that the service may own `name`, and returns its canonical form. An empty name means no name.
     ///
     /// # Errors
-    /// When the name is in no zone, has other records, or is asked for by somebody who may not edit zones.
+    /// If the name is not in any zone or has other records, or if the caller is not an operator.
     pub async fn check(&self, name: &str, is_operator: bool) -> Result<String, Status> {
         if name.is_empty() {
             return Ok(String::new());
@@ -63,45 +63,43 @@ impl Publisher {
             .clone()
             .ok_or_else(|| Status::failed_precondition("DNS names need the setting dns_api"))?;
         let request = CheckOwnedNameRequest { owner: self.owner.to_owned(), name: name.to_owned() };
-        let checked = client.check_owned_name(request).await;
-        Ok(checked
-            .map_err(|status| Status::new(status.code(), format!("FlashDNS: {}", status.message())))?
-            .into_inner()
-            .name)
+        let result = client.check_owned_name(request).await;
+        let response =
+            result.map_err(|status| Status::new(status.code(), format!("FlashDNS: {}", status.message())))?;
+        Ok(response.into_inner().name)
     }
 
-    /// Publishes names until the process ends. `desired` gives all of them, or `None` while another process is in charge.
+    /// Publishes names until shutdown. `desired` returns all names, or `None` while another process is
+    /// responsible for them.
     pub fn spawn<F: Future<Output = Option<Names>> + Send>(
         &self,
         context: &Context,
         desired: impl Fn() -> F + Send + 'static,
     ) {
-        let (Some(mut client), owner, stop) = (self.client.clone(), self.owner, context.tasks.shutdown())
-        else {
-            return;
-        };
+        let Some(mut client) = self.client.clone() else { return };
+        let owner = self.owner;
+        let shutdown = context.tasks.shutdown();
         let reconcile = async move {
             let mut published: Option<(Names, Instant)> = None;
             loop {
                 sleep(POLL_INTERVAL).await;
                 let Some(names) = desired().await else { continue };
-                if published
-                    .as_ref()
-                    .is_some_and(|(before, at)| *before == names && at.elapsed() < RESYNC_INTERVAL)
-                {
+                if published.as_ref().is_some_and(|(previous, published_at)| {
+                    *previous == names && published_at.elapsed() < RESYNC_INTERVAL
+                }) {
                     continue;
                 }
-                let owned = |(name, addresses): (&String, &BTreeSet<IpAddr>)| OwnedName {
+                let to_owned_name = |(name, addresses): (&String, &BTreeSet<IpAddr>)| OwnedName {
                     name: name.clone(),
                     addresses: addresses.iter().map(ToString::to_string).collect(),
                 };
                 let request = SetOwnedNamesRequest {
                     owner: owner.to_owned(),
-                    names: names.iter().map(owned).collect(),
+                    names: names.iter().map(to_owned_name).collect(),
                 };
                 match client.set_owned_names(request).await {
-                    Ok(answer) => {
-                        for problem in answer.into_inner().problems {
+                    Ok(response) => {
+                        for problem in response.into_inner().problems {
                             tracing::warn!(problem, "a DNS name was not published");
                         }
                         published = Some((names, Instant::now()));
@@ -111,7 +109,7 @@ impl Publisher {
             }
         };
         context.tasks.spawn("DNS names", async move {
-            stop.run_until_cancelled(reconcile).await;
+            shutdown.run_until_cancelled(reconcile).await;
         });
     }
 }

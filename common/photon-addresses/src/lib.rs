@@ -10,13 +10,13 @@ use std::time::Duration;
 use photon_runtime::{ConfigError, Context, errors::chain};
 use tonic::transport::Channel;
 
-/// How long another service may take for a call.
+/// Timeout for a call to another service.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A lazy connection to the control API of another service, made with this process's certificate.
+/// Returns a lazy channel to another service's control API, authenticated with this process's certificate.
 ///
 /// # Errors
-/// When the value of the setting `key` is no URL.
+/// If `url`, the value of the setting `key`, is not a URL.
 pub fn channel(key: &str, url: &str, context: &Context) -> Result<Channel, ConfigError> {
     let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
     let endpoint = tls.endpoint(url).map_err(|error| {

@@ -1,4 +1,4 @@
-//! Sockets for whole Ethernet frames, and the node's own addresses.
+//! Raw Ethernet sockets, and the node's own addresses.
 
 use std::{
     collections::BTreeSet,
@@ -16,10 +16,10 @@ use nix::{
     },
 };
 
-/// A non-blocking socket that receives frames of an EtherType (0: none) at an interface (0: all).
+/// Opens a non-blocking socket that receives frames of one EtherType (0: none) on one interface (0: all).
 ///
 /// # Errors
-/// Without `CAP_NET_RAW`, or when there is no such interface.
+/// If the process lacks `CAP_NET_RAW` or the interface does not exist.
 pub fn open(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
     let address = sockaddr_ll {
         sll_family: u16::try_from(AF_PACKET).map_err(io::Error::other)?,
@@ -30,23 +30,23 @@ pub fn open(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
         sll_halen: 0,
         sll_addr: [0; 8],
     };
-    // SAFETY: it points to a whole `sockaddr_ll`, which is copied.
+    // SAFETY: the pointer refers to a complete `sockaddr_ll`, which is copied.
     let address = unsafe { LinkAddr::from_raw(ptr::from_ref(&address).cast(), None) };
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-    // It receives nothing before it is bound.
+    // With no protocol, the socket receives nothing until it is bound.
     let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None::<SockProtocol>)?;
     bind(socket.as_raw_fd(), &address.ok_or(io::ErrorKind::InvalidInput)?)?;
     Ok(socket)
 }
 
-/// The MAC address of an interface.
+/// Returns the MAC address of an interface.
 ///
 /// # Errors
-/// When there is no such interface.
+/// If the interface does not exist.
 pub fn mac_address(interface: u32) -> io::Result<[u8; 6]> {
-    let mut links = getifaddrs()?.filter_map(|found| found.address?.as_link_addr().copied());
-    let found = links.find(|link| link.ifindex() == interface as usize).and_then(|link| link.addr());
-    found.ok_or_else(|| io::ErrorKind::NotFound.into())
+    let mut links = getifaddrs()?.filter_map(|entry| entry.address?.as_link_addr().copied());
+    let mac = links.find(|link| link.ifindex() == interface as usize).and_then(|link| link.addr());
+    mac.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 /// Whether an address can be reached from beyond its link.
@@ -60,8 +60,8 @@ pub fn is_routable(address: IpAddr) -> bool {
 
 /// The routable addresses of this node.
 pub fn node_addresses() -> BTreeSet<IpAddr> {
-    let addresses = getifaddrs().into_iter().flatten().filter_map(|found| {
-        let address = found.address?;
+    let addresses = getifaddrs().into_iter().flatten().filter_map(|entry| {
+        let address = entry.address?;
         let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
         ipv4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
     });

@@ -17,7 +17,7 @@ impl Publisher {
         let request = ProjectHostNames { project_id: project.to_owned(), names: names.to_vec() };
         match client.claim_host_names(request).await {
             // While an older FlashDNS runs, no project has a zone.
-            Err(status) if status.code() != Code::Unimplemented => Err(attributed(&status)),
+            Err(status) if status.code() != Code::Unimplemented => Err(with_flashdns_prefix(&status)),
             _ => Ok(()),
         }
     }
@@ -31,11 +31,11 @@ impl Publisher {
             return Err(Status::failed_precondition("DNS-01 challenges need the setting dns_api"));
         };
         let request = CheckAcmeDomainRequest { project_id: project.to_owned(), name: name.to_owned() };
-        client.check_acme_domain(request).await.map(drop).map_err(|status| attributed(&status))
+        client.check_acme_domain(request).await.map(drop).map_err(|status| with_flashdns_prefix(&status))
     }
 
-    /// Reports the names in use until the process ends. `desired` returns all of them, or `None` while another
-    /// process is in charge.
+    /// Reports the names in use until the process ends. `desired` returns all of them, or `None` while
+    /// another process is in charge.
     pub fn spawn_hosts<F: Future<Output = Option<Hosts>> + Send>(
         &self,
         context: &Context,
@@ -51,7 +51,7 @@ impl Publisher {
                 if reported.as_ref() == Some(&hosts) && reported_at.elapsed() < RESYNC_INTERVAL {
                     continue;
                 }
-                match client.set_host_names(report(&hosts)).await {
+                match client.set_host_names(to_request(&hosts)).await {
                     Ok(_) => {
                         reported = Some(hosts);
                         reported_at = Instant::now();
@@ -67,7 +67,7 @@ impl Publisher {
     }
 }
 
-fn report(hosts: &Hosts) -> SetHostNamesRequest {
+fn to_request(hosts: &Hosts) -> SetHostNamesRequest {
     let projects = hosts.iter().map(|(project, names)| ProjectHostNames {
         project_id: project.clone(),
         names: names.iter().cloned().collect(),
@@ -75,6 +75,6 @@ fn report(hosts: &Hosts) -> SetHostNamesRequest {
     SetHostNamesRequest { projects: projects.collect() }
 }
 
-fn attributed(status: &Status) -> Status {
+fn with_flashdns_prefix(status: &Status) -> Status {
     Status::new(status.code(), format!("FlashDNS: {}", status.message()))
 }
