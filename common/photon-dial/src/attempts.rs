@@ -1,137 +1,144 @@
-//! Decides what follows a failed attempt: another one, where and when, or the end. Pure.
+//! The retry policy: decides whether, where and when to retry a failed attempt. No I/O.
 
 use std::time::Duration;
 
-/// What went wrong at one node.
+/// An error from one node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{endpoint}: {message}")]
 pub struct NodeError {
-    /// The node.
+    /// The node's endpoint.
     pub endpoint: String,
-    /// Its words, or those of the connection to it.
+    /// The error message from the node or the transport.
     pub message: String,
 }
 
 impl NodeError {
-    /// Silence.
-    pub fn no_answer(endpoint: &str, waited: Duration) -> Self {
-        let message = format!("no answer within {} ms", waited.as_millis());
+    /// Creates the error for a node that did not respond in time.
+    pub fn no_answer(endpoint: &str, elapsed: Duration) -> Self {
+        let message = format!("no answer within {} ms", elapsed.as_millis());
         Self { endpoint: endpoint.to_owned(), message }
     }
 }
 
-/// A client library's error: what it must be able to say.
+/// The constructors that a client library's error type must provide.
 pub trait CallError {
-    /// It did not happen: no node could do it before the deadline.
+    /// The request was not applied: no node could serve it before the deadline.
     fn unavailable(source: NodeError) -> Self;
-    /// It may or may not have happened.
+    /// The request may or may not have been applied.
     fn indeterminate(source: NodeError) -> Self;
 }
 
-/// What is known after an attempt that brought no answer.
+/// The classification of a failed attempt.
 #[derive(Debug)]
 pub enum Outcome<E> {
-    /// It was judged, and is refused anywhere.
+    /// The request was rejected, and any other node would reject it too.
     Refused(E),
-    /// It did not happen; ask the leader, at this address if the node knew it.
+    /// Not applied: the request must go to the leader. Holds the leader's address if the node knew it.
     Redirected(Option<String>),
-    /// It did not happen: no connection could be made.
+    /// Not applied: connecting to the node failed.
     Unreachable,
-    /// It did not happen: this node cannot do it now.
+    /// Not applied: the node cannot serve the request now.
     Unavailable,
-    /// It did not happen: this node has too much to do.
+    /// Not applied: the node is overloaded.
     Busy,
-    /// It may or may not have happened.
+    /// The request may or may not have been applied.
     Unknown,
 }
 
-/// What repeating a request can do.
+/// Whether a request is safe to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Safety {
-    /// Nothing: it changes nothing.
+    /// Safe: the request is read-only.
     Read,
-    /// Nothing more than the first one did: it carries an idempotency id or a timestamp.
+    /// Safe: the request carries an idempotency id or a timestamp.
     Idempotent,
-    /// It can take effect twice, so it is repeated only after it certainly did not happen.
+    /// The request could take effect twice, so it is retried only if it was definitely not applied.
     Once,
 }
 
-/// Where the next attempt goes.
+/// The target of the next attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// To the leader, at this address.
+    /// The leader, at this address.
     Leader(String),
-    /// To another node.
+    /// Another node.
     Other,
-    /// To the same node.
+    /// The same node.
     Same,
 }
 
-/// What follows.
+/// The decision after a failed attempt.
 #[derive(Debug)]
 pub enum Verdict<E> {
-    /// Another attempt, at once (`None`) or after the pause of this round.
+    /// Retry, either immediately (`None`) or after the backoff delay for the given round.
     Again(Next, Option<u32>),
-    /// No other attempt.
+    /// Stop retrying and return this error.
     End(E),
 }
 
-/// The attempts of one call.
+/// The retry state of one call.
 #[derive(Debug)]
 pub struct Attempts {
     safety: Safety,
-    failed: u32,
-    maybe_done: bool,
+    failures: u32,
+    maybe_applied: bool,
     unreachable: Option<String>,
 }
 
 impl Attempts {
-    /// None yet.
+    /// Creates the state for a call with no attempts yet.
     pub fn new(safety: Safety) -> Self {
-        Self { safety, failed: 0, maybe_done: false, unreachable: None }
+        Self { safety, failures: 0, maybe_applied: false, unreachable: None }
     }
 
-    /// Judges a failed attempt. `nodes` is how many there are to ask.
-    pub fn judge<E: CallError>(&mut self, outcome: Outcome<E>, at: &NodeError, nodes: u32) -> Verdict<E> {
+    /// Records a failed attempt and decides whether and where to retry. `node_count` is the number of nodes
+    /// that can be tried.
+    pub fn judge<E: CallError>(
+        &mut self,
+        outcome: Outcome<E>,
+        node_error: &NodeError,
+        node_count: u32,
+    ) -> Verdict<E> {
         let next = match outcome {
-            Outcome::Refused(error) => return Verdict::End(self.refused(error, at)),
+            Outcome::Refused(error) => return Verdict::End(self.rejection_error(error, node_error)),
             Outcome::Unknown => {
-                self.maybe_done |= self.safety != Safety::Read;
+                self.maybe_applied |= self.safety != Safety::Read;
                 if self.safety == Safety::Once {
-                    return Verdict::End(self.given_up(at.clone()));
+                    return Verdict::End(self.given_up(node_error.clone()));
                 }
                 Next::Other
             }
             Outcome::Redirected(Some(leader)) if !self.is_unreachable(&leader) => Next::Leader(leader),
             Outcome::Unreachable => {
-                self.unreachable = Some(at.endpoint.clone());
+                self.unreachable = Some(node_error.endpoint.clone());
                 Next::Other
             }
             Outcome::Redirected(_) | Outcome::Unavailable => Next::Other,
             Outcome::Busy => Next::Same,
         };
-        let waits = next == Next::Same || self.failed >= nodes;
-        // Asking each node once costs no pause; from then on the cluster needs time rather than questions.
-        let round = waits.then(|| self.failed.saturating_sub(nodes));
-        self.failed = self.failed.saturating_add(1);
+        let backs_off = next == Next::Same || self.failures >= node_count;
+        // Try each node once without delay. After that, back off to give the cluster time to recover.
+        let round = backs_off.then(|| self.failures.saturating_sub(node_count));
+        self.failures = self.failures.saturating_add(1);
         Verdict::Again(next, round)
     }
 
-    /// What to report when there is no time for another attempt.
+    /// Returns the error to report when no time is left for another attempt.
     pub fn given_up<E: CallError>(&self, source: NodeError) -> E {
-        if self.maybe_done { E::indeterminate(source) } else { E::unavailable(source) }
+        if self.maybe_applied { E::indeterminate(source) } else { E::unavailable(source) }
     }
 
-    /// A refusal says nothing about an earlier attempt that nobody answered. (A conflict is no refusal but an answer:
-    /// it was found with the idempotency id in view.)
-    fn refused<E: CallError>(&self, error: E, at: &NodeError) -> E {
-        if self.maybe_done { E::indeterminate(at.clone()) } else { error }
+    /// Returns the error to report for a rejection, which does not prove that an earlier attempt without a
+    /// response was not applied. (A conflict is a response, not a rejection: the server has taken the
+    /// idempotency id into account.)
+    fn rejection_error<E: CallError>(&self, error: E, node_error: &NodeError) -> E {
+        if self.maybe_applied { E::indeterminate(node_error.clone()) } else { error }
     }
 
-    /// A follower may name a dead leader until the next election; going there again teaches nobody anything.
+    /// Followers may redirect to a dead leader until the next election, and trying it again is pointless.
     fn is_unreachable(&self, leader: &str) -> bool {
-        let bare = |address: &str| address.trim_end_matches('/').to_owned();
-        self.unreachable.as_ref().is_some_and(|endpoint| bare(endpoint) == bare(leader))
+        let normalize = |address: &str| address.trim_end_matches('/').to_owned();
+        self.unreachable.as_ref().is_some_and(|endpoint| normalize(endpoint) == normalize(leader))
     }
 }
 
@@ -141,18 +148,18 @@ pub(crate) mod tests {
 
     use super::*;
 
-    fn at(endpoint: &str) -> NodeError {
+    fn error_at(endpoint: &str) -> NodeError {
         NodeError { endpoint: endpoint.to_owned(), message: "words".to_owned() }
     }
 
     #[derive(Debug)]
-    pub(crate) enum Failed {
+    pub(crate) enum TestError {
         NotFound,
         Unavailable,
         Indeterminate,
     }
 
-    impl CallError for Failed {
+    impl CallError for TestError {
         fn unavailable(_source: NodeError) -> Self {
             Self::Unavailable
         }
@@ -162,11 +169,11 @@ pub(crate) mod tests {
         }
     }
 
-    fn refusal() -> Outcome<Failed> {
-        Outcome::Refused(Failed::NotFound)
+    fn rejection() -> Outcome<TestError> {
+        Outcome::Refused(TestError::NotFound)
     }
 
-    fn outcome(number: u8) -> Outcome<Failed> {
+    fn outcome(number: u8) -> Outcome<TestError> {
         match number {
             0 => Outcome::Redirected(Some("http://l".to_owned())),
             1 => Outcome::Redirected(None),
@@ -178,39 +185,46 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn redirect_is_followed_at_once() {
+    fn redirect_is_followed_immediately() {
         let mut attempts = Attempts::new(Safety::Once);
-        let verdict =
-            attempts.judge::<Failed>(Outcome::Redirected(Some("http://b".to_owned())), &at("http://a"), 3);
+        let verdict = attempts.judge::<TestError>(
+            Outcome::Redirected(Some("http://b".to_owned())),
+            &error_at("http://a"),
+            3,
+        );
         assert!(matches!(verdict, Verdict::Again(Next::Leader(leader), None) if leader == "http://b"));
     }
 
     #[test]
-    fn redirect_to_a_leader_that_was_just_unreachable_is_not_followed() {
+    fn redirect_to_unreachable_leader_is_ignored() {
         let mut attempts = Attempts::new(Safety::Once);
-        attempts.judge::<Failed>(Outcome::Unreachable, &at("http://a"), 3);
-        let verdict =
-            attempts.judge::<Failed>(Outcome::Redirected(Some("http://a/".to_owned())), &at("http://b"), 3);
+        attempts.judge::<TestError>(Outcome::Unreachable, &error_at("http://a"), 3);
+        let verdict = attempts.judge::<TestError>(
+            Outcome::Redirected(Some("http://a/".to_owned())),
+            &error_at("http://b"),
+            3,
+        );
         assert!(matches!(verdict, Verdict::Again(Next::Other, None)), "{verdict:?}");
     }
 
     #[test]
-    fn unknown_outcome_of_a_write_without_id_is_the_end_and_is_told_so() {
-        let verdict = Attempts::new(Safety::Once).judge::<Failed>(Outcome::Unknown, &at("http://a"), 3);
-        assert!(matches!(verdict, Verdict::End(Failed::Indeterminate)), "{verdict:?}");
+    fn unknown_outcome_of_non_idempotent_write_is_indeterminate() {
+        let verdict =
+            Attempts::new(Safety::Once).judge::<TestError>(Outcome::Unknown, &error_at("http://a"), 3);
+        assert!(matches!(verdict, Verdict::End(TestError::Indeterminate)), "{verdict:?}");
     }
 
     #[test]
-    fn busy_node_is_asked_again_after_a_pause() {
-        let verdict = Attempts::new(Safety::Once).judge::<Failed>(Outcome::Busy, &at("http://a"), 3);
+    fn busy_node_is_retried_after_backoff() {
+        let verdict = Attempts::new(Safety::Once).judge::<TestError>(Outcome::Busy, &error_at("http://a"), 3);
         assert!(matches!(verdict, Verdict::Again(Next::Same, Some(0))), "{verdict:?}");
     }
 
     #[test]
-    fn each_node_is_asked_once_before_the_first_pause() {
+    fn each_node_is_tried_before_first_backoff() {
         let mut attempts = Attempts::new(Safety::Read);
         let rounds: Vec<Option<u32>> = (0..5)
-            .map(|_| match attempts.judge::<Failed>(Outcome::Unavailable, &at("http://a"), 3) {
+            .map(|_| match attempts.judge::<TestError>(Outcome::Unavailable, &error_at("http://a"), 3) {
                 Verdict::Again(_, round) => round,
                 Verdict::End(error) => panic!("{error:?}"),
             })
@@ -220,29 +234,29 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn a_write_that_may_have_happened_is_never_reported_otherwise(
+        fn possibly_applied_write_is_always_indeterminate(
             steps in prop::collection::vec(0..6_u8, 0..20),
             refused in any::<bool>(),
         ) {
             let mut attempts = Attempts::new(Safety::Idempotent);
             let unknown = steps.contains(&5);
             for step in steps {
-                prop_assert!(matches!(attempts.judge(outcome(step), &at("http://a"), 3), Verdict::Again(..)));
+                prop_assert!(matches!(attempts.judge(outcome(step), &error_at("http://a"), 3), Verdict::Again(..)));
             }
-            let error: Failed = match attempts.judge(refusal(), &at("http://a"), 3) {
+            let error: TestError = match attempts.judge(rejection(), &error_at("http://a"), 3) {
                 Verdict::End(error) if refused => error,
-                _ => attempts.given_up(at("http://a")),
+                _ => attempts.given_up(error_at("http://a")),
             };
-            prop_assert_eq!(matches!(error, Failed::Indeterminate), unknown);
+            prop_assert_eq!(matches!(error, TestError::Indeterminate), unknown);
         }
 
         #[test]
-        fn a_read_is_repeated_after_everything_but_a_refusal(steps in prop::collection::vec(0..6_u8, 0..20)) {
+        fn read_is_retried_unless_rejected(steps in prop::collection::vec(0..6_u8, 0..20)) {
             let mut attempts = Attempts::new(Safety::Read);
             for step in steps {
-                prop_assert!(matches!(attempts.judge(outcome(step), &at("http://a"), 3), Verdict::Again(..)));
+                prop_assert!(matches!(attempts.judge(outcome(step), &error_at("http://a"), 3), Verdict::Again(..)));
             }
-            prop_assert!(matches!(attempts.judge(refusal(), &at("http://a"), 3), Verdict::End(Failed::NotFound)), "refusal");
+            prop_assert!(matches!(attempts.judge(rejection(), &error_at("http://a"), 3), Verdict::End(TestError::NotFound)), "refusal");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! A certificate that can be replaced while connections are made with it.
+//! A certificate that can be replaced while it is in use.
 //!
-//! Clients are configured with PEM texts, and keep them for as long as they live. So that these need not be told one by one, a
-//! process says once that it renews its certificate ([`Certificate::renewable`]). Whoever is given the same text then shows the
-//! newest one.
+//! Clients are configured with PEM data and keep it for their lifetime. To avoid updating each client, a
+//! process registers its certificate once with [`Certificate::renewable`]. Every client configured with the
+//! same PEM data then presents the newest certificate.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 
@@ -15,62 +15,66 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-/// The certificates that this process renews, each by the text that it began with.
+/// The certificates that this process renews, keyed by their initial PEM chain.
 static RENEWABLE: Mutex<Vec<(Vec<u8>, Weak<Certificate>)>> = Mutex::new(Vec::new());
 
-/// A certificate chain with its key, as both ends of a connection show it.
+/// A certificate chain and its private key, for use by TLS clients and servers.
 #[derive(Debug)]
 pub struct Certificate(RwLock<Arc<CertifiedKey>>);
 
-/// Why credentials cannot be used.
+/// An error from loading TLS credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// A text is no PEM of what it should be.
+    /// The data is not PEM of the expected type.
     #[error(transparent)]
     Pem(#[from] pem::Error),
-    /// The key does not fit the certificate, or is of an unknown kind.
+    /// The key does not match the certificate, or its type is unsupported.
     #[error(transparent)]
     Tls(#[from] rustls::Error),
 }
 
 impl Certificate {
-    /// A certificate that its holder will [`replace`](Self::replace).
+    /// Loads and registers a certificate that the caller will later [`replace`](Self::replace).
     ///
     /// # Errors
-    /// When the texts are not a chain and its key.
+    /// If the PEM data is not a chain and its key.
     pub fn renewable(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<Self>, CredentialsError> {
-        let certificate = Self::of(chain_pem, key_pem)?;
-        let mut all = RENEWABLE.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|(first, known)| known.strong_count() > 0 && first != chain_pem);
-        all.push((chain_pem.to_vec(), Arc::downgrade(&certificate)));
+        let certificate = Self::from_pem(chain_pem, key_pem)?;
+        let mut registry = RENEWABLE.lock().unwrap_or_else(PoisonError::into_inner);
+        registry.retain(|(initial_pem, weak)| weak.strong_count() > 0 && initial_pem != chain_pem);
+        registry.push((chain_pem.to_vec(), Arc::downgrade(&certificate)));
         Ok(certificate)
     }
 
-    /// The certificate of these texts, or what has taken its place.
-    pub(crate) fn of(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<Self>, CredentialsError> {
-        // First, so that only who has the key gets the renewed one.
-        let given = certified(chain_pem, key_pem)?;
-        let all = RENEWABLE.lock().unwrap_or_else(PoisonError::into_inner);
-        let renewable = all.iter().find(|(first, _)| first == chain_pem).and_then(|(_, it)| it.upgrade());
-        Ok(renewable.unwrap_or_else(|| Arc::new(Self(RwLock::new(given)))))
+    /// Loads a certificate. If the chain is registered as renewable, returns the registered certificate
+    /// instead.
+    pub(crate) fn from_pem(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<Self>, CredentialsError> {
+        // Validate first, so that only a caller with the private key gets the renewed certificate.
+        let key = parse_certified_key(chain_pem, key_pem)?;
+        let registry = RENEWABLE.lock().unwrap_or_else(PoisonError::into_inner);
+        let renewable = registry
+            .iter()
+            .find(|(initial_pem, _)| initial_pem == chain_pem)
+            .and_then(|(_, weak)| weak.upgrade());
+        Ok(renewable.unwrap_or_else(|| Arc::new(Self(RwLock::new(key)))))
     }
 
-    /// Shows another one from now on. Open connections stay.
+    /// Replaces the certificate for future handshakes. Open connections are unaffected.
     ///
     /// # Errors
-    /// When the texts are not a chain and its key; the old one is shown then.
+    /// If the PEM data is not a chain and its key. The old certificate then stays in use.
     pub fn replace(&self, chain_pem: &[u8], key_pem: &[u8]) -> Result<(), CredentialsError> {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = certified(chain_pem, key_pem)?;
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = parse_certified_key(chain_pem, key_pem)?;
         Ok(())
     }
 
-    /// What is shown now.
+    /// Returns the current chain and key.
     pub fn current(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-fn certified(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, CredentialsError> {
+fn parse_certified_key(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, CredentialsError> {
     let chain = CertificateDer::pem_slice_iter(chain_pem).collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(key_pem)?;
     Ok(Arc::new(CertifiedKey::from_der(chain, key, &ring::default_provider())?))

@@ -1,18 +1,18 @@
 //! Diagnoses connection errors.
 //!
-//! The libraries below tell of frames, pipes and alerts. Nearly always one of a few things is behind that: nobody listens,
-//! the certificate is of another CA, one side speaks TLS and the other does not.
+//! The underlying libraries report bad frames, broken pipes and TLS alerts. The real cause is nearly always
+//! one of a few: nothing is listening, the certificate is from another CA, or only one side uses TLS.
 
 use std::{error::Error as StdError, io};
 
 use rustls::{AlertDescription, CertificateError, Error as TlsError};
 
-/// A connection ended while an answer was expected. Who asks for certificates does that to callers that show none, often
-/// before they can read why.
+/// The message for a connection that closed before the response arrived. Servers that require client
+/// certificates do this to clients without one, often before the client can read the alert.
 pub const CLOSED: &str = "it closed the connection before it answered";
 
-/// What a server says of a caller's certificate.
-const ALERTS: [AlertDescription; 6] = [
+/// The alerts with which a server rejects a client certificate.
+const CLIENT_CERTIFICATE_ALERTS: [AlertDescription; 6] = [
     AlertDescription::CertificateRequired,
     AlertDescription::CertificateExpired,
     AlertDescription::UnknownCA,
@@ -21,38 +21,40 @@ const ALERTS: [AlertDescription; 6] = [
     AlertDescription::DecryptError,
 ];
 
-/// What the first known one among the causes means.
-pub(crate) fn problem<'a>(causes: impl Iterator<Item = &'a (dyn StdError + 'static)>) -> Option<String> {
+/// Describes the first recognized error in a source chain.
+pub(crate) fn diagnose<'a>(causes: impl Iterator<Item = &'a (dyn StdError + 'static)>) -> Option<String> {
     let mut closed = false;
     for cause in causes {
-        if let Some(words) = known(cause) {
-            return Some(words);
+        if let Some(message) = describe_cause(cause) {
+            return Some(message);
         }
-        closed |= is_end(cause);
+        closed |= is_disconnect(cause);
     }
     closed.then(|| CLOSED.to_owned())
 }
 
-fn known(cause: &(dyn StdError + 'static)) -> Option<String> {
+fn describe_cause(cause: &(dyn StdError + 'static)) -> Option<String> {
     if let Some(error) = cause.downcast_ref::<TlsError>() {
-        return Some(of_tls(error));
+        return Some(describe_tls_error(error));
     }
     if let Some(error) = cause.downcast_ref::<io::Error>() {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());
-        if let Some(words) = inner.map(of_tls).or_else(|| of_io(error).map(str::to_owned)) {
-            return Some(words);
+        if let Some(message) =
+            inner.map(describe_tls_error).or_else(|| describe_io_error(error).map(str::to_owned))
+        {
+            return Some(message);
         }
     }
-    if let Some(alert) = told_alert(&cause.to_string()) {
-        return Some(of_alert(alert));
+    if let Some(alert) = parse_alert(&cause.to_string()) {
+        return Some(describe_alert(alert));
     }
-    // HTTP/2 reads the first bytes of whatever is not HTTP/2 as the length of a frame.
+    // An HTTP/2 client misreads the first bytes of any other protocol as a frame length.
     cause.to_string().contains("frame with invalid size").then(|| {
         "it does not speak gRPC in plaintext: use https:// if it has TLS, or the right port".to_owned()
     })
 }
 
-fn of_io(error: &io::Error) -> Option<&'static str> {
+fn describe_io_error(error: &io::Error) -> Option<&'static str> {
     let text = error.to_string();
     Some(match error.kind() {
         io::ErrorKind::ConnectionRefused => "nothing is listening there (connection refused)",
@@ -66,10 +68,10 @@ fn of_io(error: &io::Error) -> Option<&'static str> {
     })
 }
 
-/// Whether this says that the other side went away, and nothing else.
-fn is_end(cause: &(dyn StdError + 'static)) -> bool {
+/// Whether the error only indicates that the peer disconnected.
+fn is_disconnect(cause: &(dyn StdError + 'static)) -> bool {
     let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
-    let by_kind = matches!(
+    let is_disconnect_kind = matches!(
         kind,
         Some(
             io::ErrorKind::BrokenPipe
@@ -78,20 +80,20 @@ fn is_end(cause: &(dyn StdError + 'static)) -> bool {
                 | io::ErrorKind::UnexpectedEof
         )
     );
-    by_kind || cause.to_string() == "connection closed"
+    is_disconnect_kind || cause.to_string() == "connection closed"
 }
 
-fn of_tls(error: &TlsError) -> String {
+fn describe_tls_error(error: &TlsError) -> String {
     match error {
-        TlsError::InvalidCertificate(wrong) => of_its_certificate(wrong),
-        TlsError::AlertReceived(alert) => of_alert(*alert),
+        TlsError::InvalidCertificate(certificate_error) => describe_certificate_error(certificate_error),
+        TlsError::AlertReceived(alert) => describe_alert(*alert),
         TlsError::InvalidMessage(_) => "it does not speak TLS: use http://, or the right port".to_owned(),
         other => format!("TLS failed: {other}"),
     }
 }
 
-fn of_its_certificate(wrong: &CertificateError) -> String {
-    match wrong {
+fn describe_certificate_error(error: &CertificateError) -> String {
+    match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "its certificate is not signed by the CA that was given".to_owned()
         }
@@ -109,13 +111,14 @@ fn of_its_certificate(wrong: &CertificateError) -> String {
     }
 }
 
-/// HTTP/2 keeps nothing but the words of what ended its connection.
-fn told_alert(text: &str) -> Option<AlertDescription> {
-    let told = text.rsplit_once("received fatal alert: ")?.1;
-    ALERTS.into_iter().find(|alert| told == format!("{alert:?}"))
+/// Parses a TLS alert from an error message, because h2 keeps only the text of the error that closed its
+/// connection.
+fn parse_alert(text: &str) -> Option<AlertDescription> {
+    let alert_name = text.rsplit_once("received fatal alert: ")?.1;
+    CLIENT_CERTIFICATE_ALERTS.into_iter().find(|alert| alert_name == format!("{alert:?}"))
 }
 
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired => "it asks for a certificate, and none was given".to_owned(),
         AlertDescription::CertificateExpired => "the certificate that was given has expired".to_owned(),
@@ -133,12 +136,12 @@ fn of_alert(alert: AlertDescription) -> String {
 mod tests {
     use super::*;
 
-    fn words(error: &(dyn StdError + 'static)) -> Option<String> {
-        problem(std::iter::once(error))
+    fn diagnose_one(error: &(dyn StdError + 'static)) -> Option<String> {
+        diagnose(std::iter::once(error))
     }
 
     #[test]
-    fn each_common_cause_has_words_of_its_own() {
+    fn common_causes_have_specific_messages() {
         let tls = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let invalid = rustls::InvalidMessage::InvalidContentType;
         for (error, expected) in [
@@ -152,17 +155,19 @@ mod tests {
             (io::Error::other("frame with invalid size"), "does not speak gRPC in plaintext"),
             (io::ErrorKind::BrokenPipe.into(), CLOSED),
         ] {
-            let found = words(&error).unwrap_or_default();
-            assert!(found.contains(expected), "{error:?}: {found}");
+            let message = diagnose_one(&error).unwrap_or_default();
+            assert!(message.contains(expected), "{error:?}: {message}");
         }
-        assert_eq!(words(&io::Error::other("something else")), None);
+        assert_eq!(diagnose_one(&io::Error::other("something else")), None);
     }
 
     #[test]
-    fn reason_behind_a_closed_connection_is_preferred() {
+    fn specific_cause_is_preferred_over_disconnect() {
         let closed = io::Error::from(io::ErrorKind::BrokenPipe);
         let alert = TlsError::AlertReceived(AlertDescription::CertificateRequired);
         let causes: [&(dyn StdError + 'static); 2] = [&closed, &alert];
-        assert!(problem(causes.into_iter()).is_some_and(|words| words.contains("asks for a certificate")));
+        assert!(
+            diagnose(causes.into_iter()).is_some_and(|message| message.contains("asks for a certificate"))
+        );
     }
 }

@@ -1,15 +1,15 @@
-//! Makes connections to nodes, and the rule of which node may be sent what.
+//! Configures connections to nodes, and checks that each address is safe for the credentials in use.
 
 use std::{fmt, time::Duration};
 
 use tonic::transport::Uri;
 
-use crate::{CredentialsError, Endpoint, Handshake, words_of};
+use crate::{CredentialsError, Endpoint, Handshake, describe_error};
 
-/// A dead peer behind a silent network is found within interval and timeout together.
+/// A peer that disappears silently is detected within this interval plus `KEEPALIVE_TIMEOUT`.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Room for a whole page or batch in flight; the default of 64 KiB would make each large answer wait for its windows.
+/// Fits a whole page or batch. With the default of 64 KiB, every large response would stall on flow control.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
@@ -23,8 +23,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// These credentials, unless every endpoint is plain: a cluster without TLS is no worse for a CA that other servers of the
-    /// same cloud are checked against.
+    /// Returns these credentials, or `None` if every endpoint is plaintext. A CA configured for the cloud's
+    /// other servers must not prevent connecting to a cluster without TLS.
     #[must_use]
     pub fn for_endpoints(self, endpoints: &[String]) -> Option<Tls> {
         let is_plain = endpoints.iter().all(|endpoint| endpoint.starts_with("http://"));
@@ -32,59 +32,63 @@ impl Tls {
     }
 }
 
-/// A setting that can never work.
+/// An invalid client setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {found} is not accepted; accepted: {accepted}")]
 pub struct BadSetting {
-    /// Which.
+    /// The setting's name.
     pub field: &'static str,
-    /// What it held.
+    /// The invalid value.
     pub found: String,
-    /// What it may hold.
+    /// A description of the accepted values.
     pub accepted: String,
 }
 
 impl BadSetting {
-    /// One of these words.
+    /// Creates the error from its fields.
     pub fn new(field: &'static str, found: impl Into<String>, accepted: impl Into<String>) -> Self {
         Self { field, found: found.into(), accepted: accepted.into() }
     }
 }
 
-/// Shows no secrets.
+/// Omits secrets.
 impl fmt::Debug for Tls {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Tls").field("identity", &self.identity.is_some()).finish_non_exhaustive()
     }
 }
 
-/// Makes connections to nodes, all with the same credentials.
+/// Creates connections to nodes, all with the same credentials.
 #[derive(Debug)]
 pub struct Dialer {
     tls: Option<Result<Handshake, BadSetting>>,
-    /// Whether calls carry a secret.
-    secret: bool,
+    sends_secret: bool,
     connect_timeout: Duration,
 }
 
 impl Dialer {
-    /// A dialer with these credentials. Certificates are checked against `domain`, or else the endpoint's host; with
-    /// `secret`, calls carry what must not be read on the way.
-    pub fn new(tls: Option<&Tls>, domain: Option<&str>, secret: bool, connect_timeout: Duration) -> Self {
-        let tls = tls.map(|tls| Handshake::new(tls, domain).map_err(|error| unusable(&error)));
-        Self { tls, secret, connect_timeout }
+    /// Creates a dialer. Server certificates are verified against `domain`, or else the endpoint's host. Set
+    /// `sends_secret` if calls carry data that must not cross the network in plaintext.
+    pub fn new(
+        tls: Option<&Tls>,
+        domain: Option<&str>,
+        sends_secret: bool,
+        connect_timeout: Duration,
+    ) -> Self {
+        let tls = tls.map(|tls| Handshake::new(tls, domain).map_err(|error| invalid_credentials(&error)));
+        Self { tls, sends_secret, connect_timeout }
     }
 
-    /// How to connect to a node, whose address may also have come from a redirect.
+    /// Returns the endpoint for a node. The address is validated because it may come from a redirect.
     ///
     /// # Errors
-    /// When it is no address, when its scheme does not fit the credentials, or when it would get
-    /// a secret in plaintext over the network.
+    /// If the address is malformed, if its scheme does not match the credentials, or if a secret would cross
+    /// the network in plaintext.
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, BadSetting> {
-        self.checked(address)?;
+        self.validate_address(address)?;
         let handshake = self.tls.clone().transpose()?;
         let endpoint = Endpoint::new(address, handshake.as_ref())
-            .map_err(|error| BadSetting::new("endpoints", format!("{address:?}"), words_of(&error)))?;
+            .map_err(|error| BadSetting::new("endpoints", format!("{address:?}"), describe_error(&error)))?;
         Ok(endpoint
             .connect_timeout(self.connect_timeout)
             .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
@@ -92,85 +96,86 @@ impl Dialer {
             .for_small_calls())
     }
 
-    fn checked(&self, address: &str) -> Result<(), BadSetting> {
-        let (scheme, other) = if self.tls.is_some() { ("https", "http") } else { ("http", "https") };
-        let refused = |accepted: String| BadSetting::new("endpoints", format!("{address:?}"), accepted);
-        let uri: Uri = address.parse().map_err(|_malformed| refused(format!("{scheme}://host:port")))?;
-        if uri.scheme_str() == Some(other) {
-            return Err(self.other_scheme(address));
+    fn validate_address(&self, address: &str) -> Result<(), BadSetting> {
+        let (scheme, wrong_scheme) = if self.tls.is_some() { ("https", "http") } else { ("http", "https") };
+        let invalid = |accepted: String| BadSetting::new("endpoints", format!("{address:?}"), accepted);
+        let uri: Uri = address.parse().map_err(|_malformed| invalid(format!("{scheme}://host:port")))?;
+        if uri.scheme_str() == Some(wrong_scheme) {
+            return Err(self.scheme_mismatch(address));
         }
         if uri.scheme_str() != Some(scheme) || uri.host().is_none() || !matches!(uri.path(), "" | "/") {
-            return Err(refused(format!("{scheme}://host:port")));
+            return Err(invalid(format!("{scheme}://host:port")));
         }
-        if self.secret && self.tls.is_none() && !uri.host().is_some_and(is_loopback) {
-            return Err(refused(
+        if self.sends_secret && self.tls.is_none() && !uri.host().is_some_and(is_loopback) {
+            return Err(invalid(
                 "https, or this machine: a secret is not sent in plaintext over the network".to_owned(),
             ));
         }
         Ok(())
     }
 
-    /// TLS needs a CA, and a CA needs TLS.
-    fn other_scheme(&self, address: &str) -> BadSetting {
-        let (with, accepted) = match self.tls {
+    /// Returns the error for `https` without a CA, or `http` with one.
+    fn scheme_mismatch(&self, address: &str) -> BadSetting {
+        let (qualifier, accepted) = match self.tls {
             Some(_) => ("with a CA", "https://host:port; or no CA, where the nodes have no TLS"),
             None => ("without a CA", "the CA that signed its certificate beside it, as a PEM file"),
         };
-        BadSetting::new("endpoints", format!("{address:?} {with}"), accepted)
+        BadSetting::new("endpoints", format!("{address:?} {qualifier}"), accepted)
     }
 }
 
 fn is_loopback(host: &str) -> bool {
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    bare == "localhost" || bare.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
+    let unbracketed = host.trim_start_matches('[').trim_end_matches(']');
+    unbracketed == "localhost"
+        || unbracketed.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
 }
 
-fn unusable(error: &CredentialsError) -> BadSetting {
-    let words = words_of(error);
-    BadSetting::new("tls", words, "a CA certificate, and a certificate chain with its private key, as PEM")
+fn invalid_credentials(error: &CredentialsError) -> BadSetting {
+    let message = describe_error(error);
+    BadSetting::new("tls", message, "a CA certificate, and a certificate chain with its private key, as PEM")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn dialer(tls: bool, secret: bool) -> Dialer {
+    fn dialer(tls: bool, sends_secret: bool) -> Dialer {
         let tls = tls.then(|| Tls { ca: Vec::new(), identity: None });
-        Dialer::new(tls.as_ref(), None, secret, Duration::from_secs(1))
+        Dialer::new(tls.as_ref(), None, sends_secret, Duration::from_secs(1))
     }
 
     #[test]
-    fn credentials_are_for_clusters_with_tls() {
+    fn credentials_are_dropped_if_all_endpoints_are_plaintext() {
         let tls = || Tls { ca: Vec::new(), identity: None };
-        let used = |endpoints: &[&str]| {
+        let uses_tls = |endpoints: &[&str]| {
             tls().for_endpoints(&endpoints.iter().copied().map(str::to_owned).collect::<Vec<_>>()).is_some()
         };
-        assert!(!used(&["http://a:1", "http://b:1"]));
+        assert!(!uses_tls(&["http://a:1", "http://b:1"]));
         assert!(
-            used(&["https://a:1"]) && used(&["http://a:1", "https://b:1"]),
-            "one of them is refused by name"
+            uses_tls(&["https://a:1"]) && uses_tls(&["http://a:1", "https://b:1"]),
+            "a mixed list keeps TLS, so that the plaintext endpoint is rejected later"
         );
     }
 
     #[test]
-    fn scheme_must_fit_the_credentials() {
-        assert!(dialer(false, false).checked("http://db:7401").is_ok());
-        assert!(dialer(true, false).checked("https://db:7401/").is_ok());
+    fn scheme_must_match_credentials() {
+        assert!(dialer(false, false).validate_address("http://db:7401").is_ok());
+        assert!(dialer(true, false).validate_address("https://db:7401/").is_ok());
         for (tls, address) in
             [(false, "https://db:7401"), (true, "http://db:7401"), (false, "db"), (false, "http://")]
         {
-            assert!(dialer(tls, false).checked(address).is_err(), "{address}");
+            assert!(dialer(tls, false).validate_address(address).is_err(), "{address}");
         }
     }
 
     #[test]
-    fn secret_does_not_leave_this_machine_in_plaintext() {
+    fn plaintext_secret_requires_loopback() {
         for address in ["http://127.0.0.1:1", "http://[::1]:1", "http://localhost:1"] {
-            assert!(dialer(false, true).checked(address).is_ok(), "{address}");
+            assert!(dialer(false, true).validate_address(address).is_ok(), "{address}");
         }
         for address in ["http://db:1", "http://10.0.0.1:1", "http://localhost.example:1"] {
-            assert!(dialer(false, true).checked(address).is_err(), "{address}");
+            assert!(dialer(false, true).validate_address(address).is_err(), "{address}");
         }
-        assert!(dialer(true, true).checked("https://db:1").is_ok());
+        assert!(dialer(true, true).validate_address("https://db:1").is_ok());
     }
 }

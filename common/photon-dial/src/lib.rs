@@ -1,15 +1,16 @@
 //! Protocol-independent cluster client: connections, credentials, failover and retries.
 //!
-//! A client library brings its protocol: what a status says about a request ([`Outcome`]), and its own error. Here is
-//! what must not differ between them:
+//! Each client library supplies the protocol-specific parts: a mapping from statuses to [`Outcome`]s, and its
+//! error type. This crate provides the guarantees that all clients share:
 //!
-//! - **A write that may have happened is never told as one that failed** ([`Attempts`]), and is repeated only where that
-//!   cannot take effect twice ([`Safety`]).
-//! - **Credentials do not leave the machine in plaintext** ([`Dialer`]).
-//! - **A new connection shows the newest certificate** of its process ([`Certificate`]).
-//! - **Every call has a deadline**, each node gets a share of it ([`Retries`]), and pauses are bounded and jittered.
+//! - **A write that may have been applied is never reported as failed** ([`Attempts`]), and is retried only
+//!   if it cannot take effect twice ([`Safety`]).
+//! - **Credentials never leave the host in plaintext** ([`Dialer`]).
+//! - **A new connection presents the process's newest certificate** ([`Certificate`]).
+//! - **Every call has a deadline**, each node gets a share of it ([`Retries`]), and backoff is bounded and
+//!   jittered.
 //!
-//! There are no background tasks of this crate but those of the connections.
+//! The only background tasks are those that drive connections.
 
 mod attempts;
 mod backoff;
@@ -30,4 +31,4 @@ pub use dialer::{BadSetting, Dialer, Tls};
 pub use endpoint::{Endpoint, Handshake};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
-pub use status::{is_local, message_of, was_not_sent, words, words_of};
+pub use status::{describe_error, describe_status, is_local, message_of, was_not_sent};

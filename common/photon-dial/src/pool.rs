@@ -1,7 +1,7 @@
-//! The nodes that this client knows, with one connection each, and which of them it asks first.
+//! The client's known nodes, with one connection each, and the choice of which to try first.
 //!
-//! Connections are made when they are first used and made again by themselves. Nodes are only added (by redirects and
-//! by who knows of more, up to a bound), so an index stays valid.
+//! Connections are opened on first use and reconnect automatically. Nodes are added by redirects and
+//! [`Pool::learn`], up to a limit. They are never removed, so indexes stay valid.
 
 use std::{
     sync::{
@@ -14,34 +14,34 @@ use std::{
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::{BadSetting, Dialer, Endpoint, NodeError, words_of};
+use crate::{BadSetting, Dialer, Endpoint, NodeError, describe_error};
 
-/// More nodes than any cluster has; beyond it, redirects are not learned.
+/// Larger than any cluster. At this size, redirects to new nodes are ignored.
 const NODES_MAX: usize = 64;
 
 /// Which node a call prefers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// The leader, as far as it is known.
+    /// The last known leader.
     Leader,
-    /// Any replica; each client stays with one, and different clients with different ones.
+    /// Any replica. Each client sticks to one, and clients are spread over the replicas.
     Replica,
 }
 
-/// One node.
+/// A cluster node and the connection to it.
 #[derive(Debug)]
 pub struct Node<S> {
-    /// Its place in the pool.
+    /// The node's index in the pool.
     index: usize,
-    /// Its address, without a trailing slash.
+    /// The node's address, without a trailing slash.
     pub address: String,
     endpoint: Endpoint,
     channel: OnceLock<Channel>,
-    /// What the client library keeps for this node.
+    /// The client library's per-node state.
     pub own: S,
 }
 
-/// The nodes, and where each route starts.
+/// The known nodes and the current node of each [`Route`].
 #[derive(Debug)]
 pub struct Pool<S> {
     dialer: Dialer,
@@ -51,26 +51,27 @@ pub struct Pool<S> {
 }
 
 impl<S> Node<S> {
-    /// Its connection.
+    /// Returns the channel to the node, creating it on first use.
     pub fn channel(&self) -> Channel {
         self.channel.get_or_init(|| self.endpoint.connect_lazy()).clone()
     }
 
-    /// Connects now.
+    /// Connects eagerly.
     async fn connect(&self) -> Result<(), tonic::transport::Error> {
         let channel = self.endpoint.connect().await?;
-        // One that was made meanwhile serves as well.
+        // If another task has set a channel meanwhile, keep that one.
         drop(self.channel.set(channel));
         Ok(())
     }
 }
 
 impl<S: Default> Pool<S> {
-    /// The configured nodes. `home` picks the node of [`Route::Replica`].
+    /// Creates a pool of the configured nodes. `replica_seed` selects the initial node for
+    /// [`Route::Replica`].
     ///
     /// # Errors
-    /// When there are none, too many, or one that can never be asked.
-    pub fn new(dialer: Dialer, endpoints: &[String], home: usize) -> Result<Self, BadSetting> {
+    /// If there are no endpoints or too many, or one is invalid.
+    pub fn new(dialer: Dialer, endpoints: &[String], replica_seed: usize) -> Result<Self, BadSetting> {
         let pool = Self {
             dialer,
             nodes: RwLock::default(),
@@ -80,82 +81,83 @@ impl<S: Default> Pool<S> {
         for address in endpoints {
             pool.find_or_add(address)?;
         }
-        let nodes = pool.len();
-        if nodes == 0 {
+        let node_count = pool.len();
+        if node_count == 0 {
             return Err(BadSetting::new("endpoints", "none", "at least one http(s)://host:port"));
         }
-        pool.replica.store(home % nodes, Ordering::Relaxed);
+        pool.replica.store(replica_seed % node_count, Ordering::Relaxed);
         Ok(pool)
     }
 
-    /// The node that a route asks now.
+    /// Returns the route's current node.
     pub fn pick(&self, route: Route) -> Arc<Node<S>> {
         let index = self.cursor(route).load(Ordering::Relaxed);
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
-        // Nodes are never removed, and the cursors only ever hold places of nodes.
+        // Nodes are never removed, and cursors only hold valid indexes.
         Arc::clone(&nodes[index])
     }
 
-    /// How many nodes there are, at least 1.
-    #[expect(clippy::len_without_is_empty, reason = "it never is")]
+    /// Returns the number of nodes, which is at least 1.
+    #[expect(clippy::len_without_is_empty, reason = "a pool is never empty")]
     pub fn len(&self) -> usize {
         self.nodes.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Sends the route on to the next node, unless another call has done so since `from` was picked.
+    /// Advances the route to the next node, unless another call has done so since `from` was picked.
     pub fn leave(&self, route: Route, from: &Node<S>) {
         let next = (from.index + 1) % self.len();
-        // The loser of a race finds the route where the winner has sent it.
+        // If another call won the race, keep its choice.
         let _moved =
             self.cursor(route).compare_exchange(from.index, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Takes a node's word for who leads; false when that node cannot be asked by this client.
+    /// Follows a redirect by making `address` the leader. Returns false if this client cannot use the
+    /// address.
     pub fn follow(&self, address: &str) -> bool {
         match self.find_or_add(address) {
             Ok(index) => {
                 self.leader.store(index, Ordering::Relaxed);
                 true
             }
-            Err(refused) => {
-                tracing::warn!(address, error = %refused, "a redirect is not followed");
+            Err(error) => {
+                tracing::warn!(address, error = %error, "a redirect is not followed");
                 false
             }
         }
     }
 
-    /// Takes note of a node that has joined the cluster. It is asked when those before it fail.
+    /// Adds a node that has joined the cluster. It is tried when the nodes before it fail.
     pub fn learn(&self, address: &str) {
-        if let Err(refused) = self.find_or_add(address) {
-            tracing::debug!(address, error = %refused, "a node will not be asked");
+        if let Err(error) = self.find_or_add(address) {
+            tracing::debug!(address, error = %error, "a node will not be asked");
         }
     }
 
-    /// Connects to the first node that can be reached, and asks that one first.
+    /// Connects to the first reachable node and makes it the current node of [`Route::Leader`].
     ///
     /// # Errors
-    /// When none can be within the time; with the last one's address.
-    pub async fn connect(&self, within: Duration) -> Result<(), NodeError> {
-        match timeout(within, self.connect_any()).await {
+    /// If no node is reachable in time. The error names the last node tried.
+    pub async fn connect(&self, time_limit: Duration) -> Result<(), NodeError> {
+        match timeout(time_limit, self.connect_any()).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err((endpoint, error))) => Err(NodeError { endpoint, message: words_of(&error) }),
-            Err(_elapsed) => Err(NodeError::no_answer(&self.pick(Route::Leader).address, within)),
+            Ok(Err((endpoint, error))) => Err(NodeError { endpoint, message: describe_error(&error) }),
+            Err(_elapsed) => Err(NodeError::no_answer(&self.pick(Route::Leader).address, time_limit)),
         }
     }
 
     async fn connect_any(&self) -> Result<(), (String, tonic::transport::Error)> {
-        let mut failed = None;
+        let mut last_error = None;
         for _ in 0..self.len() {
             let node = self.pick(Route::Leader);
             match node.connect().await {
                 Ok(()) => return Ok(()),
                 Err(error) => {
                     self.leave(Route::Leader, &node);
-                    failed = Some((node.address.clone(), error));
+                    last_error = Some((node.address.clone(), error));
                 }
             }
         }
-        failed.map_or(Ok(()), Err)
+        last_error.map_or(Ok(()), Err)
     }
 
     fn cursor(&self, route: Route) -> &AtomicUsize {
@@ -168,8 +170,8 @@ impl<S: Default> Pool<S> {
     fn find_or_add(&self, address: &str) -> Result<usize, BadSetting> {
         let address = address.trim_end_matches('/');
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = nodes.iter().find(|node| node.address == address) {
-            return Ok(known.index);
+        if let Some(existing) = nodes.iter().find(|node| node.address == address) {
+            return Ok(existing.index);
         }
         let endpoint = self.dialer.endpoint(address)?;
         if nodes.len() >= NODES_MAX {
@@ -206,56 +208,56 @@ mod tests {
         Pool::new(dialer(), &endpoints, 1).unwrap()
     }
 
-    fn asked(pool: &Pool<()>, route: Route) -> String {
+    fn current_address(pool: &Pool<()>, route: Route) -> String {
         pool.pick(route).address.clone()
     }
 
     #[test]
-    fn route_moves_on_once_however_many_calls_failed_at_a_node() {
+    fn concurrent_failures_advance_route_once() {
         let pool = pool(&["http://a:1", "http://b:1", "http://c:1"]);
         let first = pool.pick(Route::Leader);
         pool.leave(Route::Leader, &first);
         pool.leave(Route::Leader, &first);
-        assert_eq!(asked(&pool, Route::Leader), "http://b:1");
+        assert_eq!(current_address(&pool, Route::Leader), "http://b:1");
     }
 
     #[test]
-    fn route_comes_round_to_the_first_node() {
+    fn route_wraps_around() {
         let pool = pool(&["http://a:1", "http://b:1"]);
         for _ in 0..2 {
             pool.leave(Route::Leader, &pool.pick(Route::Leader));
         }
-        assert_eq!(asked(&pool, Route::Leader), "http://a:1");
+        assert_eq!(current_address(&pool, Route::Leader), "http://a:1");
     }
 
     #[test]
-    fn redirect_to_an_unknown_node_is_learned_and_eventual_reads_stay_where_they_are() {
+    fn redirect_adds_node_and_keeps_replica_route() {
         let pool = pool(&["http://a:1", "http://b:1"]);
         assert!(pool.follow("http://d:1/"));
-        assert_eq!(asked(&pool, Route::Leader), "http://d:1");
-        assert_eq!(asked(&pool, Route::Replica), "http://b:1");
+        assert_eq!(current_address(&pool, Route::Leader), "http://d:1");
+        assert_eq!(current_address(&pool, Route::Replica), "http://b:1");
         assert!(pool.follow("http://a:1"));
         assert_eq!(pool.len(), 3);
     }
 
     #[test]
-    fn node_that_joins_later_is_asked_when_the_first_one_fails() {
+    fn learned_node_is_used_for_failover() {
         let pool = pool(&["http://a:1"]);
         pool.learn("http://b:1");
-        assert_eq!(asked(&pool, Route::Replica), "http://a:1");
+        assert_eq!(current_address(&pool, Route::Replica), "http://a:1");
         pool.leave(Route::Replica, &pool.pick(Route::Replica));
-        assert_eq!(asked(&pool, Route::Replica), "http://b:1");
+        assert_eq!(current_address(&pool, Route::Replica), "http://b:1");
     }
 
     #[test]
-    fn redirect_out_of_what_the_credentials_allow_is_not_followed() {
+    fn redirect_to_invalid_address_is_ignored() {
         let pool = pool(&["http://a:1"]);
         assert!(!pool.follow("https://a:1") && !pool.follow("nonsense"));
-        assert_eq!(asked(&pool, Route::Leader), "http://a:1");
+        assert_eq!(current_address(&pool, Route::Leader), "http://a:1");
     }
 
     #[test]
-    fn redirects_are_learned_up_to_a_bound() {
+    fn redirects_stop_adding_nodes_at_limit() {
         let pool = pool(&["http://a:1"]);
         let followed = (0..100).filter(|number| pool.follow(&format!("http://n{number}:1"))).count();
         assert_eq!(followed, NODES_MAX - 1);
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn no_endpoint_at_all_is_refused() {
+    fn empty_endpoint_list_is_rejected() {
         assert!(Pool::<()>::new(dialer(), &[], 0).is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! The attempts of one call, with their clock and their nodes: [`Attempts`] decides, this acts.
+//! The retry loop of one call: applies the decisions of [`Attempts`], selecting nodes and enforcing
+//! deadlines.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,101 +7,102 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Response, Status};
 
 use crate::{
-    Attempts, CallError, Next, Node, NodeError, Outcome, Pool, Route, Safety, Verdict, pause, words,
+    Attempts, CallError, Next, Node, NodeError, Outcome, Pool, Route, Safety, Verdict, describe_status, pause,
 };
 
-/// Where there is another node to ask, one node gets only this part of a call's time.
-const SHARES: u32 = 4;
-/// No attempt begins in this last part of a call's time. Its answer might come too late, and a write that was refused so far would be in doubt.
-const LAST_PART: u32 = 10;
-const LAST_PART_MAX: Duration = Duration::from_millis(100);
+/// If there are other nodes to try, each attempt gets the call's timeout divided by this.
+const ATTEMPT_TIMEOUT_DIVISOR: u32 = 4;
+/// No attempt starts in the last `timeout / DEADLINE_MARGIN_DIVISOR` of a call. Its response could arrive too
+/// late, which would turn a definitely failed write into an indeterminate one.
+const DEADLINE_MARGIN_DIVISOR: u32 = 10;
+const DEADLINE_MARGIN_MAX: Duration = Duration::from_millis(100);
 
-/// The attempts of a call.
+/// Schedules the attempts of one call.
 #[derive(Debug)]
 pub struct Retries<'a, S> {
     pool: &'a Pool<S>,
     route: Route,
     attempts: Attempts,
     deadline: Instant,
-    /// When it is too late for another attempt.
-    too_late: Instant,
-    /// How long one node may take.
-    share: Duration,
+    /// No attempt starts after this time.
+    retry_cutoff: Instant,
+    attempt_timeout: Duration,
 }
 
-/// One attempt.
+/// The target and deadline of one attempt.
 #[derive(Debug)]
 pub struct Attempt<S> {
-    /// Where.
+    /// The node to call.
     pub node: Arc<Node<S>>,
-    /// Until when.
+    /// The deadline of this attempt.
     pub deadline: Instant,
-    /// How long that is.
+    /// The time from the start of the attempt to its deadline.
     pub left: Duration,
 }
 
 impl<'a, S: Default> Retries<'a, S> {
-    /// The attempts of a call that begins now.
+    /// Starts a call whose deadline is `timeout` from now.
     pub fn new(pool: &'a Pool<S>, route: Route, safety: Safety, timeout: Duration) -> Self {
-        // A write without an id has one attempt that may take effect, which therefore gets all the time there is.
-        let shares = if safety == Safety::Once || pool.len() == 1 { 1 } else { SHARES };
+        // A non-idempotent write cannot be retried after a timeout, so its attempt gets all the remaining
+        // time.
+        let divisor = if safety == Safety::Once || pool.len() == 1 { 1 } else { ATTEMPT_TIMEOUT_DIVISOR };
         let deadline = Instant::now() + timeout;
         Self {
             pool,
             route,
             attempts: Attempts::new(safety),
             deadline,
-            too_late: deadline - (timeout / LAST_PART).min(LAST_PART_MAX),
-            share: timeout / shares,
+            retry_cutoff: deadline - (timeout / DEADLINE_MARGIN_DIVISOR).min(DEADLINE_MARGIN_MAX),
+            attempt_timeout: timeout / divisor,
         }
     }
 
-    /// The next one.
+    /// Returns the node and deadline for the next attempt.
     pub fn next_attempt(&self) -> Attempt<S> {
         let now = Instant::now();
-        let left = self.deadline.saturating_duration_since(now).min(self.share);
+        let left = self.deadline.saturating_duration_since(now).min(self.attempt_timeout);
         Attempt { node: self.pool.pick(self.route), deadline: now + left, left }
     }
 
-    /// Takes a status as the attempt's outcome, and waits until the next attempt may start.
+    /// Records an attempt that failed with `status`, and waits until the next attempt may start.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the call cannot be retried.
     pub async fn failed<E: CallError>(
         &mut self,
         node: &Node<S>,
         status: &Status,
         outcome: Outcome<E>,
     ) -> Result<(), E> {
-        let error = NodeError { endpoint: node.address.clone(), message: words(status) };
-        self.judge(node, outcome, error).await
+        let error = NodeError { endpoint: node.address.clone(), message: describe_status(status) };
+        self.prepare_retry(node, outcome, error).await
     }
 
-    /// Takes silence as the attempt's outcome.
+    /// Records an attempt that timed out, and waits until the next attempt may start.
     ///
     /// # Errors
-    /// When there is no other attempt.
+    /// If the call cannot be retried.
     pub async fn unanswered<E: CallError>(&mut self, attempt: &Attempt<S>) -> Result<(), E> {
         let error = NodeError::no_answer(&attempt.node.address, attempt.left);
-        self.judge(&attempt.node, Outcome::Unknown, error).await
+        self.prepare_retry(&attempt.node, Outcome::Unknown, error).await
     }
 
-    async fn judge<E: CallError>(
+    async fn prepare_retry<E: CallError>(
         &mut self,
         node: &Node<S>,
         outcome: Outcome<E>,
         error: NodeError,
     ) -> Result<(), E> {
-        let nodes = u32::try_from(self.pool.len()).unwrap_or(u32::MAX);
-        let round = match self.attempts.judge(outcome, &error, nodes) {
+        let node_count = u32::try_from(self.pool.len()).unwrap_or(u32::MAX);
+        let round = match self.attempts.judge(outcome, &error, node_count) {
             Verdict::End(error) => return Err(error),
             Verdict::Again(next, round) => {
-                self.go(next, node);
+                self.update_route(next, node);
                 round
             }
         };
         let pause = round.map_or(Duration::ZERO, |round| pause(round, rand::random()));
-        if Instant::now() + pause >= self.too_late {
+        if Instant::now() + pause >= self.retry_cutoff {
             return Err(self.attempts.given_up(error));
         }
         if !pause.is_zero() {
@@ -110,7 +112,7 @@ impl<'a, S: Default> Retries<'a, S> {
         Ok(())
     }
 
-    fn go(&self, next: Next, from: &Node<S>) {
+    fn update_route(&self, next: Next, from: &Node<S>) {
         match next {
             Next::Leader(address) if self.route == Route::Leader && self.pool.follow(&address) => {}
             Next::Leader(_) | Next::Other => self.pool.leave(self.route, from),
@@ -119,15 +121,15 @@ impl<'a, S: Default> Retries<'a, S> {
     }
 }
 
-/// Makes attempt after attempt until one is answered, refused, in doubt, or out of time; `outcome` is what a status
-/// says about the request. Returns the node that answered as well.
+/// Retries a call until it succeeds, and returns the responding node and its response. `classify` maps an
+/// error status to an [`Outcome`].
 ///
 /// # Errors
-/// When no attempt was answered.
+/// If the request is rejected, cannot be retried safely, or runs out of time.
 pub async fn until_answered<S, R, E, F>(
     mut retries: Retries<'_, S>,
-    attempt_at: impl Fn(&Attempt<S>) -> F,
-    outcome: impl Fn(&Status, &str) -> Outcome<E>,
+    send: impl Fn(&Attempt<S>) -> F,
+    classify: impl Fn(&Status, &str) -> Outcome<E>,
 ) -> Result<(Arc<Node<S>>, R), E>
 where
     S: Default,
@@ -136,10 +138,10 @@ where
 {
     loop {
         let attempt = retries.next_attempt();
-        match timeout_at(attempt.deadline, attempt_at(&attempt)).await {
+        match timeout_at(attempt.deadline, send(&attempt)).await {
             Ok(Ok(response)) => return Ok((attempt.node, response.into_inner())),
             Ok(Err(status)) => {
-                let outcome = outcome(&status, &attempt.node.address);
+                let outcome = classify(&status, &attempt.node.address);
                 retries.failed(&attempt.node, &status, outcome).await?;
             }
             Err(_elapsed) => retries.unanswered(&attempt).await?,
@@ -150,20 +152,20 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Dialer, attempts::tests::Failed};
+    use crate::{Dialer, attempts::tests::TestError};
 
     #[tokio::test(start_paused = true)]
-    async fn write_that_is_refused_to_the_end_is_not_left_in_doubt() {
+    async fn write_rejected_until_deadline_is_not_indeterminate() {
         let dialer = Dialer::new(None, None, false, Duration::from_secs(1));
         let pool = Pool::<()>::new(dialer, &["http://127.0.0.1:1".to_owned()], 0).unwrap();
-        let refuse = |_: &Attempt<()>| async {
+        let reject = |_: &Attempt<()>| async {
             sleep(Duration::from_millis(20)).await;
             Err::<Response<()>, _>(Status::unavailable("no leader"))
         };
-        for ms in 300..600 {
-            let retries = Retries::new(&pool, Route::Leader, Safety::Once, Duration::from_millis(ms));
-            let ended = until_answered(retries, refuse, |_, _| Outcome::<Failed>::Unavailable).await;
-            assert!(matches!(ended, Err(Failed::Unavailable)), "with {ms} ms");
+        for timeout_ms in 300..600 {
+            let retries = Retries::new(&pool, Route::Leader, Safety::Once, Duration::from_millis(timeout_ms));
+            let result = until_answered(retries, reject, |_, _| Outcome::<TestError>::Unavailable).await;
+            assert!(matches!(result, Err(TestError::Unavailable)), "with {timeout_ms} ms");
         }
     }
 }
