@@ -1,6 +1,7 @@
 //! Rewrites the unary methods that tonic generates, so that they share the call path in `photon-grpc`.
 //!
-//! tonic has no option for this. Only method bodies change; signatures and streaming methods stay as generated.
+//! tonic has no option for this. Only method bodies change; signatures and streaming methods stay as
+//! generated.
 
 use std::{env, error::Error, fs};
 
