@@ -78,7 +78,7 @@ impl UnaryService<Bytes> for Handler {
     }
 }
 
-/// Answers a unary request with `method`, under the size limits of `server`.
+/// Handles a unary request with `method`, under the size limits of `server`.
 pub fn serve<S, M, B>(
     server: server::Grpc<SharedCodec>,
     mut method: S,
