@@ -1,6 +1,7 @@
-//! The copy of the projects and tokens that every service has.
+//! Each service's cache of the projects and tokens.
 //!
-//! It follows the records for as long as the process runs. While the database is away, the last copy stays valid.
+//! The cache watches the records for the lifetime of the process. While the database is unavailable, the last
+//! contents stay valid.
 
 mod domains;
 
@@ -24,72 +25,77 @@ use crate::{
     records::{self, ProjectRecord, TokenRecord},
 };
 
-/// Between two looks for the records while there are none. The first token is valid after so long.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// Longest wait of a caller who asks for a project before the records were found.
-const FOUND_AT_MOST: Duration = Duration::from_secs(2);
-/// Projects and tokens, each with its names and numbers.
+/// How often to check whether the namespace has been created. The first token can take this long to become
+/// valid.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a lookup waits for one poll while the namespace is not open yet.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Covers projects and tokens, including their name and account indexes.
 const LIMITS: CacheLimits = CacheLimits { records_max: 300_000, bytes_max: 256 << 20 };
 
-/// The projects and tokens of the cloud, as this process knows them. Clones share the copy.
+/// This process's cache of the cloud's projects and tokens. Clones share the cache.
 #[derive(Debug, Clone)]
 pub struct Projects(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    known: watch::Sender<Known>,
-    /// Notified when a caller asks for what is not known yet.
-    asked: Notify,
+    state: watch::Sender<CacheState>,
+    /// Notified when a lookup needs the namespace before it is open.
+    poll_requested: Notify,
 }
 
 #[derive(Debug, Clone)]
-enum Known {
-    /// There is no FlareDB, and so the first project alone, for ever.
-    Alone,
-    /// It is not known yet.
-    Unread,
-    /// Nobody has made a project or token yet.
-    Nothing,
+enum CacheState {
+    /// The service runs without FlareDB, so only the default project will ever exist.
+    Embedded,
+    /// The database has not responded yet.
+    Loading,
+    /// No project or token has been created yet.
+    Empty,
     Records(Arc<Records>),
 }
 
 #[derive(Debug)]
 struct Records {
     store: Arc<dyn MetadataStore>,
-    copy: Cache,
+    cache: Cache,
     domains: Mutex<(Version, DomainGrants)>,
 }
 
 impl Projects {
-    /// Follows the records in FlareDB, also for a service on ChainFire. The embedded backend has only the default project.
+    /// Watches the records in FlareDB, even if the service stores its own in ChainFire. The embedded backend
+    /// has only the default project.
     pub fn follow(config: &MetadataConfig, context: &Context) -> Self {
         if config.backend == Backend::Embedded {
-            return Self::new(Known::Alone);
+            return Self::new(CacheState::Embedded);
         }
-        let (projects, stop) = (Self::new(Known::Unread), context.tasks.shutdown());
-        let (finder, config, credentials) = (projects.clone(), config.clone(), credentials(context));
+        let projects = Self::new(CacheState::Loading);
+        let shutdown = context.tasks.shutdown();
+        let poller = projects.clone();
+        let config = config.clone();
+        let credentials = credentials(context);
         context.tasks.spawn("projects", async move {
-            // It ends with the process.
-            let _stopped = stop.run_until_cancelled(finder.find_records(&config, &credentials)).await;
+            // Cancellation at shutdown is not an error.
+            let _stopped = shutdown.run_until_cancelled(poller.poll_until_open(&config, &credentials)).await;
         });
         projects
     }
 
-    /// Follows the records in a store that is open already.
+    /// Watches the records in an already open store.
     pub fn over(store: Arc<dyn MetadataStore>) -> Self {
-        Self::new(Known::Records(Arc::new(Records::new(store))))
+        Self::new(CacheState::Records(Arc::new(Records::new(store))))
     }
 
-    fn new(known: Known) -> Self {
-        Self(Arc::new(Shared { known: watch::Sender::new(known), asked: Notify::new() }))
+    fn new(state: CacheState) -> Self {
+        Self(Arc::new(Shared { state: watch::Sender::new(state), poll_requested: Notify::new() }))
     }
 
-    /// What people call a project now; its id, if that is not known.
+    /// Returns a project's current name, or its id if the project is unknown.
     pub fn name(&self, id: &str) -> String {
         self.known(id).map_or_else(|| id.to_owned(), |project| project.name)
     }
 
-    /// A project by its id, as far as it is known.
+    /// Looks up a project by id in the cache.
     pub fn known(&self, id: &str) -> Option<Project> {
         if id == DEFAULT_PROJECT {
             return Some(Project::default());
@@ -97,93 +103,93 @@ impl Projects {
         if id == SYSTEM_PROJECT {
             return Some(Project::system());
         }
-        let Known::Records(records) = self.0.known.borrow().clone() else { return None };
-        let found = records.copy.snapshot().entity::<ProjectRecord>(&records::project(id)).ok().flatten();
-        found.map(|record| Project::new(id, record))
+        let CacheState::Records(records) = self.0.state.borrow().clone() else { return None };
+        let record = records.cache.snapshot().entity::<ProjectRecord>(&records::project(id)).ok().flatten();
+        record.map(|record| Project::new(id, record))
     }
 
-    /// The project of an id or a name, as the database has it: also one that was made a moment ago.
+    /// Looks up a project by id or name in the database, so a newly created project is found too.
     ///
     /// # Errors
-    /// When the database does not answer.
-    pub async fn find(&self, named: &str) -> Result<Option<Project>, StoreError> {
-        if named == DEFAULT_PROJECT {
+    /// If the database is unavailable.
+    pub async fn find(&self, id_or_name: &str) -> Result<Option<Project>, StoreError> {
+        if id_or_name == DEFAULT_PROJECT {
             return Ok(Some(Project::default()));
         }
-        match self.found().await {
-            Known::Records(records) => editor::find(records.store.as_ref(), named).await,
-            Known::Alone | Known::Nothing => Ok(None),
-            Known::Unread => Err(StoreError::unavailable(TokensUnread)),
+        match self.refreshed_state().await {
+            CacheState::Records(records) => editor::find(records.store.as_ref(), id_or_name).await,
+            CacheState::Embedded | CacheState::Empty => Ok(None),
+            CacheState::Loading => Err(StoreError::unavailable(TokensUnread)),
         }
     }
 
-    /// What is known after another look for the records.
-    async fn found(&self) -> Known {
-        let mut changes = self.0.known.subscribe();
-        // A look that was under way already may have missed what was made just before; the one after it has not.
+    /// Returns the state, first polling for the namespace if it is not open yet.
+    async fn refreshed_state(&self) -> CacheState {
+        let mut changes = self.0.state.subscribe();
+        // Wait for two polls: one already in flight may miss a namespace that was just created.
         for _ in 0..2 {
-            if matches!(*self.0.known.borrow(), Known::Alone | Known::Records(_)) {
+            if matches!(*self.0.state.borrow(), CacheState::Embedded | CacheState::Records(_)) {
                 break;
             }
-            self.0.asked.notify_one();
-            // What is known counts if nothing is found out in time.
-            let _changed = timeout(FOUND_AT_MOST, changes.changed()).await;
+            self.0.poll_requested.notify_one();
+            // On timeout, fall back to the current state.
+            let _changed = timeout(POLL_TIMEOUT, changes.changed()).await;
         }
-        self.0.known.borrow().clone()
+        self.0.state.borrow().clone()
     }
 
-    /// Looks for the records until they are there.
-    async fn find_records(&self, config: &MetadataConfig, credentials: &Credentials) {
+    /// Polls until the namespace can be opened.
+    async fn poll_until_open(&self, config: &MetadataConfig, credentials: &Credentials) {
         loop {
-            let found = match open_shared(config, NAMESPACE, credentials.clone()).await {
-                Ok(store) => Known::Records(Arc::new(Records::new(store))),
-                // A FlareDB that is older than projects lets no service look for them.
+            let state = match open_shared(config, NAMESPACE, credentials.clone()).await {
+                Ok(store) => CacheState::Records(Arc::new(Records::new(store))),
+                // A FlareDB version that predates projects denies services access to the namespace.
                 Err(OpenError::Namespace { .. } | OpenError::Store(StoreError::Denied { .. })) => {
-                    Known::Nothing
+                    CacheState::Empty
                 }
                 Err(error) => {
                     tracing::debug!(error = %chain(&error), "the projects of the cloud cannot be read");
-                    self.0.known.borrow().clone()
+                    self.0.state.borrow().clone()
                 }
             };
-            let is_found = matches!(found, Known::Records(_));
-            self.0.known.send_replace(found);
-            if is_found {
+            let is_open = matches!(state, CacheState::Records(_));
+            self.0.state.send_replace(state);
+            if is_open {
                 return;
             }
-            let _asked = timeout(LOOK_EVERY, self.0.asked.notified()).await;
+            let _notified = timeout(POLL_INTERVAL, self.0.poll_requested.notified()).await;
         }
     }
 }
 
 impl Records {
     fn new(store: Arc<dyn MetadataStore>) -> Self {
-        let copy = Cache::start(Arc::clone(&store), NAMESPACE.prefix, LIMITS);
-        Self { store, copy, domains: Mutex::default() }
+        let cache = Cache::start(Arc::clone(&store), NAMESPACE.prefix, LIMITS);
+        Self { store, cache, domains: Mutex::default() }
     }
 
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let copy = self.copy.snapshot();
-        if copy.version() == Version::ABSENT && self.copy.staleness().fresh_at.is_none() {
+        let snapshot = self.cache.snapshot();
+        if snapshot.version() == Version::ABSENT && self.cache.staleness().fresh_at.is_none() {
             return Err(TokensUnread);
         }
-        let found = copy.entity::<TokenRecord>(&records::token(sha256_hex));
-        Ok(found.unwrap_or_else(unreadable).map(Principal::from))
+        let record = snapshot.entity::<TokenRecord>(&records::token(sha256_hex));
+        Ok(record.unwrap_or_else(reject_unreadable_token).map(Principal::from))
     }
 }
 
-/// A token whose record cannot be read is good for nothing.
-fn unreadable(error: StoreError) -> Option<TokenRecord> {
+/// Logs the error and treats a token with an undecodable record as invalid.
+fn reject_unreadable_token(error: StoreError) -> Option<TokenRecord> {
     tracing::warn!(error = %chain(&error), "a token is refused");
     None
 }
 
 impl TokenSource for Projects {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        match &*self.0.known.borrow() {
-            Known::Alone | Known::Nothing => Ok(None),
-            Known::Unread => Err(TokensUnread),
-            Known::Records(records) => records.owner(sha256_hex),
+        match &*self.0.state.borrow() {
+            CacheState::Embedded | CacheState::Empty => Ok(None),
+            CacheState::Loading => Err(TokensUnread),
+            CacheState::Records(records) => records.owner(sha256_hex),
         }
     }
 }

@@ -3,7 +3,7 @@
 use metadata_store::Credentials;
 use photon_runtime::Context;
 
-/// The certificate of this process; none on plaintext loopback.
+/// Returns this process's TLS credentials, which are empty on plaintext loopback.
 pub fn credentials(context: &Context) -> Credentials {
     let Some(tls) = &context.tls else { return Credentials::default() };
     Credentials {

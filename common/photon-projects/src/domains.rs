@@ -20,7 +20,7 @@ pub struct DomainGrants(Arc<GrantsRecord>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DomainGrant<'a> {
-    /// In lower case, without a final dot.
+    /// The granted domain, in lower case and without a final dot.
     pub suffix: &'a str,
     /// The project's ID.
     pub project: &'a str,

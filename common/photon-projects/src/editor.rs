@@ -1,7 +1,7 @@
 //! The only place where projects and tokens are created, changed and deleted.
 //!
-//! A change reads what it depends on, decides, and commits under compares of all that it has read. If somebody else was first, it
-//! reads and decides again.
+//! Each change is an optimistic transaction: it commits only if the records that it read are unchanged, and
+//! is retried on conflict.
 
 mod change;
 mod deletion;
@@ -21,64 +21,59 @@ use crate::{
     records::{self, CountRecord, OwnerRecord, ProjectRecord},
 };
 
-/// How often a change is decided again.
+/// Maximum attempts for a transaction that keeps conflicting.
 const ATTEMPTS_MAX: usize = 100;
 
-/// What there may be only so many of, and where they are counted.
-struct Kind {
-    what: &'static str,
-    count: &'static str,
-    most: u64,
+/// A kind of record whose number is limited.
+struct CountedKind {
+    label: &'static str,
+    count_key: &'static str,
+    limit: u64,
 }
 
-const PROJECTS: Kind = Kind { what: "project", count: records::PROJECT_COUNT, most: 10_000 };
-const TOKENS: Kind = Kind { what: "token", count: records::TOKEN_COUNT, most: 100_000 };
+const PROJECTS: CountedKind =
+    CountedKind { label: "project", count_key: records::PROJECT_COUNT, limit: 10_000 };
+const TOKENS: CountedKind = CountedKind { label: "token", count_key: records::TOKEN_COUNT, limit: 100_000 };
 
 /// Edits the projects and tokens in a store of [`NAMESPACE`](crate::NAMESPACE).
 #[derive(Debug, Clone)]
 pub struct Editor(Arc<dyn MetadataStore>);
 
 impl Editor {
-    /// Edits what is in this store.
+    /// Creates an editor for the records in `store`.
     pub fn new(store: Arc<dyn MetadataStore>) -> Self {
         Self(store)
     }
 
-    /// All projects, the oldest first.
-    ///
-    /// # Errors
-    /// [`EditError::Store`]
+    /// Lists all projects, oldest first.
     pub async fn projects(&self) -> Result<Vec<Project>, EditError> {
         let mut projects = vec![Project::default()];
-        for found in self.all(records::PROJECTS).await? {
-            projects.push(Project::new(&found.key[records::PROJECTS.len()..], found.decode()?));
+        for record in self.scan_all(records::PROJECTS).await? {
+            projects.push(Project::new(&record.key[records::PROJECTS.len()..], record.decode()?));
         }
         Ok(projects)
     }
 
-    /// The project of an id or a name.
+    /// Looks up a project by id or name.
     ///
     /// # Errors
-    /// [`EditError::Missing`], [`EditError::Store`]
-    pub async fn project(&self, named: &str) -> Result<Project, EditError> {
-        let found = find(self.0.as_ref(), named).await?;
-        found.ok_or_else(|| missing(&PROJECTS, named))
+    /// [`EditError::Missing`] if the project does not exist.
+    pub async fn project(&self, id_or_name: &str) -> Result<Project, EditError> {
+        let project = find(self.0.as_ref(), id_or_name).await?;
+        project.ok_or_else(|| missing(&PROJECTS, id_or_name))
     }
 
-    /// Makes a project.
-    ///
-    /// # Errors
-    /// [`EditError`]
+    /// Creates a project.
     pub async fn create_project(&self, name: &str) -> Result<Project, EditError> {
         name::check("name", name)?;
-        until_first(async || {
-            self.name_is_free(name).await?;
+        retry_on_conflict(async || {
+            self.ensure_name_is_free(name).await?;
             let id = Uuid::now_v7().simple().to_string();
-            let account = project::account(rand::random());
+            let account = project::new_account_number(rand::random());
             let record = ProjectRecord { name: name.to_owned(), account, created_unix_ms: unix_ms() };
             let owner = OwnerRecord { project: id.clone() };
             let mut change = Change::default();
-            self.one_more(&PROJECTS, &mut change).await?;
+            self.increment_count(&PROJECTS, &mut change).await?;
             change.create(records::project(&id), &record)?;
             change.create(records::project_name(name), &owner)?;
             change.create(records::account(&record.account), &owner)?;
@@ -88,115 +83,118 @@ impl Editor {
         .await
     }
 
-    /// Renames a project, which is given by id or name. The old name is free afterwards.
-    ///
-    /// # Errors
-    /// [`EditError`]
-    pub async fn rename_project(&self, named: &str, to: &str) -> Result<Project, EditError> {
-        name::check("new name", to)?;
-        until_first(async || {
-            let (id, version, record) = self.changeable(named).await?;
-            if record.name == to {
+    /// Renames a project. The old name can then be reused.
+    pub async fn rename_project(&self, id_or_name: &str, new_name: &str) -> Result<Project, EditError> {
+        name::check("new name", new_name)?;
+        retry_on_conflict(async || {
+            let (id, version, record) = self.read_mutable_project(id_or_name).await?;
+            if record.name == new_name {
                 return Ok(Project::new(&id, record));
             }
-            self.name_is_free(to).await?;
-            let old = records::project_name(&record.name);
-            let old_version =
-                self.read::<OwnerRecord>(&old).await?.map_or(Version::ABSENT, |(version, _)| version);
-            let record = ProjectRecord { name: to.to_owned(), ..record };
+            self.ensure_name_is_free(new_name).await?;
+            let old_name_key = records::project_name(&record.name);
+            let old_version = self
+                .read::<OwnerRecord>(&old_name_key)
+                .await?
+                .map_or(Version::ABSENT, |(version, _)| version);
+            let record = ProjectRecord { name: new_name.to_owned(), ..record };
             let mut change = Change::default();
             change.replace(records::project(&id), version, &record)?;
-            change.create(records::project_name(to), &OwnerRecord { project: id.clone() })?;
-            change.delete(old, old_version);
+            change.create(records::project_name(new_name), &OwnerRecord { project: id.clone() })?;
+            change.delete(old_name_key, old_version);
             self.0.commit(change.into()).await?;
             Ok(Project::new(&id, record))
         })
         .await
     }
 
-    /// The id and the record of a project that can be renamed and deleted.
-    async fn changeable(&self, named: &str) -> Result<(String, Version, ProjectRecord), EditError> {
-        let id = self.project(named).await?.id;
+    /// Reads a project in order to rename or delete it. Rejects the default project.
+    async fn read_mutable_project(
+        &self,
+        id_or_name: &str,
+    ) -> Result<(String, Version, ProjectRecord), EditError> {
+        let id = self.project(id_or_name).await?.id;
         if id == DEFAULT_PROJECT {
             let accepted = "any other project; the default project always exists under this name";
             return Err(EditError::Invalid { field: "project", found: id, accepted });
         }
-        let found = self.read::<ProjectRecord>(&records::project(&id)).await?;
-        let (version, record) = found.ok_or_else(|| missing(&PROJECTS, named))?;
+        let entry = self.read::<ProjectRecord>(&records::project(&id)).await?;
+        let (version, record) = entry.ok_or_else(|| missing(&PROJECTS, id_or_name))?;
         Ok((id, version, record))
     }
 
-    async fn name_is_free(&self, name: &str) -> Result<(), EditError> {
+    async fn ensure_name_is_free(&self, name: &str) -> Result<(), EditError> {
         match find(self.0.as_ref(), name).await? {
-            Some(_) => Err(EditError::Taken { what: PROJECTS.what, name: name.to_owned() }),
+            Some(_) => Err(EditError::Taken { what: PROJECTS.label, name: name.to_owned() }),
             None => Ok(()),
         }
     }
 
     async fn read<E: Entity>(&self, key: &str) -> Result<Option<(Version, E)>, StoreError> {
-        let found = self.0.get(key, Version::ABSENT).await?;
-        found.map(|found| Ok((found.version, found.decode()?))).transpose()
+        let record = self.0.get(key, Version::ABSENT).await?;
+        record.map(|record| Ok((record.version, record.decode()?))).transpose()
     }
 
-    async fn all(&self, prefix: &str) -> Result<Vec<Record>, StoreError> {
-        let (mut records, mut token) = (Vec::new(), None);
+    async fn scan_all(&self, prefix: &str) -> Result<Vec<Record>, StoreError> {
+        let mut records = Vec::new();
+        let mut page_token = None;
         loop {
-            let page = self.0.scan(prefix, 0, token.as_ref()).await?;
+            let page = self.0.scan(prefix, 0, page_token.as_ref()).await?;
             records.extend(page.records);
-            token = page.next;
-            if token.is_none() {
+            page_token = page.next;
+            if page_token.is_none() {
                 return Ok(records);
             }
         }
     }
 
-    /// Counts one more, in the change that creates it, unless there are too many.
-    async fn one_more(&self, kind: &Kind, change: &mut Change) -> Result<(), EditError> {
-        let (version, CountRecord { count }) = self.read(kind.count).await?.unwrap_or_default();
-        if count >= kind.most {
-            return Err(EditError::Full { what: kind.what, most: kind.most });
+    /// Adds a counter increment to `change`, or fails if the limit is reached.
+    async fn increment_count(&self, kind: &CountedKind, change: &mut Change) -> Result<(), EditError> {
+        let (version, CountRecord { count }) = self.read(kind.count_key).await?.unwrap_or_default();
+        if count >= kind.limit {
+            return Err(EditError::Full { what: kind.label, most: kind.limit });
         }
-        Ok(change.replace(kind.count.to_owned(), version, &CountRecord { count: count + 1 })?)
+        Ok(change.replace(kind.count_key.to_owned(), version, &CountRecord { count: count + 1 })?)
     }
 
-    /// Counts one less, in the change that deletes it.
-    async fn one_less(&self, kind: &Kind, change: &mut Change) -> Result<(), EditError> {
-        let (version, CountRecord { count }) = self.read(kind.count).await?.unwrap_or_default();
+    /// Adds a counter decrement to `change`.
+    async fn decrement_count(&self, kind: &CountedKind, change: &mut Change) -> Result<(), EditError> {
+        let (version, CountRecord { count }) = self.read(kind.count_key).await?.unwrap_or_default();
         let count = count.saturating_sub(1);
-        Ok(change.replace(kind.count.to_owned(), version, &CountRecord { count })?)
+        Ok(change.replace(kind.count_key.to_owned(), version, &CountRecord { count })?)
     }
 }
 
-/// The project of an id or a name, as the store has it.
-pub(crate) async fn find(store: &dyn MetadataStore, named: &str) -> Result<Option<Project>, StoreError> {
-    if named == DEFAULT_PROJECT {
+/// Looks up a project in the store by id or name.
+pub(crate) async fn find(store: &dyn MetadataStore, id_or_name: &str) -> Result<Option<Project>, StoreError> {
+    if id_or_name == DEFAULT_PROJECT {
         return Ok(Some(Project::default()));
     }
-    if !name::is_name(named) {
+    if !name::is_name(id_or_name) {
         return Ok(None);
     }
-    let id = if name::is_id(named) {
-        named.to_owned()
+    let id = if name::is_id(id_or_name) {
+        id_or_name.to_owned()
     } else {
-        let Some(found) = store.get(&records::project_name(named), Version::ABSENT).await? else {
+        let Some(record) = store.get(&records::project_name(id_or_name), Version::ABSENT).await? else {
             return Ok(None);
         };
-        found.decode::<OwnerRecord>()?.project
+        record.decode::<OwnerRecord>()?.project
     };
-    let found = store.get(&records::project(&id), Version::ABSENT).await?;
-    found.map(|found| Ok(Project::new(&id, found.decode()?))).transpose()
+    let record = store.get(&records::project(&id), Version::ABSENT).await?;
+    record.map(|record| Ok(Project::new(&id, record.decode()?))).transpose()
 }
 
-fn missing(kind: &Kind, named: &str) -> EditError {
-    EditError::Missing { what: kind.what, name: named.to_owned() }
+fn missing(kind: &CountedKind, id_or_name: &str) -> EditError {
+    EditError::Missing { what: kind.label, name: id_or_name.to_owned() }
 }
 
-/// Tries a change again for as long as somebody else was first.
-async fn until_first<T>(change: impl AsyncFn() -> Result<T, EditError>) -> Result<T, EditError> {
+/// Runs a transaction, retrying on conflict for up to [`ATTEMPTS_MAX`] attempts.
+async fn retry_on_conflict<T>(change: impl AsyncFn() -> Result<T, EditError>) -> Result<T, EditError> {
     for _ in 1..ATTEMPTS_MAX {
         match change().await {
             Err(EditError::Store(StoreError::Conflict(_))) => {}
-            decided => return decided,
+            result => return result,
         }
     }
     change().await

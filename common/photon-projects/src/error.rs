@@ -2,52 +2,52 @@
 
 use metadata_store::StoreError;
 
-/// Why a change was not made, or a question not answered.
+/// An error from reading or changing the shared records.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
-    /// What was given can never be accepted.
+    /// The input is invalid.
     #[error("{field}: {found:?} is not accepted; accepted: {accepted}")]
     Invalid {
-        /// Which part of it.
+        /// The name of the invalid field.
         field: &'static str,
-        /// What it was, without secrets.
+        /// The invalid value, with secrets redacted.
         found: String,
-        /// What it may be.
+        /// A description of the accepted values.
         accepted: &'static str,
     },
-    /// Somebody else has the name.
+    /// The name is already in use.
     #[error("{what} {name:?} already exists")]
     Taken {
         /// `project` or `token`.
         what: &'static str,
-        /// The name.
+        /// The conflicting name.
         name: String,
     },
-    /// It is not there.
+    /// The resource does not exist.
     #[error("there is no {what} {name:?}; list them with: photon {what} list")]
     Missing {
-        /// `project` or `token`.
+        /// The kind of resource, such as `project` or `token`.
         what: &'static str,
-        /// What was asked for.
+        /// The requested name or id.
         name: String,
     },
-    /// There may be no more of them.
+    /// The limit for this kind of resource is reached.
     #[error("the limit of {most} {what}s is reached")]
     Full {
-        /// `project` or `token`.
+        /// The kind of resource, such as `project` or `token`.
         what: &'static str,
-        /// So many.
+        /// The limit.
         most: u64,
     },
-    /// A machine cannot hold the data of FlareDB and ChainFire.
+    /// The node is not allowed to become a FlareDB and ChainFire voter.
     #[error(
         "{name} may not hold the data of FlareDB and ChainFire: its join token was made without --voter; remove it, and join it again"
     )]
     NoVoter {
-        /// What it is called.
+        /// The node's name.
         name: String,
     },
-    /// The database did not answer as needed.
+    /// The database request failed.
     #[error("the projects and tokens cannot be read or changed")]
     Store(#[from] StoreError),
 }

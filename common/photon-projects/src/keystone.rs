@@ -1,16 +1,17 @@
-//! OpenStack's login, for every port of ours that speaks one of OpenStack's APIs.
+//! A Keystone-compatible login for every listener that serves an OpenStack API.
 //!
-//! Clients of these APIs log in at Keystone first, and find the API in its catalogue. [`Keystone`] answers them for our projects and tokens:
-//! the password, or the secret of an application credential, is a token of ours. A service merges [`Keystone::routes`] into those of its own
-//! port, serves its API below the paths that it offers, and asks [`Keystone::login`] who calls.
+//! OpenStack clients first log in to Keystone and then find the API in its catalogue. [`Keystone`] implements
+//! this on top of PhotonCloud projects and tokens: the password, or an application credential's secret, is a
+//! PhotonCloud token. A service merges [`Keystone::routes`] into its own router, serves its API under the
+//! paths of its [`Offer`]s, and identifies callers with [`Keystone::login`].
 //!
 //! # Invariants
-//! - What a login returns is the same token, and for operators the project that they have chosen. So nothing is stored, any process knows
-//!   the logins of any other, and a token that is revoked ends all of them.
-//! - Addresses in answers are those that the client has used itself.
+//! - A login returns the same token, with the selected project appended for operators. Nothing is stored, so
+//!   every process accepts the logins of every other, and revoking a token invalidates all its logins.
+//! - URLs in responses use the address that the client used.
 //!
-//! # What it refuses to do
-//! It creates and changes nothing: projects and tokens are edited by `photon` alone.
+//! # Out of scope
+//! The API is read-only. Only `photon` edits projects and tokens.
 
 mod document;
 mod projects;
@@ -27,35 +28,35 @@ use axum::{
 };
 use photon_runtime::{Authenticator, Principal};
 
-pub use self::{document::date, refusal::Refusal, visitor::Address};
+pub use self::{document::date, refusal::KeystoneError, visitor::Address};
 use crate::{DEFAULT_PROJECT, Projects, name};
 
-/// Where clients send the token that they have logged in with.
-const TOKEN: &str = "x-auth-token";
-/// Stands in a login between the token and the project. No token has one.
-const CHOSEN: char = '.';
+/// The header that carries the login token.
+const AUTH_TOKEN_HEADER: &str = "x-auth-token";
+/// Separates the token from the project id in a login token. Tokens never contain it.
+const SCOPE_SEPARATOR: char = '.';
 
-/// An API that is served on the same port.
+/// A catalogue entry for an API that is served on the same port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offer {
-    /// What OpenStack calls the kind of service, such as `load-balancer`.
+    /// The OpenStack service type, such as `load-balancer`.
     pub kind: &'static str,
-    /// Where it begins, such as `/load-balancer`.
+    /// The API's base path, such as `/load-balancer`.
     pub path: &'static str,
-    /// The version that is told at `/` beside Keystone's, for clients that look for it there; `None`: none.
+    /// An API version to list at `/` next to Keystone's, for clients that discover it there.
     pub version: Option<&'static str>,
 }
 
-/// Somebody who has logged in.
+/// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
-    /// Who it is.
+    /// The caller's identity.
     pub principal: Arc<Principal>,
-    /// Id of the project that they work in; `None`: an operator who has chosen none.
+    /// The id of the project that the login is scoped to, or `None` for an unscoped operator.
     pub project: Option<String>,
 }
 
-/// Answers as Keystone does. Clones know the same projects and tokens.
+/// The Keystone-compatible API. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Keystone(Arc<Shared>);
 
@@ -67,12 +68,12 @@ struct Shared {
 }
 
 impl Keystone {
-    /// Answers for these projects, for the tokens that `authenticator` knows, and tells of the APIs that are offered.
+    /// Creates the API. It accepts the tokens of `authenticator` and lists `offers` in its catalogue.
     pub fn new(authenticator: Authenticator, projects: Projects, offers: &[Offer]) -> Self {
         Self(Arc::new(Shared { authenticator, projects, offers: offers.to_vec() }))
     }
 
-    /// What clients ask Keystone, and `/`, which says where it is.
+    /// Returns the Keystone routes, including version discovery at `/`.
     pub fn routes(&self) -> Router {
         let token = get(tokens::show).post(tokens::create).delete(tokens::revoke);
         Router::new()
@@ -84,40 +85,42 @@ impl Keystone {
             .route("/v3/auth/projects", get(projects::list))
             .route("/v3/projects", get(projects::list))
             .route("/v3/projects/{project}", get(projects::show))
-            // Where clients of Keystone's second version would log in, which is long gone.
+            // The login endpoint of the obsolete Keystone v2 API.
             .route("/v2.0/tokens", post(document::gone))
             .with_state(self.clone())
     }
 
-    /// Who has sent a request with these headers.
+    /// Authenticates a request by its `X-Auth-Token` header.
     ///
     /// # Errors
-    /// 401 if nobody is known by them, 503 if the tokens are not known yet.
-    pub fn login(&self, headers: &HeaderMap) -> Result<Login, Refusal> {
-        let token = headers.get(TOKEN).and_then(|token| token.to_str().ok());
-        self.read(token.ok_or_else(|| Refusal::unknown("send the token of a login as X-Auth-Token"))?)
+    /// 401 if the token is missing or invalid, 503 if the tokens are not loaded yet.
+    pub fn login(&self, headers: &HeaderMap) -> Result<Login, KeystoneError> {
+        let token = headers.get(AUTH_TOKEN_HEADER).and_then(|token| token.to_str().ok());
+        self.authenticate(
+            token.ok_or_else(|| KeystoneError::unauthorized("send the token of a login as X-Auth-Token"))?,
+        )
     }
 
-    /// Whose login, or token, this is.
-    fn read(&self, login: &str) -> Result<Login, Refusal> {
-        let (token, chosen) = split(login);
+    /// Authenticates a login token or a plain token.
+    fn authenticate(&self, login: &str) -> Result<Login, KeystoneError> {
+        let (token, scope) = split_scope(login);
         let principal = self.0.authenticator.identify(token)?;
-        let project = match (principal.project(), chosen) {
-            (Some(own), chosen) if chosen.is_none_or(|chosen| chosen == own) => Some(own.to_owned()),
-            (None, None) => None,
-            // It becomes a part of keys.
-            (None, Some(chosen)) if chosen == DEFAULT_PROJECT || name::is_id(chosen) => {
-                Some(chosen.to_owned())
+        let project = match (principal.project(), scope) {
+            (Some(own_project), scope) if scope.is_none_or(|scope| scope == own_project) => {
+                Some(own_project.to_owned())
             }
-            _ => return Err(Refusal::unknown("the login is for another project")),
+            (None, None) => None,
+            // Validate the id, because it becomes part of store keys.
+            (None, Some(scope)) if scope == DEFAULT_PROJECT || name::is_id(scope) => Some(scope.to_owned()),
+            _ => return Err(KeystoneError::unauthorized("the login is for another project")),
         };
         Ok(Login { principal, project })
     }
 }
 
-/// The token of a login, and the project that was chosen with it.
-fn split(login: &str) -> (&str, Option<&str>) {
-    login.split_once(CHOSEN).map_or((login, None), |(token, chosen)| (token, Some(chosen)))
+/// Splits a login token into the plain token and its project scope, if any.
+fn split_scope(login: &str) -> (&str, Option<&str>) {
+    login.split_once(SCOPE_SEPARATOR).map_or((login, None), |(token, scope)| (token, Some(scope)))
 }
 
 #[cfg(test)]

@@ -1,21 +1,23 @@
-//! Projects, the tokens of people who work in them, and the machines of the cloud: records that the whole cloud shares.
+//! Records shared by the whole cloud: projects, user tokens and nodes.
 //!
-//! They are in a namespace of FlareDB's of their own. Operators write them by `photon`, through an [`Editor`]. Services only read
-//! them: each has [`Projects`], a copy that follows the records, so that no call waits for the database and a token that is
-//! revoked ends everywhere within seconds. [`keystone`] is the login of OpenStack's clients, for these projects and tokens, and
-//! [`openstack`] is what the APIs have in common that they speak then.
+//! The records have their own FlareDB namespace. Operators write them with `photon`, through an [`Editor`].
+//! Services only read them, from [`Projects`], a cache that watches the records. Calls therefore do not wait
+//! for the database, and a revocation takes effect everywhere within seconds. [`keystone`] lets OpenStack
+//! clients log in with these projects and tokens, and [`openstack`] holds the code shared by the
+//! OpenStack-compatible APIs.
 //!
-//! [`tenancy`] decides for all services which projects a caller sees, and [`domains`] which project owns a host name.
+//! [`tenancy`] decides for all services which projects a caller sees, and [`domains`] which project owns a
+//! host name.
 //!
 //! # Invariants
-//! - There is always the project [`DEFAULT_PROJECT`], also where there is no FlareDB. It has no record.
+//! - [`DEFAULT_PROJECT`] always exists, even without FlareDB. It has no record.
 //! - [`SYSTEM_PROJECT`] has no record either, so no list, lookup or token reaches it.
-//! - Ids and account numbers never change and are never used again. Names may change.
-//! - A change is one commit, which compares all that it was decided by.
-//! - Of a token there is nothing but its SHA-256 here.
+//! - Ids and account numbers never change and are never reused. Names may change.
+//! - Each change is one commit, conditional on every record that it depends on.
+//! - Tokens are stored only as SHA-256 hashes.
 //!
-//! # What it refuses to do
-//! It decides nothing about what somebody may do: that is [`photon_runtime::authorize()`] alone.
+//! # Out of scope
+//! Authorization decisions belong to [`photon_runtime::authorize()`].
 
 mod copy;
 mod credentials;
@@ -37,7 +39,7 @@ pub use self::{
     domains::{DomainGrant, DomainGrants},
     editor::Editor,
     error::EditError,
-    machine::{JoinError, Machine, MachineKeys, Newcomer, Ticket},
+    machine::{JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys},
     project::{DEFAULT_ACCOUNT, DEFAULT_PROJECT, Project, SYSTEM_ACCOUNT, SYSTEM_PROJECT},
     records::{Grant, NAMESPACE, TokenRecord},
     store::{attach, attach_guarded},

@@ -1,79 +1,79 @@
-//! The machines of the cloud, and what lets new ones in.
+//! Types for the cloud's nodes and for joining new ones.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use metadata_store::StoreError;
 
-use crate::{EditError, records::MachineRecord};
+use crate::{EditError, records::NodeRecord};
 
-/// The public keys of a machine: the SHA-256 of each, by what its files are called there (`flashdns-1`).
+/// The SHA-256 hashes of a node's public keys, by the base name of their files on the node (`flashdns-1`).
 pub type MachineKeys = BTreeMap<String, String>;
 
-/// A machine of the cloud.
+/// A node of the cloud.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
-    /// From 1. No other one ever has it.
+    /// The node's number. Numbers start at 1 and are never reused.
     pub number: u64,
-    /// What it is called; no two have the same name at a time.
+    /// The node's name, unique among the current nodes.
     pub name: String,
-    /// Where the others reach it.
+    /// The address at which other nodes reach this one.
     pub address: IpAddr,
-    /// It holds the data of FlareDB and ChainFire.
+    /// Whether the node is a voter, which stores FlareDB and ChainFire data.
     pub voter: bool,
-    /// Its token has allowed that, now or later.
+    /// Whether the node's join token allowed it to become a voter.
     pub may_vote: bool,
-    /// Certificates of these keys count, for as long as it is there.
+    /// Certificates for these keys are accepted until the node is removed.
     pub keys: MachineKeys,
-    /// When it came.
+    /// When the node joined.
     pub joined_unix_ms: u64,
 }
 
-/// What a join token is good for.
+/// The limits and permissions of a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ticket {
-    /// How many machines it lets in.
+pub struct JoinTokenSpec {
+    /// How many nodes may join with the token.
     pub uses: u32,
-    /// For how long.
+    /// How long the token is valid.
     pub lifetime: Duration,
-    /// They may hold the data of FlareDB and ChainFire.
+    /// Whether the joining nodes may become FlareDB and ChainFire voters.
     pub voter: bool,
 }
 
-/// A machine that wants to be let in.
+/// A node that requests to join the cloud.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Newcomer {
-    /// What it is to be called.
+pub struct JoiningNode {
+    /// The requested node name.
     pub name: String,
-    /// Where the others reach it.
+    /// The address at which other nodes reach this one.
     pub address: IpAddr,
-    /// By them it is known when it asks again.
+    /// The node's public keys, which also identify it if it retries the join.
     pub keys: MachineKeys,
 }
 
-/// Why a machine was not let in. Nothing has changed.
+/// The reason why a join failed. A rejected join changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Nobody has made such a token, or it has expired long ago.
+    /// The token does not exist, or expired long ago.
     #[error("the join token is not known; make a new one: photon token create --join")]
     Unknown,
-    /// It has let in as many machines as it was for.
+    /// The token has no uses left.
     #[error("the join token was used; make a new one: photon token create --join")]
     Used,
-    /// It is too late.
+    /// The token has expired.
     #[error("the join token has expired; make a new one: photon token create --join")]
     Expired,
-    /// Another machine is called so.
+    /// Another node has the same name.
     #[error("there is a node {0:?} already; choose another name with --name")]
     Name(String),
-    /// Another machine is there.
+    /// Another node has the same address.
     #[error("node {name:?} has the address {address} already; choose another one with --address")]
     Address {
-        /// What that one is called.
+        /// The other node's name.
         name: String,
-        /// The address.
+        /// The conflicting address.
         address: IpAddr,
     },
-    /// The database has refused it, or did not answer.
+    /// The request is invalid, or the database request failed.
     #[error(transparent)]
     Edit(#[from] EditError),
 }
@@ -85,13 +85,13 @@ impl From<StoreError> for JoinError {
 }
 
 impl Machine {
-    pub(crate) fn new(number: u64, record: MachineRecord) -> Self {
-        let MachineRecord { name, address, voter, may_vote, keys, joined_unix_ms, .. } = record;
+    pub(crate) fn new(number: u64, record: NodeRecord) -> Self {
+        let NodeRecord { name, address, voter, may_vote, keys, joined_unix_ms, .. } = record;
         Self { number, name, address, voter, may_vote, keys, joined_unix_ms }
     }
 
-    /// Whether people mean it by this word: its name or its number.
-    pub fn is_called(&self, named: &str) -> bool {
-        self.name == named || self.number.to_string() == named
+    /// Whether the argument is this node's name or number.
+    pub fn is_called(&self, name_or_number: &str) -> bool {
+        self.name == name_or_number || self.number.to_string() == name_or_number
     }
 }

@@ -5,13 +5,13 @@ use photon_runtime::hide;
 use crate::EditError;
 
 const BYTES_MAX: usize = 64;
-/// An id is so many hexadecimal digits.
+/// The number of hexadecimal digits in a project id.
 const ID_CHARS: usize = 32;
 
-/// Checks a name.
+/// Rejects a name that is malformed or looks like a secret or a project id.
 pub(crate) fn check(field: &'static str, name: &str) -> Result<(), EditError> {
-    let shown = hide(name);
-    let accepted = if shown != name {
+    let redacted = hide(name);
+    let accepted = if redacted != name {
         "a name, and this is a secret"
     } else if !is_name(name) {
         "1 to 64 letters, digits, '-', '_' and '.'"
@@ -20,16 +20,16 @@ pub(crate) fn check(field: &'static str, name: &str) -> Result<(), EditError> {
     } else {
         return Ok(());
     };
-    Err(EditError::Invalid { field, found: shown.into_owned(), accepted })
+    Err(EditError::Invalid { field, found: redacted.into_owned(), accepted })
 }
 
-/// Whether it may be in a key, as a name or as an id.
+/// Whether `text` is a well-formed name or id, and therefore safe to use in a store key.
 pub(crate) fn is_name(text: &str) -> bool {
-    let is_char = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    (1..=BYTES_MAX).contains(&text.len()) && text.bytes().all(is_char)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    (1..=BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
-/// Whether it is an id of a project, and so no name.
+/// Whether `text` has the form of a project id, which names must not have.
 pub(crate) fn is_id(text: &str) -> bool {
     text.len() == ID_CHARS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -51,9 +51,9 @@ mod tests {
     }
 
     #[test]
-    fn token_in_place_of_a_name_is_refused_and_not_shown() {
+    fn token_used_as_name_is_rejected_and_redacted() {
         let token = Token::generate();
-        let refused = check("name", token.expose()).unwrap_err().to_string();
-        assert!(refused.contains("secret") && !refused.contains(&token.expose()[4..]), "{refused}");
+        let message = check("name", token.expose()).unwrap_err().to_string();
+        assert!(message.contains("secret") && !message.contains(&token.expose()[4..]), "{message}");
     }
 }

@@ -1,7 +1,8 @@
-//! Shared parts of the OpenStack APIs: authentication, request parsing, filtering, sorting, pagination and responses.
+//! Shared parts of the OpenStack APIs: authentication, request parsing, filtering, sorting, pagination and
+//! responses.
 //!
-//! A service translates between such an API and its own. What is that API's alone, it says by a [`Dialect`]: how it refuses what is
-//! malformed, and which fields it knows.
+//! A service translates between an OpenStack API and its own. It supplies the API-specific parts as a
+//! [`Dialect`]: the error format and the handling of unsupported fields.
 
 mod answer;
 mod fields;
@@ -13,9 +14,9 @@ mod request;
 use serde_json::Value;
 
 pub use self::{
-    answer::{Answer, created, of_version, shortened},
+    answer::{Answer, created, shortened, version_document},
     fields::Fields,
-    limits::{shown_limit, told_limit},
+    limits::{limit_to_quota, quota_to_limit},
     lists::{Links, has_tags, has_value, is_filter, list, one},
     query::Query,
     request::RequestContext,
@@ -25,23 +26,24 @@ pub use self::{
 #[doc(hidden)]
 pub use self::RequestContext as Visit;
 
-/// How an API reads requests, and refuses them. Its errors implement it.
+/// The API-specific parts of request parsing. Implemented by each API's error type.
 pub trait Dialect: Sized {
-    /// What its service notes for clients.
+    /// The tags and uninterpreted fields that the service stores for clients.
     type Notes;
 
-    /// A request that makes no sense.
-    fn malformed(words: String) -> Self;
+    /// Creates the error for a request that cannot be parsed.
+    fn malformed(message: String) -> Self;
 
-    /// A field whose value is not accepted.
+    /// Creates the error for a field with an invalid value.
     fn refused(field: &str, found: &str, accepted: &str) -> Self;
 
-    /// Refuses a field that nobody has read, unless its value asks for nothing.
+    /// Checks a field that the handler did not consume.
     ///
     /// # Errors
-    /// What the client is told.
+    /// If the value requests something that is not supported.
     fn unread(kind: &str, field: &str, value: &Value) -> Result<(), Self>;
 
-    /// Tags, if the client has sent any, and fields that mean nothing here, with their values.
+    /// Builds [`Self::Notes`] from the tags, if the client sent any, and the names and values of
+    /// uninterpreted fields.
     fn notes(tags: Option<Vec<String>>, others: Vec<(String, String)>) -> Self::Notes;
 }

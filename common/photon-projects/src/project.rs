@@ -1,33 +1,35 @@
-//! A project, as everybody but the database knows it.
+//! The project type, the built-in projects and account numbers.
 
 use crate::records::ProjectRecord;
 
-/// Id and name of the project that is always there.
+/// The id and name of the default project, which always exists.
 pub const DEFAULT_PROJECT: &str = "default";
-/// Its number, by which policies name it. It begins with no 0, which spreadsheets and YAML would take away.
+/// The default project's account number, used in policies. It has no leading zero, which spreadsheets and
+/// YAML would strip.
 pub const DEFAULT_ACCOUNT: &str = "100000000001";
 
-/// The ID of the project that owns the cloud's own buckets and keys. It is not a UUIDv7, as generated IDs are.
+/// The ID of the project that owns the cloud's own buckets and keys. It is not a UUIDv7, as generated IDs
+/// are.
 pub const SYSTEM_PROJECT: &str = photon_runtime::SYSTEM_PROJECT;
 /// The system project's account number.
 pub const SYSTEM_ACCOUNT: &str = "100000000000";
 
-/// The first and the number of those that other projects may have: 12 digits each.
-const ACCOUNTS: (u64, u64) = (100_000_000_002, 899_999_999_998);
+/// The start and length of the range of 12-digit account numbers for other projects.
+const ACCOUNT_RANGE: (u64, u64) = (100_000_000_002, 899_999_999_998);
 
-/// A project: what people use together, and others do not see.
+/// A project: a group of resources that its members share and other projects cannot see.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Project {
-    /// It never changes and is never used again.
+    /// The project's id, which never changes and is never reused.
     pub id: String,
-    /// What people call it. It may change.
+    /// The display name, which may change.
     pub name: String,
-    /// Its number where other clouds' words are used, as in ARNs: 12 digits that never change and are never used again.
+    /// The 12-digit account number for compatibility APIs, as in ARNs. It never changes and is never reused.
     pub account: String,
 }
 
 impl Default for Project {
-    /// The one that is always there.
+    /// Returns the default project.
     fn default() -> Self {
         Self {
             id: DEFAULT_PROJECT.to_owned(),
@@ -52,9 +54,9 @@ impl Project {
     }
 }
 
-/// A number for a new project. Whether somebody has it already is known by its record alone.
-pub(crate) fn account(random: u64) -> String {
-    let (first, count) = ACCOUNTS;
+/// Picks an account number for a new project. A collision is only detected when its record is created.
+pub(crate) fn new_account_number(random: u64) -> String {
+    let (first, count) = ACCOUNT_RANGE;
     (first + random % count).to_string()
 }
 
@@ -63,14 +65,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accounts_have_12_digits_and_never_that_of_the_first_project() {
-        for random in [0, 1, ACCOUNTS.1 - 1, ACCOUNTS.1, u64::MAX] {
-            let account = account(random);
+    fn account_numbers_have_12_digits_and_differ_from_default() {
+        for random in [0, 1, ACCOUNT_RANGE.1 - 1, ACCOUNT_RANGE.1, u64::MAX] {
+            let account = new_account_number(random);
             assert!(
                 account.len() == 12 && !account.starts_with('0') && account != DEFAULT_ACCOUNT,
                 "{account}"
             );
         }
-        assert_eq!(account(ACCOUNTS.1 - 1), "999999999999");
+        assert_eq!(new_account_number(ACCOUNT_RANGE.1 - 1), "999999999999");
     }
 }

@@ -2,15 +2,15 @@
 //!
 //! ```text
 //! /photon/projects/<id>            a project
-//! /photon/project-names/<name>     which project has the name now
-//! /photon/accounts/<number>        whose number it is; never deleted, so that nobody gets it again
-//! /photon/tokens/<SHA-256>         what the token of this hash may do
-//! /photon/token-names/<name>       which token has the name
-//! /photon/counts/<kind>            how many there are
+//! /photon/project-names/<name>     index from current name to project
+//! /photon/accounts/<number>        index from account to project; never deleted, to prevent reuse
+//! /photon/tokens/<SHA-256>         a token's name and permissions
+//! /photon/token-names/<name>       index from name to token hash
+//! /photon/counts/<kind>            the number of projects or tokens
 //! /photon/domains                  all domain grants
-//! /photon/join-tokens/<SHA-256>    what the join token with this secret is good for
-//! /photon/machines/<number>        a machine; numbers are never used again
-//! /photon/counts/joined            the number that was given out last
+//! /photon/join-tokens/<SHA-256>    a join token's limits and permissions
+//! /photon/machines/<number>        a node; numbers are never reused
+//! /photon/counts/joined            the last assigned node number
 //! ```
 
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use metadata_store::{Entity, Namespace};
 use photon_runtime::{MemberRole, Principal, Role};
 use serde::{Deserialize, Serialize};
 
-/// Where everything here is. Services may read it, and operators with the role admin write it.
+/// The namespace of all shared records. Services can read it, and operators with the admin role can write it.
 pub const NAMESPACE: Namespace = Namespace { name: "photon", prefix: "/photon/" };
 
 pub(crate) const PROJECTS: &str = "/photon/projects/";
@@ -28,9 +28,9 @@ pub(crate) const PROJECT_COUNT: &str = "/photon/counts/projects";
 pub(crate) const TOKEN_COUNT: &str = "/photon/counts/tokens";
 pub(crate) const DOMAINS: &str = "/photon/domains";
 pub(crate) const JOIN_TOKENS: &str = "/photon/join-tokens/";
-pub(crate) const MACHINES: &str = "/photon/machines/";
-/// Every change of the machines changes it too, so each is decided by what all of them are.
-pub(crate) const JOINED: &str = "/photon/counts/joined";
+pub(crate) const NODES: &str = "/photon/machines/";
+/// The last assigned node number. Every node change rewrites this record, which serializes those changes.
+pub(crate) const NODE_COUNTER: &str = "/photon/counts/joined";
 
 pub(crate) fn project(id: &str) -> String {
     format!("{PROJECTS}{id}")
@@ -56,17 +56,17 @@ pub(crate) fn join_token(sha256_hex: &str) -> String {
     format!("{JOIN_TOKENS}{sha256_hex}")
 }
 
-pub(crate) fn machine(number: u64) -> String {
-    format!("{MACHINES}{number}")
+pub(crate) fn node(number: u64) -> String {
+    format!("{NODES}{number}")
 }
 
-/// A join token, but not its secret.
+/// A join token's metadata. The secret is not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinTokenRecord {
-    /// How many machines it still lets in.
+    /// Remaining uses.
     pub(crate) uses: u32,
     pub(crate) expires_unix_ms: u64,
-    /// Its machines may hold the data of FlareDB and ChainFire.
+    /// Whether the joining nodes may become FlareDB and ChainFire voters.
     pub(crate) voter: bool,
 }
 
@@ -75,26 +75,24 @@ impl Entity for JoinTokenRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineRecord {
+pub(crate) struct NodeRecord {
     pub(crate) name: String,
     pub(crate) address: IpAddr,
     pub(crate) voter: bool,
-    /// Its token has allowed it to become a voter.
+    /// Whether the node's join token allowed it to become a voter.
     pub(crate) may_vote: bool,
     pub(crate) joined_unix_ms: u64,
-    /// SHA-256 of the secret that let it in; empty for the first one.
+    /// SHA-256 of the join token's secret. Empty for the first node.
     pub(crate) token: String,
     pub(crate) keys: crate::MachineKeys,
 }
 
-impl Entity for MachineRecord {
+impl Entity for NodeRecord {
     const KIND: &'static str = "Machine";
     const SCHEMA: u32 = 1;
 }
 
-/// A project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProjectRecord {
     pub(crate) name: String,
@@ -107,7 +105,7 @@ impl Entity for ProjectRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Whose a name of a project, or an account number, is.
+/// An index entry that maps a project name or account number to its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OwnerRecord {
     /// Id of the project.
@@ -119,15 +117,15 @@ impl Entity for OwnerRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A token, but not the token itself.
+/// A token's metadata. The secret is not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
-    /// What it is called, and what logs call whoever uses it.
+    /// The token's name, which also identifies its user in logs.
     pub name: String,
-    /// What it is good for.
+    /// The token's permissions.
     #[serde(flatten)]
     pub grant: Grant,
-    /// When it was made.
+    /// When the token was created.
     pub created_unix_ms: u64,
 }
 
@@ -136,25 +134,25 @@ impl Entity for TokenRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a token is good for.
+/// The role and scope of a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "lowercase")]
 pub enum Grant {
-    /// Everything that people do, in all projects.
+    /// Full operator access to all projects.
     Admin,
-    /// To read and change what belongs to a project.
+    /// Read and write access to one project's resources.
     Editor {
-        /// Its id.
+        /// The project's id.
         project: String,
     },
-    /// To read what belongs to a project.
+    /// Read access to one project's resources.
     Viewer {
-        /// Its id.
+        /// The project's id.
         project: String,
     },
 }
 
-/// Which token has a name.
+/// An index entry that maps a token's name to its hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenNameRecord {
     pub(crate) sha256: String,
@@ -165,7 +163,7 @@ impl Entity for TokenNameRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// How many there are of a kind.
+/// A stored counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CountRecord {
     pub(crate) count: u64,
@@ -177,7 +175,7 @@ impl Entity for CountRecord {
 }
 
 impl Grant {
-    /// Id of the project that the token is for; `None`: it is for all.
+    /// Returns the id of the token's project, or `None` if it applies to all projects.
     pub fn project(&self) -> Option<&str> {
         match self {
             Self::Admin => None,
@@ -185,7 +183,7 @@ impl Grant {
         }
     }
 
-    /// As it is typed and listed.
+    /// Returns the role's name as the CLI accepts and prints it.
     pub fn role(&self) -> &'static str {
         match self {
             Self::Admin => "admin",
@@ -210,12 +208,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_stored_in_this_form() {
+    fn token_record_encoding_is_stable() {
         let grant = Grant::Editor { project: "shop".to_owned() };
         let record = TokenRecord { name: "ci".to_owned(), grant, created_unix_ms: 7 };
         let value = metadata_store::encode(&record).unwrap();
-        let written = r#"{"kind":"Token","schema":1,"record":{"name":"ci","role":"editor","project":"shop","created_unix_ms":7}}"#;
-        assert_eq!(std::str::from_utf8(&value).unwrap(), written);
+        let expected = r#"{"kind":"Token","schema":1,"record":{"name":"ci","role":"editor","project":"shop","created_unix_ms":7}}"#;
+        assert_eq!(std::str::from_utf8(&value).unwrap(), expected);
         assert_eq!(metadata_store::decode::<TokenRecord>("/photon/tokens/0", &value).unwrap(), record);
         let admin = TokenRecord { grant: Grant::Admin, ..record };
         let value = metadata_store::encode(&admin).unwrap();

@@ -17,7 +17,7 @@ pub fn attach(config: MetadataConfig, namespace: Namespace, store: LazyStore, co
     });
 }
 
-/// Like [`attach`], through the service's `open` function. The process ends if the guard refuses the store.
+/// Like [`attach`], but uses the service's `open` function. The process exits if the guard rejects the store.
 pub fn attach_guarded<F>(
     guard: StoreGuard,
     open: fn(MetadataConfig, Credentials) -> F,
@@ -48,8 +48,8 @@ where
         if is_embedded {
             shutdown.run_until_cancelled(takeover.old_is_gone()).await;
         }
-        if let Some(opened) = shutdown.run_until_cancelled(opening).await {
-            opened?;
+        if let Some(result) = shutdown.run_until_cancelled(opening).await {
+            result?;
             condition.ok();
             shutdown.cancelled().await;
         }

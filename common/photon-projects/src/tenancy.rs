@@ -1,6 +1,8 @@
-//! Tenant visibility, for all five services: who calls, which project a request is about, and which projects exist for the caller.
+//! Tenant isolation for all five services: the caller's identity, a request's target project, and the
+//! projects visible to the caller.
 //!
-//! What belongs to another project is neither found nor listed. Asking for it gives the same answer as asking for something that does not exist.
+//! Another project's resources are never found or listed. A request for one gets the same response as a
+//! request for a nonexistent resource.
 
 use std::marker::PhantomData;
 
@@ -9,19 +11,20 @@ use tonic::{Request, Status};
 
 use crate::{DEFAULT_PROJECT, Projects};
 
-/// A longer name is not repeated in an error.
+/// Longer names are not echoed in error messages.
 const QUOTED_BYTES_MAX: usize = 255;
 
 /// The resources of one service.
 pub trait Domain {
-    /// The service's name, which is also that of its namespace.
+    /// The service's name, which is also the name of its namespace.
     const SERVICE: &'static str;
 
-    /// What a project has there.
+    /// Returns the authorization resource that covers a project's resources in this service.
     fn resource(project: &str) -> Resource<'_>;
 }
 
-/// All of FlashDNS's zones, as operators manage them. [`photon_runtime::authorize_zone`] covers a project's zones.
+/// All of FlashDNS's zones, as operators manage them. [`photon_runtime::authorize_zone`] covers a project's
+/// zones.
 #[derive(Debug, Clone, Copy)]
 pub struct Dns;
 
@@ -81,12 +84,12 @@ impl Domain for Computing {
     }
 }
 
-/// Who makes a change, as records name them.
+/// The author of a change, as stored in records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Author {
-    /// That of the token, or of the service with its node.
+    /// The token's name, or the service and its node.
     pub name: String,
-    /// Operators may do with nodes what members of projects may not.
+    /// Whether the author is an operator. Operators have permissions on nodes that project members lack.
     pub is_operator: bool,
 }
 
@@ -102,7 +105,7 @@ impl<D: Domain> Caller<D> {
         Ok(caller)
     }
 
-    /// Authorizes an action on something that belongs to no project.
+    /// Authorizes an action on a resource that belongs to no project.
     pub fn admit_to<T>(
         request: &Request<T>,
         action: Action,
@@ -123,7 +126,7 @@ impl<D: Domain> Caller<D> {
         Self::admit_to(request, Action::Peer, &Resource::Replicas(D::SERVICE)).map(drop)
     }
 
-    /// Authorizes whoever may write FiberLB's records. It then acts as a member of one project.
+    /// Authorizes a caller with write access to FiberLB's records, which then acts as a member of `project`.
     pub fn admit_balancer<T>(request: &Request<T>, project: &str, role: MemberRole) -> Result<Self, Status> {
         Self::admit_to(request, Action::Write, &Resource::Namespace(Balancing::SERVICE))?;
         let name = format!("service {}", Balancing::SERVICE);
@@ -140,37 +143,38 @@ impl<D: Domain> Caller<D> {
         self.require(action, &D::resource(project))
     }
 
-    /// Who it is.
+    /// Returns the caller's identity.
     pub fn principal(&self) -> &Principal {
         &self.0
     }
 
-    /// The id of the project that is meant where none is named.
+    /// Returns the id of the project to use when a request specifies none.
     pub fn project(&self) -> &str {
         self.0.project().unwrap_or(DEFAULT_PROJECT)
     }
 
-    /// Whether a project's resources exist for the caller.
+    /// Whether a project's resources are visible to the caller.
     pub fn sees(&self, project: &str) -> bool {
         authorize(&self.0, Action::Read, &D::resource(project)).is_ok()
     }
 
-    /// Whether the caller is bound to no project.
+    /// Whether the caller is not restricted to one project.
     pub fn sees_all(&self) -> bool {
         self.0.project().is_none()
     }
 
-    /// Whether a list, or a lookup by id, covers all projects. `named` is the request's project.
-    pub fn spans_projects(&self, named: &str) -> bool {
-        named.is_empty() && self.sees_all()
+    /// Whether a list or a lookup by id covers all projects. `requested_project` is the request's project
+    /// field.
+    pub fn spans_projects(&self, requested_project: &str) -> bool {
+        requested_project.is_empty() && self.sees_all()
     }
 
-    /// Whether the caller is a person who looks after the whole cloud.
+    /// Whether the caller is an operator, rather than a project member or a service.
     pub fn is_operator(&self) -> bool {
         matches!(self.0, Principal::Operator { .. })
     }
 
-    /// As whom records name the caller.
+    /// Returns the caller's identity as stored in records.
     pub fn author(&self) -> Author {
         let name = match &self.0 {
             Principal::Operator { name, .. } | Principal::Member { name, .. } => name.clone(),
@@ -181,34 +185,47 @@ impl<D: Domain> Caller<D> {
 }
 
 impl Projects {
-    /// The id of the project that a request names, or else of the caller's own.
+    /// Resolves a request's project field, an id or a name, to a project id. Empty means the caller's own
+    /// project.
     ///
     /// # Errors
-    /// `NOT_FOUND` if the caller sees no such project, and those of the store.
-    pub async fn resolve<D: Domain>(&self, caller: &Caller<D>, named: &str) -> Result<String, Status> {
-        if named.is_empty() {
+    /// `NOT_FOUND` if the project does not exist or is not visible to the caller, or a store error.
+    pub async fn resolve<D: Domain>(
+        &self,
+        caller: &Caller<D>,
+        requested_project: &str,
+    ) -> Result<String, Status> {
+        if requested_project.is_empty() {
             return Ok(caller.project().to_owned());
         }
-        let found = self
-            .find(named)
+        let project = self
+            .find(requested_project)
             .await
             .map_err(|error| Status::new(photon_records::code(&error), chain(&error).to_string()))?;
-        found.map(|project| project.id).filter(|id| caller.sees(id)).ok_or_else(|| {
-            let shown = if named.len() > QUOTED_BYTES_MAX {
-                format!("a text of {} bytes", named.len())
+        project.map(|project| project.id).filter(|id| caller.sees(id)).ok_or_else(|| {
+            let quoted = if requested_project.len() > QUOTED_BYTES_MAX {
+                format!("a text of {} bytes", requested_project.len())
             } else {
-                format!("{named:?}")
+                format!("{requested_project:?}")
             };
-            Status::not_found(format!("there is no project {shown}"))
+            Status::not_found(format!("there is no project {quoted}"))
         })
     }
 
-    /// The project that a list is about; `None`: all of them.
+    /// Returns the project that a list is limited to, or `None` for all projects.
     ///
     /// # Errors
-    /// Those of [`Self::resolve`].
-    pub async fn scope<D: Domain>(&self, caller: &Caller<D>, named: &str) -> Result<Option<String>, Status> {
-        if caller.spans_projects(named) { Ok(None) } else { self.resolve(caller, named).await.map(Some) }
+    /// See [`Self::resolve`].
+    pub async fn scope<D: Domain>(
+        &self,
+        caller: &Caller<D>,
+        requested_project: &str,
+    ) -> Result<Option<String>, Status> {
+        if caller.spans_projects(requested_project) {
+            Ok(None)
+        } else {
+            self.resolve(caller, requested_project).await.map(Some)
+        }
     }
 }
 
@@ -220,7 +237,8 @@ mod tests {
 
     use super::*;
 
-    /// For an operator, an editor and a viewer of `shop`, and a stranger: `w` may write, `s` sees `shop`, `o` sees `other`, `*` lists all projects.
+    /// Returns the rights of an operator, an editor of `shop`, a viewer of `shop` and an unauthenticated
+    /// caller: `w` may write, `s` sees `shop`, `o` sees `other`, `*` lists all projects.
     fn rights<D: Domain>() -> [String; 4] {
         let member =
             |role| Some(Principal::Member { name: "ada".to_owned(), project: "shop".to_owned(), role });
@@ -233,13 +251,17 @@ mod tests {
             assert!(Caller::<D>::admit_peer(&request).is_err());
             let Ok(caller) = Caller::<D>::admit(&request, Action::Read) else { return String::new() };
             assert!(!caller.spans_projects("shop"));
-            let has = [
+            let permissions = [
                 Caller::<D>::admit(&request, Action::Write).is_ok(),
                 caller.sees("shop"),
                 caller.sees("other"),
                 caller.spans_projects(""),
             ];
-            "wso*".chars().zip(has).filter_map(|(right, has)| has.then_some(right)).collect()
+            "wso*"
+                .chars()
+                .zip(permissions)
+                .filter_map(|(right, is_granted)| is_granted.then_some(right))
+                .collect()
         })
     }
 

@@ -5,37 +5,37 @@ use std::sync::PoisonError;
 use metadata_store::{Record, StoreError, Version};
 use photon_runtime::TokensUnread;
 
-use super::{Known, Projects, Records};
+use super::{CacheState, Projects, Records};
 use crate::{DomainGrants, domains::GrantsRecord, records};
 
 impl Projects {
-    /// The grants in the local copy. `None` until they are loaded, or if their record is unreadable.
+    /// Returns the cached grants, or `None` if they are not loaded yet or their record is unreadable.
     pub fn domains(&self) -> Option<DomainGrants> {
-        match &*self.0.known.borrow() {
-            Known::Alone | Known::Nothing => Some(DomainGrants::default()),
-            Known::Unread => None,
-            Known::Records(records) => records.domains(),
+        match &*self.0.state.borrow() {
+            CacheState::Embedded | CacheState::Empty => Some(DomainGrants::default()),
+            CacheState::Loading => None,
+            CacheState::Records(records) => records.domains(),
         }
     }
 
-    /// The grants in the database, including one that was made a moment ago.
+    /// Reads the grants from the database, so a newly created grant is included.
     pub async fn current_domains(&self) -> Result<DomainGrants, StoreError> {
-        match self.found().await {
-            Known::Alone | Known::Nothing => Ok(DomainGrants::default()),
-            Known::Unread => Err(StoreError::unavailable(TokensUnread)),
-            Known::Records(source) => {
+        match self.refreshed_state().await {
+            CacheState::Embedded | CacheState::Empty => Ok(DomainGrants::default()),
+            CacheState::Loading => Err(StoreError::unavailable(TokensUnread)),
+            CacheState::Records(source) => {
                 let record = source.store.get(records::DOMAINS, Version::ABSENT).await?;
                 source.decode_domains(record.as_ref())
             }
         }
     }
 
-    /// Waits until the local copy of the grants is loaded and differs from `seen`. Cancel-safe.
+    /// Waits until the cached grants are loaded and differ from `seen`. Cancel-safe.
     pub async fn domains_changed(&self, seen: Option<&DomainGrants>) -> DomainGrants {
-        let mut known = self.0.known.subscribe();
+        let mut state = self.0.state.subscribe();
         loop {
-            let versions = match &*known.borrow_and_update() {
-                Known::Records(records) => Some(records.copy.versions()),
+            let versions = match &*state.borrow_and_update() {
+                CacheState::Records(records) => Some(records.cache.versions()),
                 _ => None,
             };
             let versions = versions.map(|mut versions| {
@@ -47,7 +47,7 @@ impl Projects {
             }
             let changed = match versions {
                 Some(mut versions) => versions.changed().await,
-                None => known.changed().await,
+                None => state.changed().await,
             };
             if changed.is_err() {
                 return std::future::pending().await;
@@ -58,12 +58,12 @@ impl Projects {
 
 impl Records {
     fn domains(&self) -> Option<DomainGrants> {
-        let snapshot = self.copy.snapshot();
+        let snapshot = self.cache.snapshot();
         if snapshot.version() == Version::ABSENT {
-            self.copy.staleness().fresh_at?;
+            self.cache.staleness().fresh_at?;
         }
         // The first list may have arrived since the snapshot above.
-        self.decode_domains(self.copy.snapshot().get(records::DOMAINS)).ok()
+        self.decode_domains(self.cache.snapshot().get(records::DOMAINS)).ok()
     }
 
     /// Decodes the record, unless this version was the last one decoded.

@@ -2,17 +2,17 @@
 
 use metadata_store::{Commit, Compare, Entity, IdempotencyId, StoreError, Version, Write};
 
-/// The commit while it is put together.
+/// A commit under construction.
 #[derive(Debug, Default)]
 pub(super) struct Change(Commit);
 
 impl Change {
-    /// Creates a record, which must not be there yet.
+    /// Creates a record, provided that it does not exist.
     pub(super) fn create<E: Entity>(&mut self, key: String, record: &E) -> Result<(), StoreError> {
         self.replace(key, Version::ABSENT, record)
     }
 
-    /// Replaces the record that was read.
+    /// Replaces a record, provided that it is still at `version`.
     pub(super) fn replace<E: Entity>(
         &mut self,
         key: String,
@@ -24,24 +24,24 @@ impl Change {
         Ok(())
     }
 
-    /// Writes a record that changes only together with one that is compared.
-    pub(super) fn put_along<E: Entity>(&mut self, key: String, record: &E) -> Result<(), StoreError> {
+    /// Writes a record without a version check. The check on another record must cover it.
+    pub(super) fn put_unchecked<E: Entity>(&mut self, key: String, record: &E) -> Result<(), StoreError> {
         self.0.writes.push(Write::Put { key, value: metadata_store::encode(record)? });
         Ok(())
     }
 
-    /// Deletes a record that was read.
+    /// Deletes a record, provided that it is still at `version`.
     pub(super) fn delete(&mut self, key: String, version: Version) {
         self.write(Write::Delete { key }, version);
     }
 
-    /// Deletes a record that changes only together with one that is compared.
-    pub(super) fn delete_along(&mut self, key: String) {
+    /// Deletes a record without a version check, for example because the check on another record covers it.
+    pub(super) fn delete_unchecked(&mut self, key: String) {
         self.0.writes.push(Write::Delete { key });
     }
 
-    /// Leaves a record as it was read, if it is still so.
-    pub(super) fn keep(&mut self, key: String, version: Version) {
+    /// Requires a record to still be at `version`, without writing it.
+    pub(super) fn require_unchanged(&mut self, key: String, version: Version) {
         self.0.compares.push(Compare { key, version });
     }
 

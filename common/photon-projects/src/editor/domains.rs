@@ -2,14 +2,14 @@
 
 use metadata_store::Version;
 
-use super::{Change, Editor, until_first};
+use super::{Change, Editor, retry_on_conflict};
 use crate::{
     DEFAULT_PROJECT, DomainGrants, EditError,
     domains::{GrantsRecord, parse_suffix},
     records,
 };
 
-/// This many grants of the longest names fit into one record.
+/// The limit ensures that all grants fit into one record, even with names of maximum length.
 const GRANTS_MAX: u64 = 3_000;
 
 impl Editor {
@@ -19,16 +19,16 @@ impl Editor {
         Ok(record.into())
     }
 
-    /// Grants a suffix to a project, which is given by ID or name. Replaces an earlier grant of the same suffix
-    /// in one step, so that no third project can take its names in between.
+    /// Grants a suffix to a project, which is given by ID or name. Replaces an earlier grant of the same
+    /// suffix in one step, so that no third project can take its names in between.
     pub async fn grant_domain(&self, suffix: &str, project: &str) -> Result<(), EditError> {
         let suffix = parse_suffix(suffix)?;
-        until_first(async || {
+        retry_on_conflict(async || {
             let mut change = Change::default();
             let id = self.project(project).await?.id;
             if id != DEFAULT_PROJECT {
-                let (_, version, _) = self.changeable(&id).await?;
-                change.keep(records::project(&id), version);
+                let (_, version, _) = self.read_mutable_project(&id).await?;
+                change.require_unchanged(records::project(&id), version);
             }
             let (version, mut record) = self.grants().await?;
             record.grants.insert(suffix.clone(), id);
@@ -45,7 +45,7 @@ impl Editor {
     /// Revokes the grant of exactly this suffix.
     pub async fn revoke_domain(&self, suffix: &str) -> Result<(), EditError> {
         let suffix = parse_suffix(suffix)?;
-        until_first(async || {
+        retry_on_conflict(async || {
             let (version, mut record) = self.grants().await?;
             if record.grants.remove(&suffix).is_none() {
                 return Err(EditError::Missing { what: "dns domain", name: suffix.clone() });
@@ -59,12 +59,16 @@ impl Editor {
     }
 
     /// Revokes a project's grants in the change that deletes the project.
-    pub(super) async fn revoke_domains_of(&self, id: &str, change: &mut Change) -> Result<(), EditError> {
+    pub(super) async fn revoke_project_domains(
+        &self,
+        id: &str,
+        change: &mut Change,
+    ) -> Result<(), EditError> {
         let (version, mut record) = self.grants().await?;
         let count = record.grants.len();
         record.grants.retain(|_, project| project != id);
         if record.grants.len() == count {
-            change.keep(records::DOMAINS.to_owned(), version);
+            change.require_unchanged(records::DOMAINS.to_owned(), version);
         } else {
             change.replace(records::DOMAINS.to_owned(), version, &record)?;
         }

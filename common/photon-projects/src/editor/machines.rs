@@ -1,4 +1,4 @@
-//! The machines of the cloud, and the tokens that let new ones in.
+//! Edits the cloud's node records and join tokens.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -6,281 +6,278 @@ use metadata_store::{StoreError, Version};
 
 use super::{ATTEMPTS_MAX, Change, Editor, unix_ms};
 use crate::{
-    EditError, JoinError, Machine, MachineKeys, Newcomer, Ticket, name,
-    records::{self, CountRecord, JoinTokenRecord, MachineRecord},
+    EditError, JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys, name,
+    records::{self, CountRecord, JoinTokenRecord, NodeRecord},
 };
 
-/// So many machines hold the data of FlareDB and ChainFire as soon as they join. Later ones stand by.
-const VOTERS: usize = 3;
-/// How many do at most. More would make every write slower, and none safer.
+/// Eligible nodes become FlareDB and ChainFire voters on joining until this count is reached. Later nodes are
+/// standbys.
+const AUTOMATIC_VOTERS_MAX: usize = 3;
+/// More voters would slow down every write without making it safer.
 const VOTERS_MAX: usize = 5;
-/// Keys of one machine: those of its processes, and what people have issued there.
+/// Maximum keys per node, counting those of its processes and those that users issued on it.
 const KEYS_MAX: usize = 1_000;
-/// For so long it is told that a token has expired; then it is forgotten.
-const TOLD_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// Tokens that are forgotten at once.
-const FORGOTTEN_MAX: usize = 100;
+/// How long an expired join token is retained, so that it is reported as expired rather than unknown.
+const EXPIRED_TOKEN_RETENTION: Duration = Duration::from_secs(24 * 3_600);
+/// Maximum join tokens examined for pruning in one commit.
+const PRUNE_BATCH_MAX: usize = 100;
 
 impl Editor {
-    /// All machines, in the order in which they came.
-    ///
-    /// # Errors
-    /// [`EditError::Store`]
+    /// Lists all nodes in join order.
     pub async fn machines(&self) -> Result<Vec<Machine>, EditError> {
-        let records = self.machine_records().await?.into_iter();
+        let records = self.node_records().await?.into_iter();
         Ok(records.map(|(number, record)| Machine::new(number, record)).collect())
     }
 
-    /// What changes whenever a machine comes, goes or changes.
-    ///
-    /// # Errors
-    /// [`EditError::Store`]
+    /// Returns a version that changes whenever a node is added, removed or updated.
     pub async fn machines_version(&self) -> Result<Version, EditError> {
-        Ok(self.read::<CountRecord>(records::JOINED).await?.unwrap_or_default().0)
+        Ok(self.read::<CountRecord>(records::NODE_COUNTER).await?.unwrap_or_default().0)
     }
 
-    /// Notes the machine on which the cloud was made, if there is none yet.
-    ///
-    /// # Errors
-    /// [`EditError`]
-    pub async fn create_first_machine(&self, newcomer: &Newcomer) -> Result<(), EditError> {
-        name::check("name", &newcomer.name)?;
-        if self.read::<CountRecord>(records::JOINED).await?.is_some() {
+    /// Records the node on which the cloud was created. Does nothing if a node has been recorded before.
+    pub async fn create_first_machine(&self, new_node: &JoiningNode) -> Result<(), EditError> {
+        name::check("name", &new_node.name)?;
+        if self.read::<CountRecord>(records::NODE_COUNTER).await?.is_some() {
             return Ok(());
         }
         let mut change = Change::default();
-        change.create(records::machine(1), &record(newcomer, true, ""))?;
-        change.create(records::JOINED.to_owned(), &CountRecord { count: 1 })?;
+        change.create(records::node(1), &new_node_record(new_node, true, ""))?;
+        change.create(records::NODE_COUNTER.to_owned(), &CountRecord { count: 1 })?;
         match self.0.commit(change.into()).await {
-            // Somebody else has noted one at this moment.
+            // A conflict means that another client has just recorded the first node.
             Ok(_) | Err(StoreError::Conflict(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Lets machines in that know the secret of this SHA-256, and forgets tokens that have expired long ago.
-    ///
-    /// # Errors
-    /// [`EditError::Store`]
-    pub async fn create_join_token(&self, secret_sha256: &str, ticket: Ticket) -> Result<(), EditError> {
+    /// Creates a join token from the SHA-256 of its secret, and prunes tokens that expired over a day ago.
+    pub async fn create_join_token(
+        &self,
+        secret_sha256: &str,
+        ticket: JoinTokenSpec,
+    ) -> Result<(), EditError> {
         let now_ms = unix_ms();
         let expires_unix_ms = now_ms.saturating_add(millis(ticket.lifetime));
         let record = JoinTokenRecord { uses: ticket.uses, expires_unix_ms, voter: ticket.voter };
         let mut change = Change::default();
         change.create(records::join_token(secret_sha256), &record)?;
-        for found in self.all(records::JOIN_TOKENS).await?.into_iter().take(FORGOTTEN_MAX) {
-            let old: JoinTokenRecord = found.decode()?;
-            if old.expires_unix_ms.saturating_add(millis(TOLD_FOR)) < now_ms {
-                change.delete_along(found.key);
+        for entry in self.scan_all(records::JOIN_TOKENS).await?.into_iter().take(PRUNE_BATCH_MAX) {
+            let token: JoinTokenRecord = entry.decode()?;
+            if token.expires_unix_ms.saturating_add(millis(EXPIRED_TOKEN_RETENTION)) < now_ms {
+                change.delete_unchecked(entry.key);
             }
         }
         self.0.commit(change.into()).await?;
         Ok(())
     }
 
-    /// The join tokens that still let machines in, by the SHA-256 of their secrets, with what is left of each.
-    ///
-    /// # Errors
-    /// [`EditError::Store`]
-    pub async fn join_tokens(&self) -> Result<BTreeMap<String, Ticket>, EditError> {
+    /// Returns the remaining uses and lifetime of each valid join token, keyed by the SHA-256 of its secret.
+    pub async fn join_tokens(&self) -> Result<BTreeMap<String, JoinTokenSpec>, EditError> {
         let mut valid = BTreeMap::new();
-        for found in self.all(records::JOIN_TOKENS).await? {
-            let JoinTokenRecord { uses, expires_unix_ms, voter } = found.decode()?;
+        for entry in self.scan_all(records::JOIN_TOKENS).await? {
+            let JoinTokenRecord { uses, expires_unix_ms, voter } = entry.decode()?;
             let lifetime = Duration::from_millis(expires_unix_ms.saturating_sub(unix_ms()));
             if uses > 0 && !lifetime.is_zero() {
                 valid.insert(
-                    found.key[records::JOIN_TOKENS.len()..].to_owned(),
-                    Ticket { uses, lifetime, voter },
+                    entry.key[records::JOIN_TOKENS.len()..].to_owned(),
+                    JoinTokenSpec { uses, lifetime, voter },
                 );
             }
         }
         Ok(valid)
     }
 
-    /// Ends a join token.
+    /// Revokes a join token.
     ///
     /// # Errors
-    /// [`EditError::Missing`], [`EditError::Store`]
+    /// [`EditError::Missing`] if the token is unknown, used up or expired.
     pub async fn revoke_join_token(&self, secret_sha256: &str) -> Result<(), EditError> {
         if !self.join_tokens().await?.contains_key(secret_sha256) {
             return Err(EditError::Missing { what: "token", name: secret_sha256.to_owned() });
         }
         let mut change = Change::default();
-        change.delete_along(records::join_token(secret_sha256));
+        change.delete_unchecked(records::join_token(secret_sha256));
         Ok(self.0.commit(change.into()).await.map(drop)?)
     }
 
-    /// Lets a machine in that knows the secret of this SHA-256, and returns it with all others. It may ask again, as its answer may
-    /// have been lost.
+    /// Adds a node that presented a join token. Returns the new node and all other nodes. Idempotent, so the
+    /// node can retry after a lost response.
     ///
     /// # Errors
-    /// [`JoinError`]; nothing has changed then, unless the database did not answer.
+    /// See [`JoinError`]. Nothing has been changed, unless the database failed to respond.
     pub async fn join(
         &self,
         secret_sha256: &str,
-        newcomer: &Newcomer,
+        new_node: &JoiningNode,
     ) -> Result<(Machine, Vec<Machine>), JoinError> {
-        name::check("name", &newcomer.name)?;
+        name::check("name", &new_node.name)?;
         for _ in 1..ATTEMPTS_MAX {
-            match self.let_in(secret_sha256, newcomer).await {
+            match self.try_join(secret_sha256, new_node).await {
                 Err(JoinError::Edit(EditError::Store(StoreError::Conflict(_)))) => {}
-                decided => return decided,
+                result => return result,
             }
         }
-        self.let_in(secret_sha256, newcomer).await
+        self.try_join(secret_sha256, new_node).await
     }
 
-    async fn let_in(
+    async fn try_join(
         &self,
         secret_sha256: &str,
-        newcomer: &Newcomer,
+        new_node: &JoiningNode,
     ) -> Result<(Machine, Vec<Machine>), JoinError> {
-        // It is read first: whatever changes after it changes it too.
-        let (joined, CountRecord { count }) = self.read(records::JOINED).await?.unwrap_or_default();
+        // Read the counter first. Every node change rewrites it, so its version check covers the node records
+        // read below.
+        let (counter_version, CountRecord { count }) =
+            self.read(records::NODE_COUNTER).await?.unwrap_or_default();
         let key = records::join_token(secret_sha256);
-        let found = self.read::<JoinTokenRecord>(&key).await?;
-        let (version, token) = found.ok_or(JoinError::Unknown)?;
-        let mut machines = self.machine_records().await?;
-        let is_same = |(_, known): &(u64, MachineRecord)| is_again(known, secret_sha256, newcomer);
-        let own = match machines.iter().position(is_same) {
-            Some(at) => machines.remove(at),
+        let entry = self.read::<JoinTokenRecord>(&key).await?;
+        let (version, token) = entry.ok_or(JoinError::Unknown)?;
+        let mut nodes = self.node_records().await?;
+        let is_same = |(_, existing): &(u64, NodeRecord)| is_repeated_join(existing, secret_sha256, new_node);
+        let admitted_node = match nodes.iter().position(is_same) {
+            Some(index) => nodes.remove(index),
             None => {
-                check(token.uses, token.expires_unix_ms, newcomer, &machines)?;
-                let voters = machines.iter().filter(|(_, machine)| machine.voter).count();
-                let (number, voter) = (count + 1, token.voter && voters < VOTERS);
-                let machine = MachineRecord { voter, ..record(newcomer, token.voter, secret_sha256) };
+                validate_join(token.uses, token.expires_unix_ms, new_node, &nodes)?;
+                let voters = nodes.iter().filter(|(_, node)| node.voter).count();
+                let number = count + 1;
+                let voter = token.voter && voters < AUTOMATIC_VOTERS_MAX;
+                let node = NodeRecord { voter, ..new_node_record(new_node, token.voter, secret_sha256) };
                 let mut change = Change::default();
-                let left = JoinTokenRecord { uses: token.uses - 1, ..token };
-                change.replace(key, version, &left)?;
-                change.replace(records::JOINED.to_owned(), joined, &CountRecord { count: number })?;
-                change.create(records::machine(number), &machine)?;
+                let updated_token = JoinTokenRecord { uses: token.uses - 1, ..token };
+                change.replace(key, version, &updated_token)?;
+                change.replace(
+                    records::NODE_COUNTER.to_owned(),
+                    counter_version,
+                    &CountRecord { count: number },
+                )?;
+                change.create(records::node(number), &node)?;
                 self.0.commit(change.into()).await?;
-                (number, machine)
+                (number, node)
             }
         };
-        let others = machines.into_iter().map(|(number, record)| Machine::new(number, record));
-        Ok((Machine::new(own.0, own.1), others.collect()))
+        let others = nodes.into_iter().map(|(number, record)| Machine::new(number, record));
+        Ok((Machine::new(admitted_node.0, admitted_node.1), others.collect()))
     }
 
-    /// Names these keys as those of a machine, in place of what it had.
-    ///
-    /// # Errors
-    /// [`EditError`]
+    /// Replaces a node's registered keys.
     pub async fn set_machine_keys(&self, number: u64, keys: &MachineKeys) -> Result<(), EditError> {
         if keys.len() > KEYS_MAX {
             return Err(EditError::Full { what: "key", most: KEYS_MAX as u64 });
         }
-        let is_meant = |machine: &Machine| machine.number == number;
-        let named = number.to_string();
-        let set = self.edit_machine(&named, is_meant, |machine, _others| {
-            Ok(Some(MachineRecord { keys: keys.clone(), ..machine }))
+        let is_target = |node: &Machine| node.number == number;
+        let name_or_number = number.to_string();
+        let update = self.edit_node(&name_or_number, is_target, |node, _others| {
+            Ok(Some(NodeRecord { keys: keys.clone(), ..node }))
         });
-        set.await
+        update.await
     }
 
-    /// Notes a machine's new address.
-    ///
-    /// # Errors
-    /// [`EditError`]
+    /// Updates a node's address.
     pub async fn set_machine_address(&self, number: u64, address: IpAddr) -> Result<(), EditError> {
-        let is_meant = |machine: &Machine| machine.number == number;
-        self.edit_machine(&number.to_string(), is_meant, |machine, _others| {
-            Ok(Some(MachineRecord { address, ..machine }))
+        let is_target = |node: &Machine| node.number == number;
+        self.edit_node(&number.to_string(), is_target, |node, _others| {
+            Ok(Some(NodeRecord { address, ..node }))
         })
         .await
     }
 
-    /// Has a machine that stands by hold the data of FlareDB and ChainFire. The machine itself sees to the rest.
+    /// Marks a standby node as a FlareDB and ChainFire voter. The node completes the promotion itself.
     ///
     /// # Errors
-    /// [`EditError::NoVoter`] if its token did not allow it, [`EditError::Full`] if five do.
-    pub async fn promote_machine(&self, machine: &Machine) -> Result<(), EditError> {
-        let is_meant = |other: &Machine| other.number == machine.number;
-        let promoted = self.edit_machine(&machine.name, is_meant, |machine, others| {
-            if !machine.may_vote {
-                return Err(EditError::NoVoter { name: machine.name });
+    /// [`EditError::NoVoter`] if its join token did not allow voting, [`EditError::Full`] if there are
+    /// already five voters.
+    pub async fn promote_machine(&self, node: &Machine) -> Result<(), EditError> {
+        let is_target = |other: &Machine| other.number == node.number;
+        let promotion = self.edit_node(&node.name, is_target, |node, others| {
+            if !node.may_vote {
+                return Err(EditError::NoVoter { name: node.name });
             }
             if others.iter().filter(|(_, other)| other.voter).count() >= VOTERS_MAX {
                 return Err(EditError::Full { what: "voter", most: VOTERS_MAX as u64 });
             }
-            Ok(Some(MachineRecord { voter: true, ..machine }))
+            Ok(Some(NodeRecord { voter: true, ..node }))
         });
-        promoted.await
+        promotion.await
     }
 
-    /// Forgets a machine, which is given by name or number. Its name and address are free afterwards, its number is not. If it was a voter,
-    /// `successor` is one in its place by the same commit, if that stands by.
-    ///
-    /// # Errors
-    /// [`EditError`]
-    pub async fn remove_machine(&self, named: &str, successor: Option<u64>) -> Result<(), EditError> {
-        let is_meant = |machine: &Machine| machine.is_called(named);
-        let removed = self.edit_machine(named, is_meant, |machine, others| {
-            let follows = others.iter_mut().find(|(number, _)| Some(*number) == successor);
-            if let Some((_, successor)) = follows.filter(|(_, other)| machine.voter && other.may_vote) {
+    /// Removes a node. Its name and address can be reused, but not its number. If it was a voter, the same
+    /// commit promotes `successor`, provided that this node may vote.
+    pub async fn remove_machine(
+        &self,
+        name_or_number: &str,
+        successor: Option<u64>,
+    ) -> Result<(), EditError> {
+        let is_target = |node: &Machine| node.is_called(name_or_number);
+        let removal = self.edit_node(name_or_number, is_target, |node, others| {
+            let candidate = others.iter_mut().find(|(number, _)| Some(*number) == successor);
+            if let Some((_, successor)) = candidate.filter(|(_, other)| node.voter && other.may_vote) {
                 successor.voter = true;
             }
             Ok(None)
         });
-        removed.await
+        removal.await
     }
 
-    /// Replaces or deletes a machine's record, and changes those of others, as one commit that no other change of machines comes between.
-    async fn edit_machine(
+    /// Replaces the target node's record with the result of `edit`, or deletes it on `None`. Changes that
+    /// `edit` makes to other nodes go in the same commit, which is serialized with all other node changes.
+    async fn edit_node(
         &self,
-        named: &str,
-        is_meant: impl Fn(&Machine) -> bool,
-        edit: impl Fn(MachineRecord, &mut [(u64, MachineRecord)]) -> Result<Option<MachineRecord>, EditError>,
+        name_or_number: &str,
+        is_target: impl Fn(&Machine) -> bool,
+        edit: impl Fn(NodeRecord, &mut [(u64, NodeRecord)]) -> Result<Option<NodeRecord>, EditError>,
     ) -> Result<(), EditError> {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let (joined, count) = self.read::<CountRecord>(records::JOINED).await?.unwrap_or_default();
-            let mut others = self.machine_records().await?;
-            let at = others.iter().position(|(number, it)| is_meant(&Machine::new(*number, it.clone())));
-            let at = at.ok_or_else(|| EditError::Missing { what: "node", name: named.to_owned() })?;
-            let (number, machine) = others.remove(at);
-            let before = others.clone();
+            let (counter_version, count) =
+                self.read::<CountRecord>(records::NODE_COUNTER).await?.unwrap_or_default();
+            let mut others = self.node_records().await?;
+            let index =
+                others.iter().position(|(number, record)| is_target(&Machine::new(*number, record.clone())));
+            let index =
+                index.ok_or_else(|| EditError::Missing { what: "node", name: name_or_number.to_owned() })?;
+            let (number, node) = others.remove(index);
+            let original_others = others.clone();
             let mut change = Change::default();
-            change.replace(records::JOINED.to_owned(), joined, &count)?;
-            match edit(machine, &mut others)? {
-                Some(machine) => change.put_along(records::machine(number), &machine)?,
-                None => change.delete_along(records::machine(number)),
+            change.replace(records::NODE_COUNTER.to_owned(), counter_version, &count)?;
+            match edit(node, &mut others)? {
+                Some(node) => change.put_unchecked(records::node(number), &node)?,
+                None => change.delete_unchecked(records::node(number)),
             }
-            for (number, other) in others.iter().filter(|other| !before.contains(other)) {
-                change.put_along(records::machine(*number), other)?;
+            for (number, other) in others.iter().filter(|other| !original_others.contains(other)) {
+                change.put_unchecked(records::node(*number), other)?;
             }
             match self.0.commit(change.into()).await {
                 Err(StoreError::Conflict(_)) if attempts < ATTEMPTS_MAX => {}
-                done => return Ok(done.map(drop)?),
+                result => return Ok(result.map(drop)?),
             }
         }
     }
 
-    async fn machine_records(&self) -> Result<Vec<(u64, MachineRecord)>, StoreError> {
-        let mut machines = Vec::new();
-        for found in self.all(records::MACHINES).await? {
-            // There are no others below this prefix.
-            let number = found.key[records::MACHINES.len()..].parse().unwrap_or_default();
-            machines.push((number, found.decode()?));
+    async fn node_records(&self) -> Result<Vec<(u64, NodeRecord)>, StoreError> {
+        let mut nodes = Vec::new();
+        for entry in self.scan_all(records::NODES).await? {
+            // Every key under this prefix ends in a node number.
+            let number = entry.key[records::NODES.len()..].parse().unwrap_or_default();
+            nodes.push((number, entry.decode()?));
         }
-        machines.sort_by_key(|(number, _)| *number);
-        Ok(machines)
+        nodes.sort_by_key(|(number, _)| *number);
+        Ok(nodes)
     }
 }
 
-/// Whether a machine that was let in asks once more.
-fn is_again(known: &MachineRecord, secret_sha256: &str, newcomer: &Newcomer) -> bool {
-    let is_same = known.name == newcomer.name && known.address == newcomer.address;
-    is_same && known.token == secret_sha256 && known.keys == newcomer.keys
+/// Whether a join request repeats the one that created `existing`.
+fn is_repeated_join(existing: &NodeRecord, secret_sha256: &str, new_node: &JoiningNode) -> bool {
+    let is_same = existing.name == new_node.name && existing.address == new_node.address;
+    is_same && existing.token == secret_sha256 && existing.keys == new_node.keys
 }
 
-/// Pure but for the clock: whether a token lets a machine in beside these.
-fn check(
+/// Checks that the join token is still valid, and that the new node's name and address are unused.
+fn validate_join(
     uses: u32,
     expires_unix_ms: u64,
-    newcomer: &Newcomer,
-    machines: &[(u64, MachineRecord)],
+    new_node: &JoiningNode,
+    nodes: &[(u64, NodeRecord)],
 ) -> Result<(), JoinError> {
     if uses == 0 {
         return Err(JoinError::Used);
@@ -288,28 +285,28 @@ fn check(
     if expires_unix_ms <= unix_ms() {
         return Err(JoinError::Expired);
     }
-    let Newcomer { name, address, .. } = newcomer;
-    match machines.iter().find(|(_, other)| other.name == *name || other.address == *address) {
+    let JoiningNode { name, address, .. } = new_node;
+    match nodes.iter().find(|(_, other)| other.name == *name || other.address == *address) {
         Some((_, other)) if other.name == *name => Err(JoinError::Name(name.clone())),
         Some((_, other)) => Err(JoinError::Address { name: other.name.clone(), address: *address }),
         None => Ok(()),
     }
 }
 
-fn record(newcomer: &Newcomer, may_vote: bool, token: &str) -> MachineRecord {
-    MachineRecord {
-        name: newcomer.name.clone(),
-        address: newcomer.address,
+fn new_node_record(new_node: &JoiningNode, may_vote: bool, token: &str) -> NodeRecord {
+    NodeRecord {
+        name: new_node.name.clone(),
+        address: new_node.address,
         voter: may_vote,
         may_vote,
         joined_unix_ms: unix_ms(),
         token: token.to_owned(),
-        keys: newcomer.keys.clone(),
+        keys: new_node.keys.clone(),
     }
 }
 
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Projects, as far as somebody works in them.
+//! Keystone's project endpoints, limited to the caller's projects.
 
 use axum::{
     extract::{Path, RawQuery, State},
@@ -7,21 +7,27 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use super::{Keystone, Login, Refusal, document::answer, tokens::domain};
+use super::{Keystone, KeystoneError, Login, document::json_response, tokens::domain};
 use crate::{DEFAULT_PROJECT, Project};
 
 impl Keystone {
-    /// The project of an id or a name, if somebody may work there.
-    pub(super) async fn project(&self, login: &Login, named: &str) -> Result<Option<Project>, Refusal> {
-        let found = self.0.projects.find(named).await;
-        let found =
-            found.map_err(|error| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-        let is_there = |project: &Project| login.principal.project().is_none_or(|own| own == project.id);
-        Ok(found.filter(is_there))
+    /// Looks up a project by id or name. Returns `None` if it does not exist or the caller has no access to
+    /// it.
+    pub(super) async fn visible_project(
+        &self,
+        login: &Login,
+        id_or_name: &str,
+    ) -> Result<Option<Project>, KeystoneError> {
+        let result = self.0.projects.find(id_or_name).await;
+        let project =
+            result.map_err(|error| KeystoneError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        let is_visible =
+            |project: &Project| login.principal.project().is_none_or(|own_project| own_project == project.id);
+        Ok(project.filter(is_visible))
     }
 }
 
-fn shown(project: &Project) -> Value {
+fn project_json(project: &Project) -> Value {
     json!({
         "id": project.id,
         "name": project.name,
@@ -34,29 +40,33 @@ fn shown(project: &Project) -> Value {
     })
 }
 
-/// `GET /v3/projects`: the one of the login, or the one that is named, if it is there.
+/// `GET /v3/projects`: lists at most one project, selected by the `name` filter or else by the login's scope.
 pub(super) async fn list(
     State(keystone): State<Keystone>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, KeystoneError> {
     let login = keystone.login(&headers)?;
     let query = query.unwrap_or_default();
-    // Names of projects need no percent-encoding.
-    let named = query.split('&').find_map(|pair| pair.strip_prefix("name="));
-    let named = named.or(login.project.as_deref()).unwrap_or(DEFAULT_PROJECT);
-    let projects: Vec<_> = keystone.project(&login, named).await?.iter().map(shown).collect();
-    Ok(answer(StatusCode::OK, &json!({ "projects": projects, "links": { "next": null, "previous": null } })))
+    // Project names never need percent-encoding.
+    let id_or_name = query.split('&').find_map(|pair| pair.strip_prefix("name="));
+    let id_or_name = id_or_name.or(login.project.as_deref()).unwrap_or(DEFAULT_PROJECT);
+    let projects: Vec<_> =
+        keystone.visible_project(&login, id_or_name).await?.iter().map(project_json).collect();
+    Ok(json_response(
+        StatusCode::OK,
+        &json!({ "projects": projects, "links": { "next": null, "previous": null } }),
+    ))
 }
 
-/// `GET /v3/projects/{project}`: by its id, and by its name as well, which clients try first.
+/// `GET /v3/projects/{project}`: accepts a name as well as an id, because clients try the name here first.
 pub(super) async fn show(
     State(keystone): State<Keystone>,
-    Path(named): Path<String>,
+    Path(id_or_name): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, KeystoneError> {
     let login = keystone.login(&headers)?;
-    let missing = || Refusal::new(StatusCode::NOT_FOUND, format!("there is no project {named:?}"));
-    let project = keystone.project(&login, &named).await?.ok_or_else(missing)?;
-    Ok(answer(StatusCode::OK, &json!({ "project": shown(&project) })))
+    let missing = || KeystoneError::new(StatusCode::NOT_FOUND, format!("there is no project {id_or_name:?}"));
+    let project = keystone.visible_project(&login, &id_or_name).await?.ok_or_else(missing)?;
+    Ok(json_response(StatusCode::OK, &json!({ "project": project_json(&project) })))
 }

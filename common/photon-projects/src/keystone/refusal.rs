@@ -1,4 +1,4 @@
-//! Errors as Keystone tells them.
+//! Errors in Keystone's format.
 
 use axum::{
     http::{StatusCode, header::CONTENT_TYPE},
@@ -7,31 +7,31 @@ use axum::{
 use serde_json::json;
 use tonic::{Code, Status};
 
-/// Why somebody is not let in, or something is not shown.
+/// A Keystone error response: an HTTP status and a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct KeystoneError {
     code: StatusCode,
     message: String,
 }
 
-impl Refusal {
+impl KeystoneError {
     pub(super) fn new(code: StatusCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
-    /// Nobody is known by what was sent.
-    pub(super) fn unknown(message: &str) -> Self {
+    /// Creates a 401 error for missing or invalid credentials.
+    pub(super) fn unauthorized(message: &str) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, message)
     }
 
-    /// HTTP's code for it.
+    /// Returns the HTTP status code.
     pub fn code(&self) -> StatusCode {
         self.code
     }
 }
 
-impl From<Status> for Refusal {
+impl From<Status> for KeystoneError {
     fn from(status: Status) -> Self {
         let code = match status.code() {
             Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
@@ -41,7 +41,7 @@ impl From<Status> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for KeystoneError {
     fn into_response(self) -> Response {
         let title = self.code.canonical_reason().unwrap_or_default();
         let error = json!({ "code": self.code.as_u16(), "title": title, "message": self.message });

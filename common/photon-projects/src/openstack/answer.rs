@@ -1,4 +1,4 @@
-//! Answers in JSON.
+//! JSON responses.
 
 use axum::{
     http::{StatusCode, header::CONTENT_TYPE},
@@ -6,10 +6,10 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-/// Most of an error that is told. Some have what a client has sent in them.
-const CHARS_MAX: usize = 1_000;
+/// Error messages are truncated because some of them echo client input.
+const MESSAGE_CHARS_MAX: usize = 1_000;
 
-/// An answer in JSON.
+/// A JSON response: its status code and body.
 #[derive(Debug)]
 pub struct Answer(pub StatusCode, pub Value);
 
@@ -20,18 +20,18 @@ impl IntoResponse for Answer {
     }
 }
 
-/// The same answer for something that was just created.
+/// Changes a response's status to 201 Created.
 pub fn created(Answer(_, document): Answer) -> Answer {
     Answer(StatusCode::CREATED, document)
 }
 
-/// One version of an API, which begins at this URL.
-pub fn of_version(id: &str, status: &str, url: &str) -> Value {
+/// Returns the discovery entry for one API version, whose base URL is `url`.
+pub fn version_document(id: &str, status: &str, url: &str) -> Value {
     let links = json!([{ "rel": "self", "href": url }]);
     json!({ "id": id, "status": status, "updated": "2023-12-15T00:00:00Z", "links": links })
 }
 
-/// As much of an error as is told.
-pub fn shortened(words: &str) -> String {
-    words.chars().take(CHARS_MAX).collect()
+/// Truncates an error message to the maximum length sent to clients.
+pub fn shortened(message: &str) -> String {
+    message.chars().take(MESSAGE_CHARS_MAX).collect()
 }

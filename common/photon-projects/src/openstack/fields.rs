@@ -6,37 +6,38 @@ use serde_json::{Map, Value};
 
 use super::Dialect;
 
-/// The fields of an object in a request. Each is taken once, and [`Fields::end`] looks at what nobody has taken.
+/// The fields of a JSON object in a request. Each getter removes its field and fails if the type is wrong.
+/// [`Fields::end`] checks the remaining fields.
 #[derive(Debug)]
 pub struct Fields<D> {
-    /// What the API calls the object.
+    /// The API's name for the resource type.
     kind: &'static str,
     fields: Map<String, Value>,
     dialect: PhantomData<fn() -> D>,
 }
 
 impl<D: Dialect> Fields<D> {
-    /// The object that is alone in a request's body, under the name of its kind.
+    /// Parses a request body of the form `{"<kind>": {...}}`.
     ///
     /// # Errors
-    /// When it is not there.
+    /// If the body is not JSON or has no such object.
     pub fn read(kind: &'static str, body: &[u8]) -> Result<Self, D> {
-        let mut body = parsed::<D>(body)?;
+        let mut body = parse_json::<D>(body)?;
         Self::new(kind, body.get_mut(kind).map(Value::take).unwrap_or_default())
     }
 
-    /// The object that is a request's body.
+    /// Parses a request body that is the object itself, without a wrapper.
     ///
     /// # Errors
-    /// When it is none.
+    /// If the body is not a JSON object.
     pub fn whole(kind: &'static str, body: &[u8]) -> Result<Self, D> {
-        Self::new(kind, parsed::<D>(body)?)
+        Self::new(kind, parse_json::<D>(body)?)
     }
 
-    /// An object, which the API calls like this.
+    /// Wraps a JSON object of the resource type `kind`.
     ///
     /// # Errors
-    /// When the value is none.
+    /// If the value is not an object.
     pub fn new(kind: &'static str, object: Value) -> Result<Self, D> {
         match object {
             Value::Object(fields) => Ok(Self { kind, fields, dialect: PhantomData }),
@@ -44,20 +45,20 @@ impl<D: Dialect> Fields<D> {
         }
     }
 
-    /// Whatever is in a field.
+    /// Takes a field's raw value.
     pub fn take(&mut self, name: &str) -> Option<Value> {
         self.fields.remove(name)
     }
 
-    /// Has a field say something else.
+    /// Sets or overwrites a field.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) {
         self.fields.insert(name.to_owned(), value.into());
     }
 
-    /// A text; null is an empty one.
+    /// Takes a string field. Null is read as the empty string.
     ///
     /// # Errors
-    /// When it is something else, as for all that follow.
+    /// If the value has another type.
     pub fn text(&mut self, name: &str) -> Result<Option<String>, D> {
         match self.take(name) {
             None => Ok(None),
@@ -67,25 +68,25 @@ impl<D: Dialect> Fields<D> {
         }
     }
 
-    /// A text that says something.
-    pub fn said(&mut self, name: &str) -> Result<Option<String>, D> {
+    /// Takes a string field, treating an empty string as absent.
+    pub fn non_empty_text(&mut self, name: &str) -> Result<Option<String>, D> {
         Ok(self.text(name)?.filter(|text| !text.is_empty()))
     }
 
-    /// The same where the API insists on it.
-    pub fn needed(&mut self, name: &str) -> Result<String, D> {
-        self.said(name)?.ok_or_else(|| D::refused(name, "None", "Mandatory field missing."))
+    /// Takes a string field that must be present and non-empty.
+    pub fn required_text(&mut self, name: &str) -> Result<String, D> {
+        self.non_empty_text(name)?.ok_or_else(|| D::refused(name, "None", "Mandatory field missing."))
     }
 
-    /// Insists on a field without taking it.
-    pub fn is_told(&self, name: &str) -> Result<(), D> {
+    /// Checks that a field is present and not null, without taking it.
+    pub fn ensure_present(&self, name: &str) -> Result<(), D> {
         match self.fields.get(name) {
             None | Some(Value::Null) => Err(D::refused(name, "None", "Mandatory field missing.")),
             Some(_) => Ok(()),
         }
     }
 
-    /// Yes or no, also in a text.
+    /// Takes a boolean field. The strings `true` and `false` are also accepted.
     pub fn flag(&mut self, name: &str) -> Result<Option<bool>, D> {
         match self.take(name) {
             None | Some(Value::Null) => Ok(None),
@@ -96,11 +97,11 @@ impl<D: Dialect> Fields<D> {
         }
     }
 
-    /// A number, also one in a text, as some clients send it; null is `usual`.
-    pub fn number<T: TryFrom<i64>>(&mut self, name: &str, usual: i64) -> Result<Option<T>, D> {
+    /// Takes an integer field, which some clients send as a string. Null is read as `default`.
+    pub fn number<T: TryFrom<i64>>(&mut self, name: &str, default: i64) -> Result<Option<T>, D> {
         let number = match self.take(name) {
             None => return Ok(None),
-            Some(Value::Null) => Some(usual),
+            Some(Value::Null) => Some(default),
             Some(Value::String(text)) => text.parse().ok(),
             Some(other) => other.as_i64(),
         };
@@ -108,7 +109,7 @@ impl<D: Dialect> Fields<D> {
         number.map(Some).ok_or_else(|| D::refused(name, "", "It must be a non-negative number."))
     }
 
-    /// Objects in a list.
+    /// Takes a list of objects of the resource type `kind`.
     pub fn list(&mut self, name: &str, kind: &'static str) -> Result<Vec<Self>, D> {
         match self.take(name) {
             None | Some(Value::Null) => Ok(Vec::new()),
@@ -119,44 +120,45 @@ impl<D: Dialect> Fields<D> {
         }
     }
 
-    /// Texts in a list.
+    /// Takes a list of strings.
     pub fn texts(&mut self, name: &str) -> Result<Option<Vec<String>>, D> {
         match self.take(name) {
             None => Ok(None),
             Some(Value::Null) => Ok(Some(Vec::new())),
             Some(texts) => {
-                let read = serde_json::from_value(texts);
-                read.map(Some).map_err(|_error| D::refused(name, "", "It must be a list of strings."))
+                let result = serde_json::from_value(texts);
+                result.map(Some).map_err(|_error| D::refused(name, "", "It must be a list of strings."))
             }
         }
     }
 
-    /// Tags, and fields that mean nothing here. `None` if the client has sent none of them.
+    /// Takes the tags and the fields in `names`, which the service stores without interpreting them. Returns
+    /// `None` if all are absent.
     pub fn notes(&mut self, names: &[&str]) -> Result<Option<D::Notes>, D> {
         let tags = self.texts("tags")?;
         let mut others = Vec::new();
         for &name in names {
             if let Some(value) = self.take(name) {
-                others.push((name.to_owned(), noted(value)));
+                others.push((name.to_owned(), to_note_text(value)));
             }
         }
-        let are_there = tags.is_some() || !others.is_empty();
-        Ok(are_there.then(|| D::notes(tags, others)))
+        let has_notes = tags.is_some() || !others.is_empty();
+        Ok(has_notes.then(|| D::notes(tags, others)))
     }
 
-    /// Refuses what nobody has taken, unless it asks for nothing.
+    /// Checks each remaining field with [`Dialect::unread`], which rejects unsupported values.
     pub fn end(self) -> Result<(), D> {
         let kind = self.kind;
         self.fields.iter().try_for_each(|(name, value)| D::unread(kind, name, value))
     }
 }
 
-fn parsed<D: Dialect>(body: &[u8]) -> Result<Value, D> {
+fn parse_json<D: Dialect>(body: &[u8]) -> Result<Value, D> {
     serde_json::from_slice(body).map_err(|error| D::malformed(format!("Invalid JSON: {error}")))
 }
 
-/// A value as its note has it; what is null or empty needs none.
-fn noted(value: Value) -> String {
+/// Converts a value to its stored text. Null and `{}` become the empty string, which needs no note.
+fn to_note_text(value: Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text,

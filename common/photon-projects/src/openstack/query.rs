@@ -1,16 +1,16 @@
-//! The part of a URL behind the question mark.
+//! URL query strings.
 
-/// The parameters of a URL, in their order. Names may be there several times.
+/// The query parameters of a URL, in order. A name may be repeated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Reads it, without the question mark.
+    /// Parses a query string without its leading `?`.
     pub fn new(query: &str) -> Self {
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         let pair = |pair: &str| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decoded(name), decoded(value))
+            (percent_decode(name), percent_decode(value))
         };
         Self(pairs.map(pair).collect())
     }
@@ -20,7 +20,7 @@ impl Query {
         self.all(name).next()
     }
 
-    /// Whether a parameter says yes.
+    /// Whether a parameter is `true`, ignoring case.
     pub fn is(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -32,34 +32,37 @@ impl Query {
 
     /// All values of a parameter.
     pub fn all<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// The values of a parameter that are separated by commas, or told one by one.
-    pub(super) fn each<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
+    /// Returns the values of a parameter that may be repeated or comma-separated.
+    pub(super) fn split_values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
         self.all(name).flat_map(|values| values.split(',')).filter(|value| !value.is_empty())
     }
 
-    /// All parameters but these, as a URL has them, each with `&` behind it.
+    /// Encodes all parameters except `names` as a query string, with `&` after each one.
     pub fn without(&self, names: &[&str]) -> String {
-        let kept = self.0.iter().filter(|(name, _)| !names.contains(&name.as_str()));
-        kept.map(|(name, value)| format!("{}={}&", encoded(name), encoded(value))).collect()
+        let remaining = self.0.iter().filter(|(name, _)| !names.contains(&name.as_str()));
+        remaining
+            .map(|(name, value)| format!("{}={}&", percent_encode(name), percent_encode(value)))
+            .collect()
     }
 }
 
-/// The value of a part of a URL. What is no percent-encoding stays.
-fn decoded(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
-    while let [first, behind @ ..] = rest {
-        let code = behind.get(..2).and_then(|code| std::str::from_utf8(code).ok());
+/// Decodes a query component. Invalid percent escapes are left unchanged.
+fn percent_decode(text: &str) -> String {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let [first, tail @ ..] = rest {
+        let code = tail.get(..2).and_then(|code| std::str::from_utf8(code).ok());
         let code = code.and_then(|code| u8::from_str_radix(code, 16).ok()).filter(|_| *first == b'%');
         bytes.push(code.unwrap_or(if *first == b'+' { b' ' } else { *first }));
-        rest = if code.is_some() { &behind[2..] } else { behind };
+        rest = if code.is_some() { &tail[2..] } else { tail };
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn encoded(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     let is_plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~' | b':');
     let byte = |byte: u8| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
@@ -71,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_come_back_as_they_were_written() {
+    fn parameters_are_decoded_and_reencoded() {
         let query = Query::new("name=c%20d&name=e+f&limit=2&router%3Aexternal=True&odd=%zz&alone");
         assert_eq!(query.all("name").collect::<Vec<_>>(), ["c d", "e f"]);
         assert!(query.is("router:external") && !query.is("alone"));

@@ -1,4 +1,4 @@
-//! Who gets in, who holds the data, and whose keys count.
+//! Tests of node joins, voter selection and node keys.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -10,19 +10,19 @@ use super::*;
 use crate::NAMESPACE;
 
 const HOUR: Duration = Duration::from_secs(3_600);
-const ONCE: Ticket = Ticket { uses: 1, lifetime: HOUR, voter: false };
+const SINGLE_USE: JoinTokenSpec = JoinTokenSpec { uses: 1, lifetime: HOUR, voter: false };
 
 async fn editor() -> (TempDir, Editor) {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, HOUR).await.unwrap();
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, HOUR).await.unwrap();
     let editor = Editor::new(Arc::new(store));
-    editor.create_first_machine(&machine(1)).await.unwrap();
-    (folder, editor)
+    editor.create_first_machine(&new_node(1)).await.unwrap();
+    (dir, editor)
 }
 
-fn machine(number: u8) -> Newcomer {
+fn new_node(number: u8) -> JoiningNode {
     let address = IpAddr::from([10, 0, 0, number]);
-    Newcomer { name: format!("m{number}"), address, keys: keys(&format!("k{number}")) }
+    JoiningNode { name: format!("m{number}"), address, keys: keys(&format!("k{number}")) }
 }
 
 fn keys(key: &str) -> MachineKeys {
@@ -30,70 +30,70 @@ fn keys(key: &str) -> MachineKeys {
 }
 
 async fn voters(editor: &Editor) -> Vec<u64> {
-    editor.machines().await.unwrap().iter().filter(|it| it.voter).map(|it| it.number).collect()
+    editor.machines().await.unwrap().iter().filter(|node| node.voter).map(|node| node.number).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_machines_that_join_at_once_a_token_lets_in_as_many_as_it_is_for() {
-    let (_folder, editor) = editor().await;
-    editor.create_join_token("a", Ticket { uses: 3, ..ONCE }).await.unwrap();
+async fn concurrent_joins_respect_token_use_limit() {
+    let (_dir, editor) = editor().await;
+    editor.create_join_token("a", JoinTokenSpec { uses: 3, ..SINGLE_USE }).await.unwrap();
     let mut joins = JoinSet::new();
     for number in 2..18 {
         let editor = editor.clone();
-        joins.spawn(async move { editor.join("a", &machine(number)).await });
+        joins.spawn(async move { editor.join("a", &new_node(number)).await });
     }
-    let joined = joins.join_all().await;
-    assert_eq!(joined.iter().filter(|joined| joined.is_ok()).count(), 3);
-    let refused = joined.iter().filter(|joined| matches!(joined, Err(JoinError::Used)));
-    assert_eq!(refused.count(), 13);
-    let numbers: Vec<_> = editor.machines().await.unwrap().iter().map(|machine| machine.number).collect();
+    let results = joins.join_all().await;
+    assert_eq!(results.iter().filter(|results| results.is_ok()).count(), 3);
+    let rejections = results.iter().filter(|result| matches!(result, Err(JoinError::Used)));
+    assert_eq!(rejections.count(), 13);
+    let numbers: Vec<_> = editor.machines().await.unwrap().iter().map(|node| node.number).collect();
     assert_eq!(numbers, [1, 2, 3, 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machine_that_has_lost_the_answer_gets_it_again_and_nobody_else_does() {
-    let (_folder, editor) = editor().await;
-    editor.create_join_token("a", ONCE).await.unwrap();
-    let (joined, others) = editor.join("a", &machine(2)).await.unwrap();
-    assert_eq!((joined.number, others.len()), (2, 1));
-    assert_eq!(editor.join("a", &machine(2)).await.unwrap(), (joined, others));
-    let thief = Newcomer { keys: keys("other"), ..machine(2) };
-    assert!(matches!(editor.join("a", &thief).await, Err(JoinError::Used)));
+async fn join_is_idempotent_only_for_same_node() {
+    let (_dir, editor) = editor().await;
+    editor.create_join_token("a", SINGLE_USE).await.unwrap();
+    let (node, others) = editor.join("a", &new_node(2)).await.unwrap();
+    assert_eq!((node.number, others.len()), (2, 1));
+    assert_eq!(editor.join("a", &new_node(2)).await.unwrap(), (node, others));
+    let impostor = JoiningNode { keys: keys("other"), ..new_node(2) };
+    assert!(matches!(editor.join("a", &impostor).await, Err(JoinError::Used)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_refused_has_changed_nothing() {
-    let (_folder, editor) = editor().await;
-    editor.create_join_token("a", ONCE).await.unwrap();
-    editor.create_join_token("old", Ticket { lifetime: Duration::ZERO, ..ONCE }).await.unwrap();
-    assert!(matches!(editor.join("b", &machine(2)).await, Err(JoinError::Unknown)));
-    assert!(matches!(editor.join("old", &machine(2)).await, Err(JoinError::Expired)));
-    let same_name = Newcomer { name: "m1".to_owned(), ..machine(2) };
+async fn rejected_join_changes_nothing() {
+    let (_dir, editor) = editor().await;
+    editor.create_join_token("a", SINGLE_USE).await.unwrap();
+    editor.create_join_token("old", JoinTokenSpec { lifetime: Duration::ZERO, ..SINGLE_USE }).await.unwrap();
+    assert!(matches!(editor.join("b", &new_node(2)).await, Err(JoinError::Unknown)));
+    assert!(matches!(editor.join("old", &new_node(2)).await, Err(JoinError::Expired)));
+    let same_name = JoiningNode { name: "m1".to_owned(), ..new_node(2) };
     assert!(matches!(editor.join("a", &same_name).await, Err(JoinError::Name(_))));
-    let same_address = Newcomer { address: machine(1).address, ..machine(2) };
+    let same_address = JoiningNode { address: new_node(1).address, ..new_node(2) };
     assert!(matches!(editor.join("a", &same_address).await, Err(JoinError::Address { .. })));
     assert_eq!(editor.machines().await.unwrap().len(), 1);
-    assert!(editor.join("a", &machine(2)).await.is_ok());
+    assert!(editor.join("a", &new_node(2)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn voters_come_by_tokens_for_voters_alone_and_are_no_more_than_five() {
-    let (_folder, editor) = editor().await;
-    editor.create_join_token("plain", ONCE).await.unwrap();
-    assert!(!editor.join("plain", &machine(2)).await.unwrap().0.voter);
-    editor.create_join_token("a", Ticket { uses: 5, voter: true, ..ONCE }).await.unwrap();
+async fn voters_need_voter_token_and_are_limited_to_five() {
+    let (_dir, editor) = editor().await;
+    editor.create_join_token("plain", SINGLE_USE).await.unwrap();
+    assert!(!editor.join("plain", &new_node(2)).await.unwrap().0.voter);
+    editor.create_join_token("a", JoinTokenSpec { uses: 5, voter: true, ..SINGLE_USE }).await.unwrap();
     for number in 3..=7 {
-        editor.join("a", &machine(number)).await.unwrap();
+        editor.join("a", &new_node(number)).await.unwrap();
     }
     assert_eq!(voters(&editor).await, [1, 3, 4]);
-    let machines = editor.machines().await.unwrap();
-    let promote = async |number: usize| editor.promote_machine(&machines[number - 1]).await;
+    let nodes = editor.machines().await.unwrap();
+    let promote = async |number: usize| editor.promote_machine(&nodes[number - 1]).await;
     assert!(matches!(promote(2).await, Err(EditError::NoVoter { .. })));
     for number in [5, 6, 6] {
         promote(number).await.unwrap();
     }
     assert!(matches!(promote(7).await, Err(EditError::Full { .. })));
-    // Nobody follows a voter without leave, and nobody follows who was none.
+    // A successor is promoted only if it may vote and the removed node was a voter.
     editor.remove_machine("m3", Some(2)).await.unwrap();
     editor.remove_machine("m2", Some(7)).await.unwrap();
     assert_eq!(voters(&editor).await, [1, 4, 5, 6]);
@@ -102,23 +102,23 @@ async fn voters_come_by_tokens_for_voters_alone_and_are_no_more_than_five() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_named_until_their_machine_is_removed_and_never_after() {
-    let (_folder, editor) = editor().await;
-    let before = editor.machines_version().await.unwrap();
+async fn keys_cannot_be_set_after_node_removal() {
+    let (_dir, editor) = editor().await;
+    let old_version = editor.machines_version().await.unwrap();
     editor.set_machine_keys(1, &keys("new")).await.unwrap();
     assert_eq!(editor.machines().await.unwrap()[0].keys, keys("new"));
-    assert_ne!(editor.machines_version().await.unwrap(), before);
+    assert_ne!(editor.machines_version().await.unwrap(), old_version);
     editor.remove_machine("m1", None).await.unwrap();
     assert!(matches!(editor.set_machine_keys(1, &keys("again")).await, Err(EditError::Missing { .. })));
     assert_eq!(editor.machines().await.unwrap(), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn number_of_a_machine_that_is_gone_is_never_used_again() {
-    let (_folder, editor) = editor().await;
-    editor.create_join_token("a", Ticket { uses: 2, ..ONCE }).await.unwrap();
-    editor.join("a", &machine(2)).await.unwrap();
+async fn node_numbers_are_not_reused() {
+    let (_dir, editor) = editor().await;
+    editor.create_join_token("a", JoinTokenSpec { uses: 2, ..SINGLE_USE }).await.unwrap();
+    editor.join("a", &new_node(2)).await.unwrap();
     editor.remove_machine("m2", None).await.unwrap();
     assert!(matches!(editor.remove_machine("m2", None).await, Err(EditError::Missing { .. })));
-    assert_eq!(editor.join("a", &machine(2)).await.unwrap().0.number, 3);
+    assert_eq!(editor.join("a", &new_node(2)).await.unwrap().0.number, 3);
 }
