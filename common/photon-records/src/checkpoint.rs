@@ -1,6 +1,7 @@
 //! A local checkpoint of the desired state, so that a node can start without the metadata store.
 //!
-//! It is a cache: never the truth, replaced by the first list of the store, and as good as none when it cannot be read.
+//! The checkpoint is only a cache. The first list from the store replaces it, and an unreadable checkpoint is
+//! treated as absent.
 
 use std::{
     fs,
@@ -13,7 +14,8 @@ use photon_runtime::WholeFile;
 
 use crate::DesiredState;
 
-/// The guard of a service whose checkpoint in `data_dir` shows whether it has had records.
+/// Returns a [`StoreGuard`] that uses the checkpoint in `data_dir` to detect whether the service has had
+/// records before.
 pub fn store_guard<W: DesiredState>(
     config: MetadataConfig,
     namespace: Namespace,
@@ -23,18 +25,18 @@ pub fn store_guard<W: DesiredState>(
     StoreGuard::new(config, namespace, data_dir).with_local_data(move || checkpoint.has_records::<W>())
 }
 
-/// Where the checkpoint of this machine is.
+/// The path of this node's checkpoint file.
 #[derive(Debug, Clone)]
 pub(crate) struct Checkpoint(PathBuf);
 
 impl Checkpoint {
-    /// In `data_dir`, which is made if it is not there.
+    /// Creates `data_dir` if it does not exist.
     pub(crate) fn open(data_dir: &Path, file: &str) -> io::Result<Self> {
         fs::create_dir_all(data_dir)?;
         Ok(Self(data_dir.join(file)))
     }
 
-    /// The last checkpoint, if there is one.
+    /// Loads the checkpoint, if it exists.
     pub(crate) fn load<W: DesiredState>(&self) -> io::Result<Option<W>> {
         match fs::read(&self.0) {
             Ok(bytes) => W::load(&bytes).map(Some),
@@ -49,9 +51,9 @@ impl Checkpoint {
         state.save().ok() != W::default().save().ok()
     }
 
-    /// Writes a checkpoint in place of the last one.
-    pub(crate) fn save<W: DesiredState>(&self, wanted: &W) -> io::Result<()> {
-        let bytes = wanted.save()?;
+    /// Atomically replaces the checkpoint.
+    pub(crate) fn save<W: DesiredState>(&self, desired: &W) -> io::Result<()> {
+        let bytes = desired.save()?;
         let file = WholeFile::create(&self.0)?;
         file.file()?.write_all(&bytes)?;
         file.finish()

@@ -4,51 +4,49 @@ use std::io;
 
 use metadata_store::{Event, Revision, Version};
 
-/// The records that a data plane works by, as one revision has them.
+/// The records that configure a data plane, as of one revision.
 ///
-/// Of a record that only newer programs can read, the last form that this one can read stays.
+/// If a record's schema is too new for this version, its last readable value is retained.
 pub trait DesiredState: Clone + Default + Send + Sync + 'static {
-    /// The file of the checkpoint, such as `balancers.checkpoint`.
+    /// The checkpoint's file name, such as `balancers.checkpoint`.
     const FILE: &'static str;
-    /// What goes on when the store is away, for the log.
+    /// A phrase for log messages that describes the work that continues while the store is unavailable.
     const WORK: &'static str = "the machine works";
-    /// What they are together, for the log.
+    /// A plural noun for the records, used in log messages.
     const RECORDS: &'static str = "records";
 
-    /// Of the last revision that changed anything here.
+    /// Returns the last revision that changed this state.
     fn version(&self) -> Version;
 
-    /// Notes of which revision it is.
+    /// Sets the revision of this state.
     fn set_version(&mut self, version: Version);
 
-    /// Takes over a record; whether the data plane works by it.
+    /// Applies a created or updated record. Returns whether it is relevant to the data plane.
     fn put(&mut self, key: &str, value: &[u8]) -> bool;
 
-    /// Forgets a record that was deleted; whether the data plane worked by it.
+    /// Applies a deletion. Returns whether the record was relevant to the data plane.
     fn remove(&mut self, key: &str) -> bool;
 
-    /// The same, with what was wanted `before` in place of records that this program is too old to read.
+    /// Fills in records whose schema is too new for this version with their values from the previous state.
     #[must_use]
-    fn after(self, before: &Self) -> Self;
+    fn after(self, previous: &Self) -> Self;
 
-    /// Whether there may be such records. If not, nobody needs to know what was wanted before.
+    /// Whether any record may have been too new to read. If false, [`Self::after`] does not need the previous
+    /// state.
     fn has_unread(&self) -> bool {
         true
     }
 
-    /// What a checkpoint holds.
-    ///
-    /// # Errors
-    /// When it cannot be written in its form.
+    /// Serializes the state for a checkpoint.
     fn save(&self) -> io::Result<Vec<u8>>;
 
-    /// What a checkpoint has held.
+    /// Deserializes the state from a checkpoint.
     ///
     /// # Errors
-    /// When it is damaged, or of another form.
+    /// If the data is corrupt or in another format.
     fn load(bytes: &[u8]) -> io::Result<Self>;
 
-    /// Takes over a revision; whether anything has changed here.
+    /// Applies a revision's events. Returns whether the state changed.
     fn apply(&mut self, revision: Revision) -> bool {
         let mut is_changed = false;
         for Event { key, value, .. } in revision.events {
@@ -64,9 +62,9 @@ pub trait DesiredState: Clone + Default + Send + Sync + 'static {
     }
 }
 
-/// What a data plane works by, made of what is wanted.
+/// A data plane configuration derived from the desired state.
 pub trait Plan<W: DesiredState>: Send + Sync + 'static {
-    /// The plan after this one.
+    /// Derives the next plan from this one and the new desired state.
     #[must_use]
-    fn next(&self, wanted: &W) -> Self;
+    fn next(&self, desired: &W) -> Self;
 }

@@ -10,9 +10,9 @@ use uuid::Uuid;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 const NAMESPACE: Namespace = Namespace { name: "shop", prefix: "/shop/" };
 
-/// A store of its own, whose keys begin with `/shop/`.
-pub(crate) async fn store(folder: &TempDir) -> LazyStore {
-    let store = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await;
+/// Opens an embedded store whose keys start with `/shop/`.
+pub(crate) async fn store(dir: &TempDir) -> LazyStore {
+    let store = EmbeddedStore::open(&dir.path().join("metadata"), NAMESPACE, TIMEOUT).await;
     LazyStore::over(Arc::new(store.unwrap()))
 }
 
@@ -39,7 +39,7 @@ impl Entity for Item {
     const SCHEMA: u32 = 1;
 }
 
-/// An item with nothing but a name.
+/// Returns an item with only its name set.
 pub(crate) fn item(name: &str) -> Item {
     Item { name: name.to_owned(), ..Item::default() }
 }

@@ -3,25 +3,25 @@
 use metadata_store::StoreError;
 use tonic::Code;
 
-/// Why no change is committed, whatever it was.
+/// A commit failure that can occur with any kind of change.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// It does not fit into one commit.
+    /// The change does not fit into one commit.
     #[error("the change is too large; one change accepts a few hundred resources")]
     TooMuch,
-    /// Other processes were first, again and again.
+    /// The change repeatedly conflicted with those of other processes.
     #[error("too many concurrent changes to the same resource; try again")]
     Contended,
-    /// It had to wait for too long until it was its turn.
+    /// The change timed out while queued behind earlier changes.
     #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
     Busy,
-    /// What the store says.
+    /// The metadata store returned an error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl CommitError {
-    /// The gRPC code of it.
+    /// Returns the gRPC code for this error.
     pub fn code(&self) -> Code {
         match self {
             Self::TooMuch => Code::InvalidArgument,
@@ -32,28 +32,28 @@ impl CommitError {
     }
 }
 
-/// Why there is no page of a list.
+/// An error from reading a page of a list.
 #[derive(Debug, thiserror::Error)]
 pub enum PageError {
-    /// This was given as the token of the page, and no list has told it.
+    /// The page token was not issued by this list call.
     #[error("page_token: {0:?} is not accepted; accepted: a token returned by the same list call")]
     Token(String),
-    /// What the store says.
+    /// The metadata store returned an error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// The gRPC code of a store's error.
+/// Returns the gRPC code for a store error.
 pub fn code(error: &StoreError) -> Code {
     match error {
         StoreError::Invalid { .. } | StoreError::TooLarge { .. } => Code::InvalidArgument,
         StoreError::Conflict(_) => Code::Aborted,
         StoreError::NotFound { .. } => Code::NotFound,
-        // It may have happened; whoever tries again blindly may be told that it is there already.
+        // The write may have been applied, so a blind retry could fail with "already exists".
         StoreError::Indeterminate { .. } => Code::DeadlineExceeded,
         StoreError::Unavailable { .. } | StoreError::Moved { .. } => Code::Unavailable,
         StoreError::NoSpace { .. } => Code::ResourceExhausted,
-        // Of a list that was begun too long ago.
+        // A paginated list was started too long ago.
         StoreError::TooOld { .. } => Code::OutOfRange,
         _ => Code::Internal,
     }

@@ -1,7 +1,8 @@
 //! The informer: lists and watches records, and publishes a new data plane plan after each change.
 //!
-//! While the metadata store is away, the last plan stays, and a restart goes on with the checkpoint; but a machine that starts first gives
-//! the store a moment, so that it does not work by what has long changed.
+//! While the metadata store is unavailable, the last plan stays in effect, and a restarted process uses the
+//! checkpoint. At startup the informer first waits briefly for the store, to avoid applying a long outdated
+//! checkpoint.
 
 use std::{mem, path::Path, sync::Arc, time::Duration};
 
@@ -17,210 +18,220 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{DesiredState, Plan, checkpoint::Checkpoint};
 
-/// How long the store has until the checkpoint counts.
-const FRESH_WITHIN: Duration = Duration::from_secs(2);
-/// How often changes are saved for a restart.
-const SAVE_EVERY: Duration = Duration::from_secs(10);
-/// Updates that are there at once and make one plan.
+/// How long to wait for the store at startup before falling back to the checkpoint.
+const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum time between checkpoints.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of ready updates that are batched into one plan.
 const UPDATES_MAX: usize = 256;
 
-/// Follows the records under a prefix, and hands out a new plan after each change. It begins with a checkpoint while the store is away.
+/// Watches the records under a prefix and publishes a new plan after each change. Starts from a checkpoint if
+/// the store is unavailable.
 #[derive(Debug)]
 pub struct Informer<W, P> {
     store: LazyStore,
     follow: Follow,
     plans: watch::Sender<Arc<P>>,
     condition: Condition,
-    checkpoints: Checkpoint,
-    /// A list that is not complete.
+    checkpoint: Checkpoint,
+    /// The pages received so far of a list in progress.
     listing: W,
-    wanted: W,
-    /// Whether the plan is behind what is wanted.
-    is_due: bool,
-    /// Until the records are there, when the checkpoint has to do.
+    desired: W,
+    /// True if the desired state has changed since the last plan was published.
+    is_plan_stale: bool,
+    /// When to fall back to the checkpoint. `None` after the first list or the fallback.
     restore_at: Option<Instant>,
-    saved: Version,
+    saved_version: Version,
     save_at: Instant,
-    /// The one save that may be under way.
+    /// The checkpoint write in flight, if any.
     saving: JoinSet<()>,
     takeover: Takeover,
-    /// The next process begins with the checkpoint, and waits for it.
+    /// Requests to write a checkpoint before a takeover. The new process waits for it and starts from it.
     preparations: mpsc::Receiver<Preparation>,
 }
 
 impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
-    /// A feed, and the plans that it makes, beginning with the `first` one. Its checkpoint is in `data_dir`, which is made if it is not there.
+    /// Creates an informer and a receiver for its plans, starting with `initial_plan`. The checkpoint is
+    /// stored in `data_dir`.
     ///
     /// # Errors
-    /// When there can be no such folder.
+    /// If `data_dir` cannot be created.
     pub fn new(
         store: LazyStore,
         prefix: &'static str,
         data_dir: &Path,
-        first: P,
+        initial_plan: P,
         condition: Condition,
     ) -> Result<(Self, watch::Receiver<Arc<P>>), StartError> {
-        let (plans, receiver) = watch::channel(Arc::new(first));
-        let feed = Self {
+        let (plans, receiver) = watch::channel(Arc::new(initial_plan));
+        let informer = Self {
             follow: Follow::new(Arc::new(store.clone()), prefix),
             store,
             plans,
             condition,
-            checkpoints: Checkpoint::open(data_dir, W::FILE)?,
+            checkpoint: Checkpoint::open(data_dir, W::FILE)?,
             listing: W::default(),
-            wanted: W::default(),
-            is_due: false,
-            restore_at: Some(Instant::now() + FRESH_WITHIN),
-            saved: Version::ABSENT,
+            desired: W::default(),
+            is_plan_stale: false,
+            restore_at: Some(Instant::now() + INITIAL_LIST_TIMEOUT),
+            saved_version: Version::ABSENT,
             save_at: Instant::now(),
             saving: JoinSet::new(),
             takeover: Takeover::default(),
             preparations: Takeover::default().preparations(),
         };
-        Ok((feed, receiver))
+        Ok((informer, receiver))
     }
 
-    /// Goes on where the old process is at this moment, and has the next one do the same.
+    /// Enables takeover: the informer resumes from the old process's checkpoint immediately, and writes one
+    /// for its own successor.
     #[must_use]
-    pub fn pass_on(mut self, takeover: &Takeover) -> Self {
-        (self.takeover, self.preparations) = (takeover.clone(), takeover.preparations());
-        if takeover.is_under_way() {
+    pub fn with_takeover(mut self, takeover: &Takeover) -> Self {
+        self.takeover = takeover.clone();
+        self.preparations = takeover.preparations();
+        if takeover.is_in_progress() {
             self.restore_at = Some(Instant::now());
         }
         self
     }
 
-    /// Follows until `stopping`, then saves.
-    pub async fn run(mut self, stopping: CancellationToken) {
-        while stopping.run_until_cancelled(self.step()).await.is_some() {
-            if mem::take(&mut self.is_due) {
+    /// Runs until `shutdown` is cancelled, then writes a final checkpoint.
+    pub async fn run(mut self, shutdown: CancellationToken) {
+        while shutdown.run_until_cancelled(self.step()).await.is_some() {
+            if mem::take(&mut self.is_plan_stale) {
                 self.publish();
             }
         }
         while self.saving.join_next().await.is_some() {}
-        if self.is_unsaved() {
-            block_in_place(|| save(&self.checkpoints, &self.wanted));
+        if self.needs_save() {
+            block_in_place(|| save(&self.checkpoint, &self.desired));
         }
     }
 
-    /// Waits for something to happen and takes it.
+    /// Handles the next event, then any further updates that are already available.
     async fn step(&mut self) {
         let restore_at = self.restore_at;
-        let is_unsaved = self.is_unsaved() && self.saving.is_empty();
+        let should_save = self.needs_save() && self.saving.is_empty();
         tokio::select! {
-            update = next(&self.store, &mut self.follow) => self.take(update),
+            update = next_update(&self.store, &mut self.follow) => self.apply_update(update),
             () = sleep_until(restore_at.unwrap_or(self.save_at)), if restore_at.is_some() => self.restore(),
-            () = sleep_until(self.save_at), if is_unsaved => self.save(),
+            () = sleep_until(self.save_at), if should_save => self.save_in_background(),
             Some(_saved) = self.saving.join_next() => {}
-            Some(ready) = self.preparations.recv() => self.prepare(ready).await,
+            Some(preparation) = self.preparations.recv() => self.prepare_takeover(preparation).await,
         }
         for _ in 1..UPDATES_MAX {
-            let Some(update) = next(&self.store, &mut self.follow).now_or_never() else { return };
-            self.take(update);
+            let Some(update) = next_update(&self.store, &mut self.follow).now_or_never() else { return };
+            self.apply_update(update);
         }
     }
 
-    /// Whether there is something new to save. The file is one process's at a time: the old one's until it has nothing more to say.
-    fn is_unsaved(&self) -> bool {
-        let is_own = !self.takeover.is_under_way() && !self.takeover.is_followed();
-        is_own && self.saved != self.wanted.version()
+    /// Whether the checkpoint is outdated and this process may write it. During a takeover, the old process
+    /// owns the file until it hands over.
+    fn needs_save(&self) -> bool {
+        let owns_file = !self.takeover.is_in_progress() && !self.takeover.is_superseded();
+        owns_file && self.saved_version != self.desired.version()
     }
 
-    /// Saves what another process is to begin with.
-    async fn prepare(&mut self, ready: Preparation) {
-        // One that is under way is older, and would replace this one.
+    /// Writes the checkpoint that the successor process will start from.
+    async fn prepare_takeover(&mut self, preparation: Preparation) {
+        // A save in flight holds older state and would overwrite this checkpoint.
         while self.saving.join_next().await.is_some() {}
-        if self.is_unsaved() {
-            block_in_place(|| save(&self.checkpoints, &self.wanted));
-            self.saved = self.wanted.version();
+        if self.needs_save() {
+            block_in_place(|| save(&self.checkpoint, &self.desired));
+            self.saved_version = self.desired.version();
         }
-        drop(ready);
+        drop(preparation);
     }
 
-    fn take(&mut self, update: Update) {
+    fn apply_update(&mut self, update: Update) {
         match update {
-            Update::Page(page) => self.list(page),
+            Update::Page(page) => self.apply_page(page),
             Update::Revision(revision) => {
-                self.is_due |= self.wanted.apply(revision);
+                self.is_plan_stale |= self.desired.apply(revision);
                 self.condition.ok();
             }
-            Update::Lost(lost) => self.note_lost(&lost),
+            Update::Lost(lost) => self.handle_watch_lost(&lost),
         }
     }
 
-    /// Takes a page of the list. What is wanted is replaced when the list is complete.
-    fn list(&mut self, page: Page) {
+    /// Adds a page to the list in progress. The last page replaces the desired state.
+    fn apply_page(&mut self, page: Page) {
         let Page { records, revision, next, .. } = page;
         for record in records {
             self.listing.put(&record.key, &record.value);
         }
         if next.is_none() {
-            let mut listed = mem::take(&mut self.listing);
-            listed.set_version(revision);
-            if listed.has_unread() && self.restore_at.is_some() {
-                // What this program could read before its start is nowhere else.
-                self.wanted = self.recall().unwrap_or_default();
+            let mut state = mem::take(&mut self.listing);
+            state.set_version(revision);
+            if state.has_unread() && self.restore_at.is_some() {
+                // Only the checkpoint has the last readable values from before the restart.
+                self.desired = self.load_checkpoint().unwrap_or_default();
             }
-            self.wanted = listed.after(&self.wanted);
-            (self.is_due, self.restore_at) = (true, None);
+            self.desired = state.after(&self.desired);
+            self.is_plan_stale = true;
+            self.restore_at = None;
             self.condition.ok();
         }
     }
 
-    fn note_lost(&mut self, lost: &Lost) {
+    fn handle_watch_lost(&mut self, lost: &Lost) {
         self.listing = W::default();
-        let why = chain(lost).to_string();
-        tracing::warn!(error = why, "cannot watch the metadata store; {} as before", W::WORK);
-        match self.wanted.version() {
-            Version::ABSENT => self.condition.not_ready(why),
-            version => self.condition.ok_with(format!("as of revision {version}, because {why}")),
+        let reason = chain(lost).to_string();
+        tracing::warn!(error = reason, "cannot watch the metadata store; {} as before", W::WORK);
+        match self.desired.version() {
+            Version::ABSENT => self.condition.not_ready(reason),
+            version => self.condition.ok_with(format!("as of revision {version}, because {reason}")),
         }
     }
 
     fn publish(&self) {
-        let before = Arc::clone(&self.plans.borrow());
-        // Thousands of records take some milliseconds.
-        let plan = block_in_place(|| before.next(&self.wanted));
+        let previous = Arc::clone(&self.plans.borrow());
+        // Planning blocks for several milliseconds with thousands of records.
+        let plan = block_in_place(|| previous.next(&self.desired));
         self.plans.send_replace(Arc::new(plan));
     }
 
-    /// Goes on with what was saved, until the store is there.
+    /// Uses the checkpoint as the desired state until the store is available.
     fn restore(&mut self) {
         self.restore_at = None;
-        let Some(wanted) = self.recall() else { return };
-        let version = wanted.version();
+        let Some(desired) = self.load_checkpoint() else { return };
+        let version = desired.version();
         tracing::warn!(
             version = version.0,
             "{} from the checkpoint until the metadata store is available",
             W::WORK
         );
         self.condition.ok_with(format!("as of revision {version}, from the checkpoint"));
-        (self.saved, self.wanted, self.is_due) = (version, wanted, true);
+        self.saved_version = version;
+        self.desired = desired;
+        self.is_plan_stale = true;
     }
 
-    /// What was saved, if it is there and can be read.
-    fn recall(&self) -> Option<W> {
-        block_in_place(|| self.checkpoints.load()).unwrap_or_else(|error| {
+    /// Returns `None` if the checkpoint is missing or unreadable.
+    fn load_checkpoint(&self) -> Option<W> {
+        block_in_place(|| self.checkpoint.load()).unwrap_or_else(|error| {
             tracing::warn!(error = %chain(&error), "the checkpoint is not used");
             None
         })
     }
 
-    fn save(&mut self) {
-        (self.saved, self.save_at) = (self.wanted.version(), Instant::now() + SAVE_EVERY);
-        let (checkpoints, wanted) = (self.checkpoints.clone(), self.wanted.clone());
-        self.saving.spawn_blocking(move || save(&checkpoints, &wanted));
+    fn save_in_background(&mut self) {
+        self.saved_version = self.desired.version();
+        self.save_at = Instant::now() + CHECKPOINT_INTERVAL;
+        let checkpoint = self.checkpoint.clone();
+        let desired = self.desired.clone();
+        self.saving.spawn_blocking(move || save(&checkpoint, &desired));
     }
 }
 
-/// The next update, once there is a store. One that is dropped loses nothing.
-async fn next(store: &LazyStore, follow: &mut Follow) -> Update {
+/// Waits for the store to open, then for the next update. Cancel-safe.
+async fn next_update(store: &LazyStore, follow: &mut Follow) -> Update {
     store.opened().await;
     follow.next().await
 }
 
-fn save<W: DesiredState>(checkpoints: &Checkpoint, wanted: &W) {
-    if let Err(error) = checkpoints.save(wanted) {
+fn save<W: DesiredState>(checkpoint: &Checkpoint, desired: &W) {
+    if let Err(error) = checkpoint.save(desired) {
         tracing::error!(error = %chain(&error), "{} are not saved for a restart", W::RECORDS);
     }
 }

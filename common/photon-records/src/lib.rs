@@ -1,19 +1,25 @@
 //! The service framework: transactions, informers and node status reports.
 //!
-//! A service has two halves that meet only in the store. The control half changes records: a [`Change`] is decided by what there is, and
-//! [`TransactionRunner::edit`] commits it whole; [`page`] lists what there is. The machine half works by the records: a [`Informer`] keeps them as they are in
-//! the store ([`DesiredState`]) and makes a new [`Plan`] of them after each change. What the machine makes of that, it writes down by [`report_status`], and
-//! [`Machines`] knows it of all machines, so that whoever has changed something can wait until it is real. How much projects have, and may
-//! have, is in their [`QuotaUsage`], which every change that makes or deletes something writes anew.
+//! A service's control plane and data plane communicate only through the metadata store.
+//!
+//! In the control plane, a [`Change`] computes its writes from the current records,
+//! [`TransactionRunner::edit`] commits them atomically, and [`page`] lists records. Every change that creates
+//! or deletes a resource also updates the project's [`QuotaUsage`].
+//!
+//! In the data plane, an [`Informer`] on each node mirrors the records as a [`DesiredState`] and derives a
+//! new [`Plan`] after each change. Each node publishes its progress with [`report_status`]. [`Machines`]
+//! collects the reports of all nodes, so that a caller can wait until its change has taken effect.
 //!
 //! # Invariants
-//! - A change is decided by what it compares: if any of that has changed, it is decided anew, and never committed by half.
-//! - What a newer program has written stays, also in records that this one writes anew.
-//! - A machine never waits for the store: it goes on with the last records, after a restart too.
+//! - A change commits atomically, and only if the records that it compares are unchanged. Otherwise it is
+//!   recomputed.
+//! - Fields written by a newer version are preserved when this version rewrites a record.
+//! - The data plane never blocks on the store. It continues with the last known records, even after a
+//!   restart.
 //!
-//! # What it refuses to do
-//! It knows no service's records, and has none of its own but names ([`NameRecord`]), quota usage and [`BackupHold`]s.
-//! Who may do what is decided before.
+//! # Out of scope
+//! Services define their own record types. This crate only has name indexes ([`NameRecord`]), quota usage and
+//! [`BackupHold`]s. Callers must authorize a request first.
 
 mod backups;
 mod checkpoint;

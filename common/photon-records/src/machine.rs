@@ -1,9 +1,12 @@
-//! Writes down what this machine makes of the records, for everybody who asks.
+//! Publishes this node's status record.
 //!
-//! It is written at the start, so that everybody waits for the machine, and whenever it has changed; the more changes follow each other,
-//! the longer they are gathered. Nothing is decided by it: while the metadata store is away, the machine works all the same, and what is new
-//! is written later. A machine that ends takes its record away, so that nobody waits for it any more, unless another process goes on in its
-//! place. If somebody else has taken it away, who thought that the machine was gone for good, it is written again.
+//! The record is written at startup, so that callers know to wait for this node, and after every status
+//! change. During a burst of changes the delay between writes grows. The record is informational: while the
+//! metadata store is unavailable, the node keeps working and reports later.
+//!
+//! At shutdown the record is deleted so that callers stop waiting for the node, unless a successor process
+//! takes over. If another party deletes the record because it considers the node permanently gone, the record
+//! is recreated.
 
 use std::{future::pending, time::Duration};
 
@@ -17,94 +20,97 @@ use tokio_util::sync::CancellationToken;
 
 use crate::unix_ms;
 
-/// While changes go on and on, the pause between two writes is so many times as long.
-const GATHERING_MAX: u32 = 20;
-/// Between two looks at whether the record is still there.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Longest time that one write may take: the process may be ending.
-const WRITE_AT_MOST: Duration = Duration::from_secs(3);
+/// Under continuous changes, the delay between writes grows to at most this multiple of the base interval.
+const BACKOFF_FACTOR_MAX: u32 = 20;
+/// How often to check that the record still exists.
+const EXISTENCE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Bounds each write, because it may delay shutdown.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a machine writes down about itself. In every version, the record has the fields `node` and `version`.
+/// A node's status record. Every schema version must have the fields `node` and `version`.
 pub trait Machine: Entity + Clone + Default + Send + Sync + 'static {
-    /// What ChainFire calls the machine.
+    /// Returns the node's name in ChainFire.
     fn node(&self) -> &str;
 
-    /// The last change that it works by.
+    /// Returns the last revision that the node has applied.
     fn version(&self) -> Version;
 
-    /// What is known of a machine whose record only newer programs can read.
+    /// Creates a placeholder for a status record whose schema is too new for this version.
     fn newer(node: String, version: Version) -> Self;
 
-    /// The same with the time when it is written.
+    /// Returns the record with its write time set.
     #[must_use]
     fn stamped(self, unix_ms: u64) -> Self;
 }
 
-/// Keeps a machine's record as `news` says, until the process takes nothing new any more. `pause` is between two writes, when changes are
-/// rare: a command that waits for this machine waits so long at most.
+/// Keeps a node's status record in sync with `status` until the process starts draining.
+///
+/// `interval` is the minimum time between writes. While changes are rare, it bounds the reporting delay for a
+/// command that waits for this node.
 pub async fn report_status<M: Machine>(
     key: String,
-    news: watch::Receiver<M>,
-    pause: Duration,
+    status: watch::Receiver<M>,
+    interval: Duration,
     store: LazyStore,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
-    report_status_as(key, (news, M::clone), pause, store, takeover, draining).await;
+    report_status_as(key, (status, M::clone), interval, store, takeover, draining).await;
 }
 
-/// The same for news of another form, of which `record` makes the machine's record when that is written, and only then.
+/// Like [`report_status`], for a status of another type. `to_record` converts it only when the record is
+/// written.
 pub async fn report_status_as<S, M: Machine>(
     key: String,
-    (mut news, record): (watch::Receiver<S>, impl Fn(&S) -> M),
-    pause: Duration,
+    (mut status, to_record): (watch::Receiver<S>, impl Fn(&S) -> M),
+    interval: Duration,
     store: LazyStore,
     takeover: Takeover,
     draining: CancellationToken,
 ) {
-    let begins = async {
+    let startup = async {
         store.opened().await;
         takeover.turn().await
     };
-    let Some(_turn) = draining.run_until_cancelled(begins).await else { return };
-    let mut next = pause;
+    let Some(_turn) = draining.run_until_cancelled(startup).await else { return };
+    let mut delay = interval;
     loop {
-        let now = record(&news.borrow_and_update()).stamped(unix_ms());
-        if let Err(error) = put(&key, &now, &store).await {
+        let status_record = to_record(&status.borrow_and_update()).stamped(unix_ms());
+        if let Err(error) = put(&key, &status_record, &store).await {
             tracing::warn!(error = %chain(error.as_ref()), "could not report this node's status");
-            news.mark_changed();
+            status.mark_changed();
         }
-        // No write is broken off here, or it could come after the last one.
-        let changed = async {
-            sleep(next).await;
-            let goes_on = news.has_changed().unwrap_or_default();
-            next = if goes_on { (pause * GATHERING_MAX).min(next * 2) } else { pause };
-            let told = async {
-                if news.changed().await.is_err() {
-                    // Nobody is there any more who would know better.
+        // Only the wait is cancellable. A cancelled write could be applied after the final one.
+        let next_report = async {
+            sleep(delay).await;
+            let changed_again = status.has_changed().unwrap_or_default();
+            delay = if changed_again { (interval * BACKOFF_FACTOR_MAX).min(delay * 2) } else { interval };
+            let status_changed = async {
+                if status.changed().await.is_err() {
+                    // The sender is gone, so the status will not change again.
                     pending::<()>().await;
                 }
             };
             tokio::select! {
-                () = told => {}
-                () = until_gone(&key, &store) => {}
+                () = status_changed => {}
+                () = wait_until_deleted(&key, &store) => {}
             }
         };
-        if draining.run_until_cancelled(changed).await.is_none() {
+        if draining.run_until_cancelled(next_report).await.is_none() {
             break;
         }
     }
-    if !takeover.is_followed()
+    if !takeover.is_superseded()
         && let Err(error) = commit(Write::Delete { key }, &store).await
     {
         tracing::warn!(error = %chain(error.as_ref()), "could not remove this node's record");
     }
 }
 
-/// Waits until somebody has taken the record away.
-async fn until_gone(key: &str, store: &LazyStore) {
+/// Waits until the record has been deleted.
+async fn wait_until_deleted(key: &str, store: &LazyStore) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(EXISTENCE_CHECK_INTERVAL).await;
         if matches!(store.get(key, Version::ABSENT).await, Ok(None)) {
             return;
         }
@@ -115,9 +121,9 @@ async fn put<M: Machine>(key: &str, record: &M, store: &LazyStore) -> Result<(),
     commit(Write::Put { key: key.to_owned(), value: encode(record)? }, store).await
 }
 
-/// Only this machine writes its record, so there is nothing to compare.
+/// Commits without a version check, because only this node writes its record.
 async fn commit(write: Write, store: &LazyStore) -> Result<(), BoxError> {
     let commit = Commit { writes: vec![write], ..Commit::default() };
-    timeout(WRITE_AT_MOST, store.commit(commit)).await??;
+    timeout(WRITE_TIMEOUT, store.commit(commit)).await??;
     Ok(())
 }

@@ -12,124 +12,127 @@ use tokio::{
 
 use crate::Machine;
 
-/// How long a caller waits for the first look at the machines.
-const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// How long a caller waits for the cache's initial list.
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The machines as they say themselves, without those that ChainFire has found dead. Clones share the copy.
+/// The latest status that each node reported, combined with liveness from ChainFire. Clones share the cache.
 #[derive(Clone)]
 pub struct Machines<M> {
     records: Arc<Cache>,
     prefix: &'static str,
-    /// Whether the machine that ChainFire calls so is dead.
-    verdicts: Arc<dyn Fn(&str) -> bool + Send + Sync>,
-    /// What machines have told this process themselves, by their names.
-    heard: Arc<watch::Sender<BTreeMap<String, M>>>,
+    /// Whether the node with this ChainFire name is dead.
+    is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    /// Statuses that nodes sent directly to this process, by node name.
+    direct_reports: Arc<watch::Sender<BTreeMap<String, M>>>,
 }
 
-/// How far the machines are with a change.
+/// The rollout progress of a change across the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
-    /// Those that do not work by it yet.
+    /// The names of the nodes that have not applied the change yet.
     pub waiting_for: Vec<String>,
-    /// All that count.
+    /// The number of live nodes.
     pub machines: usize,
 }
 
-/// Waits for the first look at what machines write.
+/// Waits until a cache of node records has loaded its initial list.
 ///
 /// # Errors
-/// [`StoreError::Unavailable`] when that takes too long.
+/// [`StoreError::Unavailable`] on timeout.
 pub async fn until_known(records: &Cache) -> Result<(), StoreError> {
     let mut changes = records.versions();
-    if records.staleness().fresh_at.is_none() && timeout(KNOWN_WITHIN, changes.changed()).await.is_err() {
+    if records.staleness().fresh_at.is_none()
+        && timeout(INITIAL_SYNC_TIMEOUT, changes.changed()).await.is_err()
+    {
         return Err(StoreError::unavailable("the nodes are not known yet"));
     }
     Ok(())
 }
 
 impl<M: Machine> Machines<M> {
-    /// Follows the records of machines, which are under `prefix` by their names. `verdicts` says whether ChainFire has found one dead, by its
-    /// name there.
+    /// Watches the status records stored under `prefix` by node name. `is_dead` takes a node's ChainFire name
+    /// and returns whether ChainFire has declared it dead.
     pub fn follow(
         store: &LazyStore,
         prefix: &'static str,
-        verdicts: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+        is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>,
     ) -> Self {
         let records = Arc::new(Cache::start(Arc::new(store.clone()), prefix, CacheLimits::default()));
-        Self { records, prefix, verdicts, heard: Arc::new(watch::Sender::new(BTreeMap::new())) }
+        Self { records, prefix, is_dead, direct_reports: Arc::new(watch::Sender::new(BTreeMap::new())) }
     }
 
-    /// All machines by their names. Right after the start, it waits until they are known.
+    /// Returns the statuses of all nodes by name, including dead nodes. At startup, waits for the cache to
+    /// load.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] when that takes too long.
+    /// [`StoreError::Unavailable`] if loading times out.
     pub async fn all(&self) -> Result<BTreeMap<String, M>, StoreError> {
         until_known(&self.records).await?;
         let records = self.records.snapshot();
-        let found = records.under(self.prefix).filter_map(|found| read(self.prefix, found));
-        let mut machines: BTreeMap<String, M> = found.collect();
-        for (name, told) in &*self.heard.borrow() {
-            if let Some(machine) = machines.get_mut(name)
-                && machine.version() < told.version()
+        let statuses = records.under(self.prefix).filter_map(|record| decode_status(self.prefix, record));
+        let mut nodes: BTreeMap<String, M> = statuses.collect();
+        for (name, report) in &*self.direct_reports.borrow() {
+            if let Some(status) = nodes.get_mut(name)
+                && status.version() < report.version()
             {
-                machine.clone_from(told);
+                status.clone_from(report);
             }
         }
-        Ok(machines)
+        Ok(nodes)
     }
 
-    /// Takes what a machine has told this process itself. It counts until the machine's record is as new.
-    pub fn hear(&self, name: String, told: M) {
-        self.heard.send_modify(|heard| drop(heard.insert(name, told)));
+    /// Stores a status that a node sent directly to this process. It overrides the node's record until the
+    /// record catches up.
+    pub fn record_direct_report(&self, name: String, report: M) {
+        self.direct_reports.send_modify(|direct_reports| drop(direct_reports.insert(name, report)));
     }
 
-    /// The last change that a machine has told this process itself to work by.
-    pub fn heard_of(&self, name: &str) -> Version {
-        self.heard.borrow().get(name).map_or(Version::ABSENT, M::version)
+    /// Returns the revision in a node's last direct report, or [`Version::ABSENT`] if it has sent none.
+    pub fn direct_report_version(&self, name: &str) -> Version {
+        self.direct_reports.borrow().get(name).map_or(Version::ABSENT, M::version)
     }
 
-    /// The machines that count: all but those that ChainFire has found dead, whose records are what they said last.
-    ///
-    /// # Errors
-    /// Those of [`Machines::all`].
+    /// Like [`Machines::all`], but omits the nodes that ChainFire has declared dead, whose records are stale.
     pub async fn living(&self) -> Result<BTreeMap<String, M>, StoreError> {
-        let mut machines = self.all().await?;
-        machines.retain(|_, machine| !(self.verdicts)(machine.node()));
-        Ok(machines)
+        let mut nodes = self.all().await?;
+        nodes.retain(|_, status| !(self.is_dead)(status.node()));
+        Ok(nodes)
     }
 
-    /// Waits until all machines that count work by a change, at most for `limit`.
+    /// Waits until all live nodes have applied `version` or `time_limit` elapses, and returns the progress.
     ///
     /// # Errors
-    /// Those of [`Machines::all`].
-    pub async fn wait_for(&self, version: Version, limit: Duration) -> Result<Progress, StoreError> {
-        let is_behind = |machine: &M| machine.version() < version;
-        let machines = self.until(limit, |machines| !machines.values().any(is_behind)).await?;
-        let behind = machines.iter().filter(|(_, machine)| is_behind(machine));
-        Ok(Progress { waiting_for: behind.map(|(name, _)| name.clone()).collect(), machines: machines.len() })
+    /// See [`Machines::all`].
+    pub async fn wait_for(&self, version: Version, time_limit: Duration) -> Result<Progress, StoreError> {
+        let is_behind = |status: &M| status.version() < version;
+        let nodes = self.until(time_limit, |nodes| !nodes.values().any(is_behind)).await?;
+        let lagging = nodes.iter().filter(|(_, status)| is_behind(status));
+        Ok(Progress { waiting_for: lagging.map(|(name, _)| name.clone()).collect(), machines: nodes.len() })
     }
 
-    /// The machines that count, as soon as they have told enough, or as they are after `limit`.
+    /// Waits until the live nodes' statuses satisfy `predicate` or `time_limit` elapses, and returns them in
+    /// either case.
     ///
     /// # Errors
-    /// Those of [`Machines::all`].
+    /// See [`Machines::all`].
     pub async fn until(
         &self,
-        limit: Duration,
-        is_enough: impl Fn(&BTreeMap<String, M>) -> bool,
+        time_limit: Duration,
+        predicate: impl Fn(&BTreeMap<String, M>) -> bool,
     ) -> Result<BTreeMap<String, M>, StoreError> {
-        let until = Instant::now() + limit;
-        let (mut changes, mut heard) = (self.records.versions(), self.heard.subscribe());
+        let deadline = Instant::now() + time_limit;
+        let mut changes = self.records.versions();
+        let mut direct_reports = self.direct_reports.subscribe();
         loop {
-            let machines = self.living().await?;
-            let news = async {
+            let nodes = self.living().await?;
+            let next_change = async {
                 tokio::select! {
                     _ = changes.changed() => {}
-                    _ = heard.changed() => {}
+                    _ = direct_reports.changed() => {}
                 }
             };
-            if is_enough(&machines) || timeout_at(until, news).await.is_err() {
-                return Ok(machines);
+            if predicate(&nodes) || timeout_at(deadline, next_change).await.is_err() {
+                return Ok(nodes);
             }
         }
     }
@@ -142,27 +145,29 @@ impl<M> fmt::Debug for Machines<M> {
     }
 }
 
-/// What every version writes of a machine.
+/// The part of a stored status record that is the same in every schema version.
 #[derive(Deserialize)]
-struct Newer {
-    record: Progressing,
+struct StatusEnvelope {
+    record: CommonStatusFields,
 }
 
 #[derive(Deserialize)]
-struct Progressing {
+struct CommonStatusFields {
     #[serde(default)]
     node: String,
     version: Version,
 }
 
-/// Of a machine that is newer than this process, all that counts is how far it is: who waits for all machines waits for that one as well.
-fn read<M: Machine>(prefix: &str, found: &Record) -> Option<(String, M)> {
-    let name = found.key[prefix.len()..].to_owned();
-    match found.decode() {
+/// Decodes a status record. From a newer schema, only the node and revision are read, so that callers still
+/// wait for that node.
+fn decode_status<M: Machine>(prefix: &str, entry: &Record) -> Option<(String, M)> {
+    let name = entry.key[prefix.len()..].to_owned();
+    match entry.decode() {
         Ok(record) => Some((name, record)),
         Err(error) => {
             tracing::warn!(error = %chain(&error), "a node runs a newer version than this process");
-            let Progressing { node, version } = serde_json::from_slice::<Newer>(&found.value).ok()?.record;
+            let CommonStatusFields { node, version } =
+                serde_json::from_slice::<StatusEnvelope>(&entry.value).ok()?.record;
             Some((name, M::newer(node, version)))
         }
     }

@@ -19,7 +19,8 @@ use photon_runtime::feature_level::FeatureGate;
 use crate::{CommitError, Countable, QuotaUsage, Transaction, scan_all};
 
 const SCANS_PER_LIMIT: u64 = 32;
-/// Updates up to this growth pass at the limit, because stopping or deleting a resource can enlarge its record.
+/// Updates up to this growth pass at the limit, because stopping or deleting a resource can enlarge its
+/// record.
 const SMALL_UPDATE_BYTES: u64 = 4 << 10;
 
 /// A dimension of the metadata budget.
@@ -28,7 +29,7 @@ const SMALL_UPDATE_BYTES: u64 = 4 << 10;
 pub enum MetadataKind {
     /// The number of records.
     Records,
-    /// The size of their keys and values.
+    /// The total size of the records' keys and values.
     Bytes,
 }
 
@@ -102,7 +103,7 @@ struct Estimate {
     added: Size,
 }
 
-/// The start and result of a project's last scan. It is locked during the next one.
+/// The start time and result of a project's last scan. Locked while a scan runs.
 type LastScan = Arc<tokio::sync::Mutex<Option<(Instant, Size)>>>;
 
 /// Enforces the metadata budgets of one service. Clones share their estimates.
@@ -121,7 +122,7 @@ impl MetadataBudget {
         Self { prefix, collections, estimates: Arc::default(), scans: Arc::default(), gate: None }
     }
 
-    /// Makes the default limits wait until `gate` opens.
+    /// Delays enforcement of the default limits until `gate` opens.
     #[must_use]
     pub fn with_gate(self, gate: FeatureGate) -> Self {
         Self { gate: Some(gate), ..self }
@@ -148,10 +149,11 @@ impl MetadataBudget {
         }))
     }
 
-    /// Checks the writes of a decided transaction. The caller then stores `usage` if it has changed.
+    /// Checks a prepared transaction's writes against the budget. The caller then stores `usage` if it has
+    /// changed.
     ///
-    /// A change that adds nothing always passes, as does a trusted one that adds no record. Small updates pass
-    /// up to twice the limit or twice the default, whichever is larger.
+    /// A change that adds nothing always passes, as does a trusted one that adds no record. Small updates
+    /// pass up to twice the limit or twice the default, whichever is larger.
     ///
     /// # Errors
     /// [`StoreError::NoSpace`] if the project would exceed a limit.
@@ -233,17 +235,17 @@ impl MetadataBudget {
 
     /// Concurrent callers share a scan, but only one that started after their call.
     async fn measure(&self, store: &LazyStore, project: &str) -> Result<Size, StoreError> {
-        let requested = Instant::now();
+        let requested_at = Instant::now();
         let mut last_scan = self.last_scan(project).lock_owned().await;
-        if let Some((_, size)) = last_scan.filter(|(started, _)| *started > requested) {
+        if let Some((_, size)) = last_scan.filter(|(started_at, _)| *started_at > requested_at) {
             return Ok(size);
         }
-        let started = Instant::now();
+        let started_at = Instant::now();
         let scans = self.prefixes(project).into_iter().map(|prefix| record_sizes(store, prefix));
         let sizes = try_join_all(scans).await?;
         let mut total = Size::default();
         total.add_records(sizes.into_iter().flatten());
-        *last_scan = Some((started, total));
+        *last_scan = Some((started_at, total));
         Ok(total)
     }
 

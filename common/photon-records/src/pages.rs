@@ -1,28 +1,30 @@
-//! Lists as gRPC has them: page by page.
+//! Pagination for gRPC list calls.
 
 use metadata_store::{LazyStore, MetadataStore as _, Record, StoreError, Token};
 
 use crate::PageError;
 
-/// Most that a page has.
+/// Maximum items per page.
 const PAGE_MAX: u32 = 1_000;
-/// In tokens, between the place of a record and how many of its parts were shown.
-const BEHIND: char = '+';
+/// In a page token, separates the scan cursor from the item offset within the next record.
+const OFFSET_SEPARATOR: char = '+';
 
-/// A page of a list, and where the next one begins.
+/// One page of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed<T> {
-    /// What is on it.
+    /// The items on this page.
     pub items: Vec<T>,
-    /// Empty: there is no other page.
+    /// The token for the next page, or empty on the last page.
     pub next_page_token: String,
 }
 
-/// A page of the records under a prefix, as `read` makes something of them; those of which it makes nothing are passed over. Its size is
-/// that of the request: 0 means 1,000, which is also the most. An empty token stands for the first page.
+/// Returns one page of the records under a prefix, converted by `read`. Records for which `read` returns
+/// `None` are skipped.
+///
+/// A `page_size` of 0 means the maximum of 1,000. An empty `page_token` selects the first page.
 ///
 /// # Errors
-/// [`PageError::Token`] when no list has told the token, and those of the store and of `read`.
+/// [`PageError::Token`] if the token is malformed, or an error from the store or `read`.
 pub async fn page<T>(
     store: &LazyStore,
     prefix: &str,
@@ -31,20 +33,20 @@ pub async fn page<T>(
 ) -> Result<Listed<T>, PageError> {
     let token = Some(page_token).filter(|token| !token.is_empty()).map(str::parse::<Token>);
     let mut token = token.transpose().map_err(|_malformed| PageError::Token(page_token.to_owned()))?;
-    let limit = limit(page_size);
+    let limit = effective_page_size(page_size);
     let mut items = Vec::new();
     let mut last_key = String::new();
     loop {
-        // One more than is shown, to know whether there is another page.
+        // Fetch one extra record to find out whether another page follows.
         let page = store.scan(prefix, limit + 1, token.as_ref()).await?;
-        for found in &page.records {
-            let Some(item) = read(found)? else { continue };
+        for record in &page.records {
+            let Some(item) = read(record)? else { continue };
             if items.len() == limit {
-                let next_page_token = Token::behind(page.revision, &last_key).to_string();
+                let next_page_token = Token::after_key(page.revision, &last_key).to_string();
                 return Ok(Listed { items, next_page_token });
             }
             items.push(item);
-            last_key.clone_from(&found.key);
+            last_key.clone_from(&record.key);
         }
         token = page.next;
         if token.is_none() {
@@ -53,10 +55,7 @@ pub async fn page<T>(
     }
 }
 
-/// The same of records that have several things each, as `read` makes them. A page may begin and end within a record.
-///
-/// # Errors
-/// Those of [`page`].
+/// Like [`page`], for records that hold several items. A page may start and end within a record.
 pub async fn page_of_parts<T>(
     store: &LazyStore,
     prefix: &str,
@@ -64,29 +63,33 @@ pub async fn page_of_parts<T>(
     read: impl Fn(&Record) -> Result<Vec<T>, StoreError>,
 ) -> Result<Listed<T>, PageError> {
     let malformed = || PageError::Token(page_token.to_owned());
-    // Behind which record the page begins, and how many things of the next one were shown.
-    let (mut behind, mut shown) = match page_token.split_once(BEHIND) {
-        Some((place, shown)) => (place.to_owned(), shown.parse::<usize>().map_err(|_error| malformed())?),
+    // The page starts at item `offset` of the first record after `cursor`.
+    let (mut cursor, mut offset) = match page_token.split_once(OFFSET_SEPARATOR) {
+        Some((cursor, offset)) => (cursor.to_owned(), offset.parse::<usize>().map_err(|_error| malformed())?),
         None if page_token.is_empty() => (String::new(), 0),
         None => return Err(malformed()),
     };
-    let token = Some(behind.as_str()).filter(|place| !place.is_empty()).map(str::parse::<Token>);
+    let token = Some(cursor.as_str()).filter(|cursor| !cursor.is_empty()).map(str::parse::<Token>);
     let mut token = token.transpose().map_err(|_malformed| malformed())?;
-    let limit = limit(page_size);
+    let limit = effective_page_size(page_size);
     let mut items = Vec::new();
     loop {
         let page = store.scan(prefix, limit + 1, token.as_ref()).await?;
-        if behind.is_empty() {
-            behind = Token::behind(page.revision, prefix).to_string();
+        if cursor.is_empty() {
+            cursor = Token::after_key(page.revision, prefix).to_string();
         }
-        for found in &page.records {
-            let mut parts = read(found)?.into_iter().skip(shown);
-            let room = limit - items.len();
-            items.extend(parts.by_ref().take(room));
+        for record in &page.records {
+            let mut parts = read(record)?.into_iter().skip(offset);
+            let capacity = limit - items.len();
+            items.extend(parts.by_ref().take(capacity));
             if parts.next().is_some() {
-                return Ok(Listed { items, next_page_token: format!("{behind}{BEHIND}{}", shown + room) });
+                return Ok(Listed {
+                    items,
+                    next_page_token: format!("{cursor}{OFFSET_SEPARATOR}{}", offset + capacity),
+                });
             }
-            (behind, shown) = (Token::behind(page.revision, &found.key).to_string(), 0);
+            cursor = Token::after_key(page.revision, &record.key).to_string();
+            offset = 0;
         }
         token = page.next;
         if token.is_none() {
@@ -95,8 +98,7 @@ pub async fn page_of_parts<T>(
     }
 }
 
-/// How many things a page has.
-fn limit(page_size: u32) -> usize {
+fn effective_page_size(page_size: u32) -> usize {
     let limit = if page_size == 0 { PAGE_MAX } else { page_size.min(PAGE_MAX) };
     usize::try_from(limit).unwrap_or(usize::MAX)
 }
@@ -110,56 +112,58 @@ mod tests {
     use crate::examples::{Item, item, store};
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn pages_follow_each_other_without_what_is_not_wanted() {
-        let folder = TempDir::new().unwrap();
-        let store = store(&folder).await;
+    async fn pagination_skips_filtered_records() {
+        let dir = TempDir::new().unwrap();
+        let store = store(&dir).await;
         for name in ["a", "b", "c", "d", "e"] {
             store.create(&format!("/shop/items/{name}"), encode(&item(name)).unwrap()).await.unwrap();
         }
-        let read = |found: &Record| {
-            let Item { name, .. } = found.decode()?;
+        let read = |record: &Record| {
+            let Item { name, .. } = record.decode()?;
             Ok(Some(name).filter(|name| name != "b"))
         };
-        let (mut pages, mut token) = (Vec::new(), String::new());
+        let mut pages = Vec::new();
+        let mut token = String::new();
         loop {
-            let listed = page(&store, "/shop/items/", (2, &token), read).await.unwrap();
-            pages.push(listed.items.concat());
-            token = listed.next_page_token;
+            let response = page(&store, "/shop/items/", (2, &token), read).await.unwrap();
+            pages.push(response.items.concat());
+            token = response.next_page_token;
             if token.is_empty() {
                 break;
             }
         }
         assert_eq!(pages, ["ac", "de"]);
-        let refused = page(&store, "/shop/items/", (0, "x"), read).await.unwrap_err();
-        assert!(matches!(refused, PageError::Token(_)), "{refused}");
+        let error = page(&store, "/shop/items/", (0, "x"), read).await.unwrap_err();
+        assert!(matches!(error, PageError::Token(_)), "{error}");
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn pages_begin_and_end_within_records() {
-        let folder = TempDir::new().unwrap();
-        let store = store(&folder).await;
+        let dir = TempDir::new().unwrap();
+        let store = store(&dir).await;
         for name in ["abc", "d", "efghi"] {
             store.create(&format!("/shop/items/{name}"), encode(&item(name)).unwrap()).await.unwrap();
         }
-        let read = |found: &Record| {
-            let Item { name, .. } = found.decode()?;
+        let read = |record: &Record| {
+            let Item { name, .. } = record.decode()?;
             Ok(name.chars().collect::<Vec<_>>())
         };
         for (size, expected) in [(2, vec!["ab", "cd", "ef", "gh", "i"]), (3, vec!["abc", "def", "ghi"])] {
-            let (mut pages, mut token) = (Vec::new(), String::new());
+            let mut pages = Vec::new();
+            let mut token = String::new();
             loop {
-                let listed = page_of_parts(&store, "/shop/items/", (size, &token), read).await.unwrap();
-                pages.push(listed.items.into_iter().collect::<String>());
-                token = listed.next_page_token;
+                let response = page_of_parts(&store, "/shop/items/", (size, &token), read).await.unwrap();
+                pages.push(response.items.into_iter().collect::<String>());
+                token = response.next_page_token;
                 if token.is_empty() {
                     break;
                 }
             }
             assert_eq!(pages, expected);
         }
-        for wrong in ["x", "x+1", "+x"] {
-            let refused = page_of_parts(&store, "/shop/items/", (0, wrong), read).await.unwrap_err();
-            assert!(matches!(refused, PageError::Token(_)), "{refused}");
+        for invalid_token in ["x", "x+1", "+x"] {
+            let error = page_of_parts(&store, "/shop/items/", (0, invalid_token), read).await.unwrap_err();
+            assert!(matches!(error, PageError::Token(_)), "{error}");
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Quota usage and limits of a project. Pure.
+//! Quota usage and limits of a project. No I/O.
 //!
-//! One record of each project counts what it has. Every commit that makes or deletes something compares this record and writes it anew. So
-//! no number of processes exceeds a limit. And while the record stays as it is, so does what there is in the project: whoever deletes much
-//! at once reads this record first. What is too much for one commit is noted here from the first one on, so that nothing new comes to it.
+//! Each project has one usage record. Every commit that creates or deletes a resource checks this record's
+//! version and rewrites it, so concurrent processes cannot exceed a limit. An unchanged version also means an
+//! unchanged set of resources, so bulk deletions read this record first. A deletion that needs several
+//! commits is marked here in its first commit, which blocks additions to the resource.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,47 +17,47 @@ use uuid::Uuid;
 
 use crate::MetadataKind;
 
-/// A kind of what projects have, counted one by one or in a unit.
+/// A kind of resource with a quota, measured as a count or in a unit.
 pub trait Countable: Copy + Debug + PartialEq + Send + Sync + 'static {
-    /// What it is called in records and in quotas, such as `security_group`. Never changes.
+    /// The stable name used in records and quotas, such as `security_group`.
     fn name(self) -> &'static str;
 
-    /// What people call one, such as `security group`.
+    /// The singular display name, such as `security group`.
     fn word(self) -> &'static str;
 
-    /// Most that a project may have, unless an operator has said otherwise.
+    /// The default limit per project, which operators can override.
     fn usual_max(self) -> u64;
 
-    /// Whether [`Self::word`] is a unit, such as `MiB of memory`, which is the same for one and for many.
+    /// Whether [`Self::word`] is a unit, such as `MiB of memory`, and so has no plural.
     fn is_unit(self) -> bool {
         false
     }
 }
 
-/// How much there is of a kind, and may be.
+/// The usage and limit of one resource kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Stock {
+struct KindUsage {
     count: u64,
-    /// `None`: the usual number.
+    /// `None` means the default limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
 }
 
-/// What a project has, and may have.
+/// A project's resource usage and limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaUsage<C: Countable> {
-    /// By the names of their kinds. So what only newer processes know can be read as well.
+    /// Keyed by [`Countable::name`], so that kinds added by newer versions can be read too.
     #[serde(default)]
-    stocks: BTreeMap<String, Stock>,
-    /// The project is being deleted, or is gone.
+    stocks: BTreeMap<String, KindUsage>,
+    /// True if the project is being deleted or has been deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_closed: bool,
-    /// Things of which a part was deleted.
+    /// The ids of partially deleted resources.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     going: BTreeSet<Uuid>,
-    /// Something came or went since the record was read. It is written anew then, also with the same numbers.
+    /// Set when resources change after the record was read. Forces a rewrite even if the counts are the same.
     #[serde(skip)]
-    has_moved: bool,
+    is_dirty: bool,
     #[serde(skip)]
     kinds: PhantomData<C>,
 }
@@ -66,47 +67,47 @@ impl<C: Countable> Entity for QuotaUsage<C> {
     const SCHEMA: u32 = 1;
 }
 
-/// Why a project does not get something, or is not closed.
+/// An error from allocating a resource or closing a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QuotaError<C: Countable> {
-    /// It would have more than it may.
-    #[error("the project may have {}, {}; delete some, or ask an operator for more", counted(*kind, *limit), compared(*count, *wanted))]
+    /// The request would exceed the limit.
+    #[error("the project may have {}, {}; delete some, or ask an operator for more", format_amount(*kind, *limit), format_usage(*count, *wanted))]
     TooMany {
-        /// Of what.
+        /// The resource kind.
         kind: C,
-        /// How much it may have.
+        /// The project's limit.
         limit: u64,
-        /// How much it has.
+        /// The current usage.
         count: u64,
-        /// How much more it was to get.
+        /// The additional amount requested.
         wanted: u64,
     },
-    /// It was closed.
+    /// The project is closed.
     #[error("the project is being deleted, and accepts no new resources")]
     Closed,
-    /// What was to get something is of this kind, and is being deleted.
+    /// The parent resource, which is of this kind, is being deleted.
     #[error("the {} is being deleted, and accepts no new resources; if the deletion was interrupted, repeat it", .0.word())]
     Going(C),
-    /// It cannot be closed while it has this.
-    #[error("the project has {}, which must be deleted first", counted(*kind, *count))]
+    /// The project cannot be closed because it still has resources.
+    #[error("the project has {}, which must be deleted first", format_amount(*kind, *count))]
     InUse {
-        /// Of what.
+        /// The resource kind.
         kind: C,
-        /// How much it has.
+        /// The current usage.
         count: u64,
     },
 }
 
-/// So much of a kind, in words.
-fn counted(kind: impl Countable, count: u64) -> String {
+/// Formats an amount with its noun, such as `2 security groups`.
+fn format_amount(kind: impl Countable, count: u64) -> String {
     format!("{count} {}{}", kind.word(), if count == 1 || kind.is_unit() { "" } else { "s" })
 }
 
-/// What a project has already, and what it was to get, if that is more than one.
-fn compared(count: u64, wanted: u64) -> String {
-    match wanted {
+/// Formats the current usage, and the requested amount unless it is 1.
+fn format_usage(count: u64, amount: u64) -> String {
+    match amount {
         1 => format!("and has {count}"),
-        _ => format!("has {count}, and would get {wanted} more"),
+        _ => format!("has {count}, and would get {amount} more"),
     }
 }
 
@@ -116,76 +117,79 @@ impl<C: Countable> Default for QuotaUsage<C> {
             stocks: BTreeMap::new(),
             is_closed: false,
             going: BTreeSet::new(),
-            has_moved: false,
+            is_dirty: false,
             kinds: PhantomData,
         }
     }
 }
 
 impl<C: Countable> QuotaUsage<C> {
-    /// How much there is of a kind, and how much there may be.
-    pub fn of(&self, kind: C) -> (u64, u64) {
-        let stock = self.stocks.get(kind.name()).copied().unwrap_or_default();
-        (stock.count, stock.limit.unwrap_or_else(|| kind.usual_max()))
+    /// Returns `(usage, limit)` for a resource kind.
+    pub fn usage_and_limit(&self, kind: C) -> (u64, u64) {
+        let usage = self.stocks.get(kind.name()).copied().unwrap_or_default();
+        (usage.count, usage.limit.unwrap_or_else(|| kind.usual_max()))
     }
 
-    fn stock(&mut self, kind: C) -> &mut Stock {
+    fn usage_mut(&mut self, kind: C) -> &mut KindUsage {
         self.stocks.entry(kind.name().to_owned()).or_default()
     }
 
-    /// The project gets so many more.
+    /// Increases the usage by `amount`.
     ///
     /// # Errors
-    /// [`QuotaError::Closed`], and [`QuotaError::TooMany`] when it may not have them. Nothing has changed then.
-    pub fn gain(&mut self, kind: C, wanted: u64) -> Result<(), QuotaError<C>> {
+    /// [`QuotaError::Closed`], or [`QuotaError::TooMany`] if the limit would be exceeded. The usage is then
+    /// unchanged.
+    pub fn allocate(&mut self, kind: C, amount: u64) -> Result<(), QuotaError<C>> {
         if self.is_closed {
             return Err(QuotaError::Closed);
         }
-        let (count, limit) = self.of(kind);
-        // An operator may have lowered the limit below what there is.
-        let after = count.checked_add(wanted).filter(|after| *after <= limit || wanted == 0);
-        self.stock(kind).count = after.ok_or(QuotaError::TooMany { kind, limit, count, wanted })?;
-        self.has_moved = true;
+        let (count, limit) = self.usage_and_limit(kind);
+        // An amount of 0 always passes, even if an operator has lowered the limit below the usage.
+        let new_count = count.checked_add(amount).filter(|new_count| *new_count <= limit || amount == 0);
+        self.usage_mut(kind).count =
+            new_count.ok_or(QuotaError::TooMany { kind, limit, count, wanted: amount })?;
+        self.is_dirty = true;
         Ok(())
     }
 
-    /// The project has so many less.
-    pub fn lose(&mut self, kind: C, count: u64) {
-        let stock = self.stock(kind);
-        stock.count = stock.count.saturating_sub(count);
-        // Who has nothing any more is like who never had anything.
-        if *stock == Stock::default() {
+    /// Decreases the usage by `count`.
+    pub fn release(&mut self, kind: C, count: u64) {
+        let usage = self.usage_mut(kind);
+        usage.count = usage.count.saturating_sub(count);
+        // Drop empty entries, so that zero usage has only one stored form.
+        if *usage == KindUsage::default() {
             self.stocks.remove(kind.name());
         }
-        self.has_moved = true;
+        self.is_dirty = true;
     }
 
-    /// Something of the project belongs together that did not before. Whoever deletes a part of it at the same time decides again.
-    pub fn tie(&mut self) {
-        self.has_moved = true;
+    /// Forces a rewrite of the record. Call this when linking existing resources, so that a concurrent
+    /// deletion of one of them conflicts and is retried.
+    pub fn mark_dirty(&mut self) {
+        self.is_dirty = true;
     }
 
-    /// A part of something was deleted, and the rest will be.
-    pub fn begin_to_lose(&mut self, id: Uuid) {
+    /// Marks a resource as being deleted over several commits.
+    pub fn begin_deletion(&mut self, id: Uuid) {
         self.going.insert(id);
     }
 
-    /// Nothing is left of it.
-    pub fn has_lost(&mut self, id: Uuid) {
+    /// Clears the mark once the resource is completely deleted.
+    pub fn finish_deletion(&mut self, id: Uuid) {
         self.going.remove(&id);
     }
 
-    /// Makes sure that something new may come to what is of this kind and has this id.
+    /// Checks that a resource is not being deleted, before adding to it.
     ///
     /// # Errors
-    /// [`QuotaError::Going`] when a part of it was deleted.
-    pub fn ensure_stays(&self, kind: C, id: Uuid) -> Result<(), QuotaError<C>> {
+    /// [`QuotaError::Going`] if the resource is partially deleted.
+    pub fn ensure_not_deleting(&self, kind: C, id: Uuid) -> Result<(), QuotaError<C>> {
         if self.going.contains(&id) { Err(QuotaError::Going(kind)) } else { Ok(()) }
     }
 
-    /// Changes how much there may be of a kind. If there is more already, that stays.
+    /// Sets the limit for a resource kind. Existing usage above the limit is not affected.
     pub fn limit(&mut self, kind: C, limit: u64) {
-        self.stock(kind).limit = Some(limit);
+        self.usage_mut(kind).limit = Some(limit);
     }
 
     /// Sets a limit of the project's [`MetadataBudget`](crate::MetadataBudget).
@@ -207,13 +211,13 @@ impl<C: Countable> QuotaUsage<C> {
         self.stocks.get(kind.name())?.limit
     }
 
-    /// Closes the project for good, unless it has one of the `hindrances`. It succeeds again for a project that is closed.
+    /// Closes the project permanently, unless it has resources of the `blocking_kinds`. Idempotent.
     ///
     /// # Errors
-    /// [`QuotaError::InUse`] with the first of them that it has.
-    pub fn close(&mut self, hindrances: &[C]) -> Result<(), QuotaError<C>> {
-        for &kind in hindrances {
-            let (count, _) = self.of(kind);
+    /// [`QuotaError::InUse`] with the first such kind that is in use.
+    pub fn close(&mut self, blocking_kinds: &[C]) -> Result<(), QuotaError<C>> {
+        for &kind in blocking_kinds {
+            let (count, _) = self.usage_and_limit(kind);
             if count > 0 {
                 return Err(QuotaError::InUse { kind, count });
             }
@@ -222,7 +226,7 @@ impl<C: Countable> QuotaUsage<C> {
         Ok(())
     }
 
-    /// Whether the project is being deleted, or is gone.
+    /// Whether the project is being deleted or has been deleted.
     pub fn is_closed(&self) -> bool {
         self.is_closed
     }

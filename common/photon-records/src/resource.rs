@@ -1,4 +1,4 @@
-//! What the resources of all services have in common: their project, timestamps and stored form.
+//! Types shared by the resources of all services: ownership, timestamps and stored form.
 
 use metadata_store::{Entity, LazyStore, Record, Scan, StoreError, Version};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,8 @@ impl Stamp {
     }
 }
 
-/// An index entry that points to a resource, from its id or from something that it has claimed. The field names are stored.
+/// An index entry that points to a resource, keyed by its id or by a unique value that it has claimed. The
+/// field names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerRecord {
     /// The id of the resource's project.
@@ -42,13 +43,13 @@ impl Entity for OwnerRecord {
 /// A resource as it is stored under `/SERVICE/KIND/PROJECT/ID`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored<E> {
-    /// The id of its project.
+    /// The id of the resource's project.
     pub project: String,
-    /// Its id.
+    /// The resource's id.
     pub id: Uuid,
-    /// The version of its record.
+    /// The record's version.
     pub version: Version,
-    /// Its record.
+    /// The decoded record.
     pub record: E,
 }
 
@@ -57,19 +58,16 @@ impl<E: Entity> Stored<E> {
     ///
     /// # Errors
     /// When the key does not end in an id, or the value cannot be decoded.
-    pub fn read(found: &Record) -> Result<Self, StoreError> {
-        let mut segments = found.key.rsplit('/');
+    pub fn read(entry: &Record) -> Result<Self, StoreError> {
+        let mut segments = entry.key.rsplit('/');
         let id = segments.next().and_then(|id| id.parse().ok());
-        let id = id.ok_or_else(|| StoreError::corrupt(&found.key, "the key does not end in an id"))?;
+        let id = id.ok_or_else(|| StoreError::corrupt(&entry.key, "the key does not end in an id"))?;
         let project = segments.next().unwrap_or_default().to_owned();
-        Ok(Self { project, id, version: found.version, record: found.decode()? })
+        Ok(Self { project, id, version: entry.version, record: entry.decode()? })
     }
 }
 
-/// All resources under a prefix.
-///
-/// # Errors
-/// Those of the store and of [`Stored::read`].
+/// Reads and decodes all resources under a prefix.
 pub async fn resources<E: Entity>(store: &LazyStore, prefix: &str) -> Result<Vec<Stored<E>>, StoreError> {
     scan_all(store, &Scan::under(prefix), Stored::read).await
 }

@@ -1,8 +1,9 @@
 //! The transaction runner: commits each change atomically, and retries on conflict.
 //!
-//! A [`Change`] reads what it depends on, decides, and is committed under compares of all that it has read. If somebody else was first, it
-//! reads and decides again; so it never has to guess from a refused commit what was wrong. Changes of one project queue up in this process,
-//! since they would only be in each other's way; the compares, not the queue, are what makes two processes safe.
+//! A [`Change`] reads the records that it depends on and computes its writes, which commit only if those
+//! records are unchanged. On conflict the change is recomputed, so it never has to interpret a rejected
+//! commit. Within a process, changes to one project are queued to avoid needless conflicts. Safety between
+//! processes comes from the version checks, not from the queue.
 
 use std::{
     collections::HashMap,
@@ -18,60 +19,61 @@ use tokio::{
 
 use crate::{CommitError, Transaction};
 
-/// How long a change waits for those before it. While the store is away, each of them takes as long as the store may.
-const TURN_WITHIN: Duration = Duration::from_secs(5);
-/// Lost races after which a change is given up; each means that another process made progress.
+/// How long a change waits in its queue. While the store is unavailable, each earlier change takes the
+/// store's full timeout.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A change fails after this many conflicts. Each conflict means that another process made progress.
 const ATTEMPTS_MAX: u32 = 64;
-/// Longest pause after a lost race.
-const GIVE_WAY_MS_MAX: u32 = 50;
-/// Times that a commit of unknown outcome is sent again.
+/// Maximum delay after a conflict.
+const BACKOFF_MS_MAX: u32 = 50;
+/// Maximum resends of a commit whose outcome is unknown.
 const RESENDS_MAX: u32 = 5;
 
-/// A change that is decided by what there is.
+/// A read-modify-write operation on the store.
 pub trait Change: Sync {
-    /// What it has made.
+    /// The output of a successful change.
     type Made: Send;
-    /// Why it is not made.
+    /// The error of a failed change.
     type Error: From<CommitError> + Send;
 
-    /// Puts the change together. It is called again if somebody else has changed what it was decided by.
+    /// Reads the current records and adds the writes to `transaction`. Called again after each conflict.
     fn decide(
         &self,
         transaction: &mut Transaction<'_>,
     ) -> impl Future<Output = Result<Self::Made, Self::Error>> + Send;
 }
 
-/// Carries out changes, each as one commit. Clones share the queues.
+/// Runs each change as one commit. Clones share the queues.
 #[derive(Debug, Clone)]
 pub struct TransactionRunner {
     store: LazyStore,
-    /// One for each name in use, so that a busy project delays no other.
+    /// One lock per queue name in use, so that a busy project does not delay others.
     queues: Arc<std::sync::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
 }
 
 impl TransactionRunner {
-    /// Changes the records of this store.
+    /// Creates a runner for `store`.
     pub fn new(store: LazyStore) -> Self {
         Self { store, queues: Arc::default() }
     }
 
-    /// Where the records are.
+    /// Returns the underlying store.
     pub fn store(&self) -> &LazyStore {
         &self.store
     }
 
-    /// Carries out a change; returns what it has made, and the version of the change. Those with the same `queue`, such as a project, follow
-    /// each other in this process.
+    /// Runs a change and returns its output and commit version. Within this process, changes with the same
+    /// `queue`, such as a project id, run one at a time.
     ///
     /// # Errors
-    /// What the change itself says, and those of [`CommitError`].
+    /// The change's own error, or a [`CommitError`].
     pub async fn edit<C: Change>(&self, queue: &str, change: &C) -> Result<(C::Made, Version), C::Error> {
-        let _turn = self.turn(queue).await?;
+        let _queue_guard = self.lock_queue(queue).await?;
         for attempt in 1..=ATTEMPTS_MAX {
             let mut transaction = Transaction::new(&self.store, attempt == 1);
-            let made = change.decide(&mut transaction).await?;
+            let output = change.decide(&mut transaction).await?;
             if let Some(version) = Box::pin(self.commit_or_back_off(transaction, attempt)).await? {
-                return Ok((made, version));
+                return Ok((output, version));
             }
         }
         Err(CommitError::Contended.into())
@@ -85,15 +87,15 @@ impl TransactionRunner {
     ) -> Result<Option<Version>, CommitError> {
         let version = self.commit(transaction.finish()?).await?;
         if version.is_none() {
-            // A writer that is further from the store would lose to a busy neighbour for as long as that has work.
-            sleep(Duration::from_millis(1) * attempt.min(GIVE_WAY_MS_MAX)).await;
+            // Without backoff, a writer with higher latency to the store could be starved by a busy one.
+            sleep(Duration::from_millis(1) * attempt.min(BACKOFF_MS_MAX)).await;
         }
         Ok(version)
     }
 
-    /// Waits until no other change of this queue is under way in this process.
-    async fn turn(&self, queue: &str) -> Result<OwnedMutexGuard<()>, CommitError> {
-        timeout(TURN_WITHIN, self.queue(queue).lock_owned()).await.map_err(|_elapsed| CommitError::Busy)
+    /// Waits until no other change in this queue is running.
+    async fn lock_queue(&self, queue: &str) -> Result<OwnedMutexGuard<()>, CommitError> {
+        timeout(QUEUE_TIMEOUT, self.queue(queue).lock_owned()).await.map_err(|_elapsed| CommitError::Busy)
     }
 
     fn queue(&self, name: &str) -> Arc<Mutex<()>> {
@@ -105,7 +107,7 @@ impl TransactionRunner {
         Arc::clone(queues.entry(name.to_owned()).or_default())
     }
 
-    /// Commits, and finds out what became of it when that is not told at once. `None`: somebody else was first.
+    /// Commits, resending while the outcome is unknown. Returns `None` on conflict.
     async fn commit(&self, commit: Commit) -> Result<Option<Version>, CommitError> {
         let mut outcome = self.store.commit(commit.clone()).await;
         for resends in 1..=RESENDS_MAX {
@@ -113,9 +115,9 @@ impl TransactionRunner {
                 break;
             }
             sleep(Duration::from_millis(20) * resends).await;
-            // Any other answer is one to this attempt alone.
-            if let answer @ (Ok(_) | Err(StoreError::Conflict(_))) = self.store.commit(commit.clone()).await {
-                outcome = answer;
+            // Any other error applies only to this resend, and leaves the original outcome unknown.
+            if let result @ (Ok(_) | Err(StoreError::Conflict(_))) = self.store.commit(commit.clone()).await {
+                outcome = result;
             }
         }
         match outcome {

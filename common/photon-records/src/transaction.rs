@@ -16,13 +16,14 @@ use uuid::Uuid;
 
 use crate::{CommitError, scan_keys};
 
-/// Most compares and writes of a commit. The database takes 1,024.
+/// Maximum compares and writes per commit. The database accepts 1,024.
 const OPERATIONS_MAX: usize = 1_000;
 
-/// Which of a kind have a name. One at most, unless a protocol allows a name twice. Its field is read for ever.
+/// An index entry from a name to the resources of one kind that have it. There is at most one, unless a
+/// protocol allows duplicate names. The field name is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameRecord {
-    /// Their ids.
+    /// The ids of the resources with this name.
     pub ids: Vec<Uuid>,
 }
 
@@ -31,81 +32,80 @@ impl Entity for NameRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Who has a name.
+/// The resources that have a name, before and after the transaction.
 #[derive(Debug, Default)]
 struct Holders {
-    /// Of the record that was read.
+    /// The version of the [`NameRecord`] that was read.
     version: Version,
     before: Vec<Uuid>,
     after: Vec<Uuid>,
 }
 
-/// What was read before the change asks for it.
+/// The results of [`Transaction::fetch`].
 #[derive(Debug, Default)]
-struct Fetched {
-    /// By their keys; `None`: there is none.
+struct Prefetched {
+    /// Records by key. `None` means that the record does not exist.
     records: BTreeMap<String, Option<Record>>,
-    /// All keys, by the prefixes that they are under.
+    /// Key listings by prefix.
     keys: BTreeMap<String, Vec<String>>,
 }
 
-/// The size of a record's key and value around a write. `None`: the record does not exist.
+/// The size of a record's key and value before and after a write. `None` means that the record does not
+/// exist.
 pub(crate) struct WriteSize<'a> {
     pub(crate) key: &'a str,
     pub(crate) bytes_before: Option<usize>,
     pub(crate) bytes_after: Option<usize>,
 }
 
-/// A commit while a change puts it together.
+/// Collects the reads, version checks and writes of one attempt at a change.
 #[derive(Debug)]
 pub struct Transaction<'a> {
     store: &'a LazyStore,
-    is_first: bool,
-    fetched: Fetched,
-    /// The values that were read, by their keys.
-    seen: BTreeMap<String, Bytes>,
-    /// By the keys of the names.
+    is_first_attempt: bool,
+    prefetched: Prefetched,
+    /// The raw values that were read, by key.
+    read_values: BTreeMap<String, Bytes>,
+    /// Pending updates of the name index, by index key.
     names: BTreeMap<String, Holders>,
     commit: Commit,
 }
 
 impl<'a> Transaction<'a> {
-    /// `is_first`: nobody was faster yet.
-    pub(crate) fn new(store: &'a LazyStore, is_first: bool) -> Self {
+    pub(crate) fn new(store: &'a LazyStore, is_first_attempt: bool) -> Self {
         Self {
             store,
-            is_first,
-            fetched: Fetched::default(),
-            seen: BTreeMap::new(),
+            is_first_attempt,
+            prefetched: Prefetched::default(),
+            read_values: BTreeMap::new(),
             names: BTreeMap::new(),
             commit: Commit::default(),
         }
     }
 
-    /// Where the records are.
+    /// Returns the underlying store.
     pub fn store(&self) -> &'a LazyStore {
         self.store
     }
 
-    /// Whether the change is decided for the first time. What the commit finds out as well need not be asked then.
+    /// Whether this is the first attempt. If so, a change can skip reads for conditions that the commit
+    /// checks anyway.
     pub fn is_first(&self) -> bool {
-        self.is_first
+        self.is_first_attempt
     }
 
-    /// Reads several records in the time of one, so that they are here when the change asks for them. A key that ends with a slash stands for all
-    /// keys below it.
-    ///
-    /// # Errors
-    /// Those of the store.
-    pub async fn fetch(&mut self, wanted: Vec<String>) -> Result<(), StoreError> {
+    /// Prefetches records concurrently for later reads in this transaction. A key that ends with a slash
+    /// prefetches the list of keys under that prefix.
+    pub async fn fetch(&mut self, keys_and_prefixes: Vec<String>) -> Result<(), StoreError> {
         let (prefixes, keys): (Vec<String>, Vec<String>) =
-            wanted.into_iter().partition(|key| key.ends_with('/'));
-        let (store, known) = (self.store, &self.fetched);
-        let keys = keys.into_iter().filter(|key| !known.records.contains_key(key));
+            keys_and_prefixes.into_iter().partition(|key| key.ends_with('/'));
+        let store = self.store;
+        let cached = &self.prefetched;
+        let keys = keys.into_iter().filter(|key| !cached.records.contains_key(key));
         let records: Vec<_> = keys
             .map(|key| async move {
-                let found = store.get(&key, Version::ABSENT).await?;
-                Ok::<_, StoreError>((key, found))
+                let entry = store.get(&key, Version::ABSENT).await?;
+                Ok::<_, StoreError>((key, entry))
             })
             .collect();
         let lists: Vec<_> = prefixes
@@ -116,138 +116,137 @@ impl<'a> Transaction<'a> {
             })
             .collect();
         let (records, lists) = try_join(try_join_all(records), try_join_all(lists)).await?;
-        self.fetched.records.extend(records);
-        self.fetched.keys.extend(lists);
+        self.prefetched.records.extend(records);
+        self.prefetched.keys.extend(lists);
         Ok(())
     }
 
-    async fn found(&self, key: &str) -> Result<Option<Record>, StoreError> {
-        match self.fetched.records.get(key) {
-            Some(fetched) => Ok(fetched.clone()),
+    async fn get_raw(&self, key: &str) -> Result<Option<Record>, StoreError> {
+        match self.prefetched.records.get(key) {
+            Some(cached) => Ok(cached.clone()),
             None => self.store.get(key, Version::ABSENT).await,
         }
     }
 
-    /// The keys under a prefix, which ends with a slash.
-    ///
-    /// # Errors
-    /// Those of the store.
+    /// Returns the keys under a prefix, which must end with a slash.
     pub async fn keys_under(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
-        match self.fetched.keys.get(prefix) {
-            Some(fetched) => Ok(fetched.clone()),
+        match self.prefetched.keys.get(prefix) {
+            Some(cached) => Ok(cached.clone()),
             None => scan_keys(self.store, Scan::under(prefix)).await,
         }
     }
 
-    /// A record with its version, if it is there. The change does not replace it.
+    /// Reads a record and its version, if it exists. Use [`Self::read`] for a record that will be replaced.
     ///
     /// # Errors
-    /// Those of the store, also when this program cannot read the record.
-    pub async fn look<E: Entity>(&self, key: &str) -> Result<Option<(Version, E)>, StoreError> {
-        let found = self.found(key).await?;
-        found.map(|found| Ok((found.version, found.decode()?))).transpose()
+    /// If the store fails or the record cannot be decoded.
+    pub async fn peek<E: Entity>(&self, key: &str) -> Result<Option<(Version, E)>, StoreError> {
+        let entry = self.get_raw(key).await?;
+        entry.map(|entry| Ok((entry.version, entry.decode()?))).transpose()
     }
 
-    /// A record with its version, if it is there.
+    /// Reads a record and its version, if it exists, and remembers the raw value so that [`Self::replace`]
+    /// can preserve unknown fields.
     ///
     /// # Errors
-    /// Those of the store, also when this program cannot read the record.
+    /// If the store fails or the record cannot be decoded.
     pub async fn read<E: Entity>(&mut self, key: &str) -> Result<Option<(Version, E)>, StoreError> {
-        let Some(found) = self.found(key).await? else { return Ok(None) };
-        let record = found.decode()?;
-        self.seen.insert(found.key, found.value);
-        Ok(Some((found.version, record)))
+        let Some(entry) = self.get_raw(key).await? else { return Ok(None) };
+        let record = entry.decode()?;
+        self.read_values.insert(entry.key, entry.value);
+        Ok(Some((entry.version, record)))
     }
 
-    /// Creates a record, which is not there yet.
+    /// Creates a record, provided that it does not exist.
     ///
     /// # Errors
-    /// [`CommitError::TooMuch`] when the commit is full.
+    /// [`CommitError::TooMuch`] if the commit is full.
     pub fn create<E: Entity>(&mut self, key: String, record: &E) -> Result<(), CommitError> {
         self.replace(key, Version::ABSENT, record)
     }
 
-    /// Replaces the record that was read. What a newer program has put into that stays.
+    /// Replaces a record, provided that it is still at `version`. If it was loaded with [`Self::read`],
+    /// fields written by a newer version are preserved.
     ///
     /// # Errors
-    /// [`CommitError::TooMuch`] when the commit is full.
+    /// [`CommitError::TooMuch`] if the commit is full.
     pub fn replace<E: Entity>(
         &mut self,
         key: String,
         version: Version,
         record: &E,
     ) -> Result<(), CommitError> {
-        // Whoever asks for thousands of things is not kept busy with them.
+        // Fail early, instead of encoding thousands of records for an oversized request.
         if self.operations() >= OPERATIONS_MAX {
             return Err(CommitError::TooMuch);
         }
-        let value = match self.seen.get(&key) {
+        let value = match self.read_values.get(&key) {
             Some(before) => metadata_store::rewrite(&key, record, before)?,
             None => encode(record)?,
         };
-        self.keep(key.clone(), version);
+        self.require_unchanged(key.clone(), version);
         self.commit.writes.push(Write::Put { key, value });
         Ok(())
     }
 
-    /// Writes a record, whatever there is, that changes only together with one that is compared.
+    /// Writes a record without a version check. The check on another record must cover it.
     ///
     /// # Errors
-    /// When JSON cannot hold it.
-    pub fn put_along<E: Entity>(&mut self, key: String, record: &E) -> Result<(), CommitError> {
+    /// If the record cannot be encoded as JSON.
+    pub fn put_unchecked<E: Entity>(&mut self, key: String, record: &E) -> Result<(), CommitError> {
         let value = encode(record)?;
         self.commit.writes.push(Write::Put { key, value });
         Ok(())
     }
 
-    /// Deletes the record that was read.
+    /// Deletes a record, provided that it is still at `version`.
     pub fn delete(&mut self, key: String, version: Version) {
-        self.keep(key.clone(), version);
-        self.delete_along(key);
+        self.require_unchanged(key.clone(), version);
+        self.delete_unchecked(key);
     }
 
-    /// Deletes a record that changes only together with one that is compared.
-    pub fn delete_along(&mut self, key: String) {
+    /// Deletes a record without a version check. The check on another record must cover it.
+    pub fn delete_unchecked(&mut self, key: String) {
         self.commit.writes.push(Write::Delete { key });
     }
 
-    /// Leaves a record as it was read. If it is not so any more, the change is decided anew.
-    pub fn keep(&mut self, key: String, version: Version) {
+    /// Requires a record to still be at `version` at commit time. Otherwise the change is retried.
+    pub fn require_unchanged(&mut self, key: String, version: Version) {
         self.commit.compares.push(Compare { key, version });
     }
 
-    /// Makes sure that there is still nothing under a prefix.
-    pub fn keep_empty(&mut self, prefix: String) {
+    /// Requires that no key exists under `prefix` at commit time.
+    pub fn require_empty_prefix(&mut self, prefix: String) {
         self.commit.nothing_under.push(prefix);
     }
 
-    /// Whether the commit writes or deletes the record of this key.
+    /// Whether the transaction writes or deletes this key.
     pub fn writes(&self, key: &str) -> bool {
-        self.write(key).is_some()
+        self.find_write(key).is_some()
     }
 
-    /// The record that the commit itself puts there, if it does.
+    /// Returns the record that this transaction writes at `key`, if any.
     ///
     /// # Errors
-    /// When it is one of another kind.
+    /// If the record is of another kind.
     pub fn written<E: Entity>(&self, key: &str) -> Result<Option<E>, StoreError> {
-        match self.write(key) {
+        match self.find_write(key) {
             Some(Write::Put { value, .. }) => decode(key, value).map(Some),
             _ => Ok(None),
         }
     }
 
-    fn write(&self, key: &str) -> Option<&Write> {
+    fn find_write(&self, key: &str) -> Option<&Write> {
         self.commit.writes.iter().find(|write| write.key() == key)
     }
 
-    /// Whether the commit compares the record of this key.
-    pub fn keeps(&self, key: &str) -> bool {
+    /// Whether the transaction checks the version of this key.
+    pub fn has_version_check(&self, key: &str) -> bool {
         self.commit.compares.iter().any(|compare| compare.key == key)
     }
 
-    /// Whether so many compares and writes fit in, of the 1,000 that a commit takes.
-    pub fn has_room_for(&self, operations: usize) -> bool {
+    /// Whether `operations` more compares and writes fit within the limit of 1,000 per commit.
+    pub fn has_capacity_for(&self, operations: usize) -> bool {
         self.operations() + 2 * self.names.len() + operations <= OPERATIONS_MAX
     }
 
@@ -256,13 +255,10 @@ impl<'a> Transaction<'a> {
         compares.len() + nothing_under.len() + writes.len()
     }
 
-    /// Who has a name after the change, to be changed in place. `key` is the name's, whose record is a [`NameRecord`].
-    ///
-    /// # Errors
-    /// Those of the store.
+    /// Returns the ids in the [`NameRecord`] at `key`, for modification. The commit stores the modified list.
     pub async fn holders(&mut self, key: &str) -> Result<&mut Vec<Uuid>, CommitError> {
         let holders = match self.names.remove(key) {
-            Some(known) => known,
+            Some(cached) => cached,
             None => {
                 let (version, NameRecord { ids }) = self.read(key).await?.unwrap_or_default();
                 Holders { version, before: ids.clone(), after: ids }
@@ -271,23 +267,18 @@ impl<'a> Transaction<'a> {
         Ok(&mut self.names.entry(key.to_owned()).or_insert(holders).after)
     }
 
-    /// The same for who only wants to know. Somebody else may change it before the commit.
-    ///
-    /// # Errors
-    /// Those of the store.
+    /// Like [`Self::holders`], but read-only. Adds no version check, so the entry may change before the
+    /// commit.
     pub async fn named(&self, key: &str) -> Result<Vec<Uuid>, StoreError> {
-        if let Some(known) = self.names.get(key) {
-            return Ok(known.after.clone());
+        if let Some(cached) = self.names.get(key) {
+            return Ok(cached.after.clone());
         }
-        let found = self.look::<NameRecord>(key).await?;
-        Ok(found.map(|(_, names)| names.ids).unwrap_or_default())
+        let entry = self.peek::<NameRecord>(key).await?;
+        Ok(entry.map(|(_, names)| names.ids).unwrap_or_default())
     }
 
-    /// Moves a resource from one name to another; an empty name stands for none. `key` gives a name's index key. Returns whether
-    /// another resource already has the new name.
-    ///
-    /// # Errors
-    /// Those of the store.
+    /// Moves a resource from one name to another. An empty name means no name. `key` maps a name to its index
+    /// key. Returns whether another resource already has the new name.
     pub async fn rename(
         &mut self,
         id: Uuid,
@@ -318,7 +309,7 @@ impl<'a> Transaction<'a> {
                 Write::Put { value, .. } => Some(key.len() + value.len()),
                 Write::Delete { .. } => None,
             };
-            let bytes_before = match self.seen.get(key) {
+            let bytes_before = match self.read_values.get(key) {
                 Some(value) => Some(key.len() + value.len()),
                 None => existing.contains(key).then_some(key.len()),
             };
@@ -326,11 +317,11 @@ impl<'a> Transaction<'a> {
         })
     }
 
-    /// The whole commit.
+    /// Adds the name index updates and returns the complete commit.
     pub(crate) fn finish(mut self) -> Result<Commit, CommitError> {
         for (key, Holders { version, before, after }) in mem::take(&mut self.names) {
             if before == after {
-                self.keep(key, version);
+                self.require_unchanged(key, version);
             } else if after.is_empty() {
                 self.delete(key, version);
             } else {
@@ -344,11 +335,11 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// A record with its version, if it is there.
+/// Reads a record and its version outside a transaction, if it exists.
 ///
 /// # Errors
-/// Those of the store, also when this program cannot read the record.
+/// If the store fails or the record cannot be decoded.
 pub async fn read<E: Entity>(store: &LazyStore, key: &str) -> Result<Option<(Version, E)>, StoreError> {
-    let found = store.get(key, Version::ABSENT).await?;
-    found.map(|found| Ok((found.version, found.decode()?))).transpose()
+    let entry = store.get(key, Version::ABSENT).await?;
+    entry.map(|entry| Ok((entry.version, entry.decode()?))).transpose()
 }

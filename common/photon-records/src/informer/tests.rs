@@ -1,4 +1,4 @@
-//! Records that become plans, and a start without a store.
+//! Tests of plan updates and of starting from a checkpoint.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use crate::examples::{Item, TIMEOUT, item, store};
 
 const PREFIX: &str = "/shop/items/";
 
-/// The names of items, by their keys.
+/// Item names by key.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Items {
     version: Version,
@@ -47,9 +47,9 @@ impl DesiredState for Items {
         self.names.remove(key).is_some()
     }
 
-    fn after(mut self, before: &Self) -> Self {
-        let known = self.unread.iter().filter_map(|key| before.names.get_key_value(key));
-        self.names.extend(known.map(|(key, name)| (key.clone(), name.clone())));
+    fn after(mut self, previous: &Self) -> Self {
+        let retained = self.unread.iter().filter_map(|key| previous.names.get_key_value(key));
+        self.names.extend(retained.map(|(key, name)| (key.clone(), name.clone())));
         self
     }
 
@@ -62,87 +62,89 @@ impl DesiredState for Items {
     }
 }
 
-/// All names, and the revision that they are of.
+/// A plan that holds a revision and all item names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Names(Version, Vec<String>);
 
 impl Plan<Items> for Names {
-    fn next(&self, wanted: &Items) -> Self {
-        Self(wanted.version, wanted.names.values().cloned().collect())
+    fn next(&self, desired: &Items) -> Self {
+        Self(desired.version, desired.names.values().cloned().collect())
     }
 }
 
-fn feed(store: &LazyStore, folder: &TempDir) -> (Informer<Items, Names>, watch::Receiver<Arc<Names>>) {
+fn new_informer(store: &LazyStore, dir: &TempDir) -> (Informer<Items, Names>, watch::Receiver<Arc<Names>>) {
     let condition = Health::default().condition("items");
-    Informer::new(store.clone(), PREFIX, &folder.path().join("data"), Names::default(), condition).unwrap()
+    Informer::new(store.clone(), PREFIX, &dir.path().join("data"), Names::default(), condition).unwrap()
 }
 
-/// Puts a checkpoint there, as a process has left it.
-fn leave(folder: &TempDir, names: &[(&str, &str)]) {
+/// Writes a checkpoint as if an earlier process had left it.
+fn write_checkpoint(dir: &TempDir, names: &[(&str, &str)]) {
     let names = names.iter().map(|(key, name)| (format!("{PREFIX}{key}"), (*name).to_owned())).collect();
     let items = Items { version: Version(7), names, ..Items::default() };
-    Checkpoint::open(&folder.path().join("data"), Items::FILE).unwrap().save(&items).unwrap();
+    Checkpoint::open(&dir.path().join("data"), Items::FILE).unwrap().save(&items).unwrap();
 }
 
-async fn until(plans: &mut watch::Receiver<Arc<Names>>, names: &[&str]) {
+async fn wait_for_plan(plans: &mut watch::Receiver<Arc<Names>>, names: &[&str]) {
     timeout(TIMEOUT, plans.wait_for(|plan| plan.1 == names)).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_is_in_the_plan_and_the_last_one_in_the_checkpoint() {
-    let folder = TempDir::new().unwrap();
-    let store = store(&folder).await;
-    let ((feed, mut plans), stopping) = (feed(&store, &folder), CancellationToken::new());
+async fn changes_reach_plan_and_final_checkpoint() {
+    let dir = TempDir::new().unwrap();
+    let store = store(&dir).await;
+    let (informer, mut plans) = new_informer(&store, &dir);
+    let shutdown = CancellationToken::new();
     let edits = async {
         let key = format!("{PREFIX}a");
         let version = store.create(&key, encode(&item("a")).unwrap()).await.unwrap();
-        until(&mut plans, &["a"]).await;
+        wait_for_plan(&mut plans, &["a"]).await;
         store.compare_and_delete(&key, version).await.unwrap();
-        until(&mut plans, &[]).await;
+        wait_for_plan(&mut plans, &[]).await;
         store.create(&key, encode(&item("b")).unwrap()).await.unwrap();
-        until(&mut plans, &["b"]).await;
-        stopping.cancel();
+        wait_for_plan(&mut plans, &["b"]).await;
+        shutdown.cancel();
     };
-    tokio::join!(feed.run(stopping.clone()), edits);
-    let saved = Checkpoint::open(&folder.path().join("data"), Items::FILE).unwrap().load::<Items>();
+    tokio::join!(informer.run(shutdown.clone()), edits);
+    let saved = Checkpoint::open(&dir.path().join("data"), Items::FILE).unwrap().load::<Items>();
     assert_eq!(saved.unwrap().unwrap().names.into_values().collect::<Vec<_>>(), ["b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machine_goes_on_with_its_checkpoint_when_there_is_no_store() {
-    let folder = TempDir::new().unwrap();
-    leave(&folder, &[("a", "a")]);
-    let (mut feed, plans) = feed(&LazyStore::default(), &folder);
+async fn checkpoint_is_restored_without_store() {
+    let dir = TempDir::new().unwrap();
+    write_checkpoint(&dir, &[("a", "a")]);
+    let (mut informer, plans) = new_informer(&LazyStore::default(), &dir);
     assert_eq!(**plans.borrow(), Names::default());
-    feed.restore();
-    feed.publish();
+    informer.restore();
+    informer.publish();
     assert_eq!(**plans.borrow(), Names(Version(7), vec!["a".to_owned()]));
-    fs::write(folder.path().join("data").join(Items::FILE), "{").unwrap();
-    assert!(feed.recall().is_none(), "what is damaged is as good as none");
+    fs::write(dir.path().join("data").join(Items::FILE), "{").unwrap();
+    assert!(informer.load_checkpoint().is_none(), "a corrupt checkpoint is ignored");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_newer_program_has_written_is_known_from_before_a_restart() {
-    let folder = TempDir::new().unwrap();
-    leave(&folder, &[("a", "a"), ("gone", "gone")]);
-    let store = store(&folder).await;
+async fn record_with_newer_schema_keeps_checkpointed_value() {
+    let dir = TempDir::new().unwrap();
+    write_checkpoint(&dir, &[("a", "a"), ("gone", "gone")]);
+    let store = store(&dir).await;
     let newer = r#"{"kind":"Item","schema":99,"record":{}}"#;
     store.create(&format!("{PREFIX}a"), newer.into()).await.unwrap();
-    let ((feed, mut plans), stopping) = (feed(&store, &folder), CancellationToken::new());
-    let looks = async {
-        until(&mut plans, &["a"]).await;
-        stopping.cancel();
+    let (informer, mut plans) = new_informer(&store, &dir);
+    let shutdown = CancellationToken::new();
+    let check = async {
+        wait_for_plan(&mut plans, &["a"]).await;
+        shutdown.cancel();
     };
-    tokio::join!(feed.run(stopping.clone()), looks);
+    tokio::join!(informer.run(shutdown.clone()), check);
 }
 
 #[test]
-fn only_a_filled_checkpoint_is_evidence_of_records() {
+fn only_non_empty_checkpoint_has_records() {
     let dir = TempDir::new().unwrap();
     let checkpoint = Checkpoint::open(&dir.path().join("data"), Items::FILE).unwrap();
     assert!(!checkpoint.has_records::<Items>());
-    leave(&dir, &[]);
+    write_checkpoint(&dir, &[]);
     assert!(!checkpoint.has_records::<Items>());
-    leave(&dir, &[("a", "a")]);
+    write_checkpoint(&dir, &[("a", "a")]);
     assert!(checkpoint.has_records::<Items>());
 }

@@ -71,7 +71,8 @@ impl Process {
 async fn record_limit_counts_writes_of_other_processes() {
     let dir = TempDir::new().unwrap();
     let store = store(&dir).await;
-    let [first, second] = [(); 2].map(|()| Process::new(&store, MetadataKind::Records, 2));
+    let first = Process::new(&store, MetadataKind::Records, 2);
+    let second = Process::new(&store, MetadataKind::Records, 2);
     first.set("a", 1, Some(1)).await.unwrap();
     second.set("a", 2, Some(1)).await.unwrap();
 
@@ -105,7 +106,8 @@ async fn project_over_its_byte_limit_can_update_and_delete() {
 async fn stale_estimate_exceeds_the_limit_by_one_step_at_most() {
     let dir = TempDir::new().unwrap();
     let store = store(&dir).await;
-    let [stale, other] = [(); 2].map(|()| Process::new(&store, MetadataKind::Bytes, 32_000));
+    let stale = Process::new(&store, MetadataKind::Bytes, 32_000);
+    let other = Process::new(&store, MetadataKind::Bytes, 32_000);
     stale.set("a", 1, Some(1)).await.unwrap();
     other.set("a", 2, Some(31_500)).await.unwrap();
     stale.set("a", 3, Some(500)).await.unwrap();
@@ -151,8 +153,8 @@ impl Change for Create<'_> {
 async fn defaults_wait_for_the_gate_and_survive_a_restart() {
     let dir = TempDir::new().unwrap();
     let runner = TransactionRunner::new(store(&dir).await);
-    let [closed, open] = [FeatureGate::closed(), FeatureGate::open()]
-        .map(|gate| MetadataBudget::new("/shop/", &["items"]).with_gate(gate));
+    let closed = MetadataBudget::new("/shop/", &["items"]).with_gate(FeatureGate::closed());
+    let open = MetadataBudget::new("/shop/", &["items"]).with_gate(FeatureGate::open());
 
     let (usage, _) = runner.edit("a", &Create(&closed, "first")).await.unwrap();
     assert!(!closed.is_active(&usage));

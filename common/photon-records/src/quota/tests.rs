@@ -1,16 +1,16 @@
-//! Projects of a shop that has spaces on shelves, and memory.
+//! Quota tests with two example resource kinds: shelf spaces and memory.
 
 use metadata_store::{decode, encode};
 
 use super::*;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Good {
+enum TestKind {
     Shelf,
     Memory,
 }
 
-impl Countable for Good {
+impl Countable for TestKind {
     fn name(self) -> &'static str {
         match self {
             Self::Shelf => "shelf_space",
@@ -37,75 +37,79 @@ impl Countable for Good {
     }
 }
 
-type Held = QuotaUsage<Good>;
+type Usage = QuotaUsage<TestKind>;
 
 #[test]
-fn project_gets_as_much_as_it_may_have() {
-    let mut held = Held::default();
-    held.limit(Good::Shelf, 1);
-    held.gain(Good::Shelf, 1).unwrap();
-    let refused = held.gain(Good::Shelf, 1).unwrap_err().to_string();
-    assert_eq!(refused, "the project may have 1 space, and has 1; delete some, or ask an operator for more");
-    held.lose(Good::Shelf, 1);
-    held.gain(Good::Shelf, 1).unwrap();
-    held.gain(Good::Memory, 4_096).unwrap();
-    assert_eq!((held.of(Good::Shelf), held.of(Good::Memory)), ((1, 1), (4_096, 4_096)));
+fn allocation_succeeds_up_to_limit() {
+    let mut usage = Usage::default();
+    usage.limit(TestKind::Shelf, 1);
+    usage.allocate(TestKind::Shelf, 1).unwrap();
+    let error = usage.allocate(TestKind::Shelf, 1).unwrap_err().to_string();
+    assert_eq!(error, "the project may have 1 space, and has 1; delete some, or ask an operator for more");
+    usage.release(TestKind::Shelf, 1);
+    usage.allocate(TestKind::Shelf, 1).unwrap();
+    usage.allocate(TestKind::Memory, 4_096).unwrap();
+    assert_eq!(
+        (usage.usage_and_limit(TestKind::Shelf), usage.usage_and_limit(TestKind::Memory)),
+        ((1, 1), (4_096, 4_096))
+    );
 }
 
 #[test]
-fn too_much_at_once_changes_nothing() {
-    let mut held = Held::default();
-    held.gain(Good::Memory, 3_000).unwrap();
-    let refused = held.gain(Good::Memory, 2_000).unwrap_err().to_string();
+fn rejected_allocation_leaves_usage_unchanged() {
+    let mut usage = Usage::default();
+    usage.allocate(TestKind::Memory, 3_000).unwrap();
+    let error = usage.allocate(TestKind::Memory, 2_000).unwrap_err().to_string();
     let expected = "the project may have 4096 MiB of memory, has 3000, and would get 2000 more; ";
-    assert!(refused.starts_with(expected), "{refused}");
-    assert!(matches!(held.gain(Good::Memory, u64::MAX), Err(QuotaError::TooMany { .. })));
-    assert_eq!(held.of(Good::Memory), (3_000, 4_096));
+    assert!(error.starts_with(expected), "{error}");
+    assert!(matches!(usage.allocate(TestKind::Memory, u64::MAX), Err(QuotaError::TooMany { .. })));
+    assert_eq!(usage.usage_and_limit(TestKind::Memory), (3_000, 4_096));
 }
 
 #[test]
-fn closed_project_had_nothing_and_gets_nothing() {
-    let mut held = Held::default();
-    held.gain(Good::Shelf, 2).unwrap();
-    let refused = held.close(&[Good::Memory, Good::Shelf]).unwrap_err();
-    assert_eq!(refused.to_string(), "the project has 2 spaces, which must be deleted first");
-    held.close(&[Good::Memory]).unwrap();
-    held.close(&[Good::Memory]).unwrap();
-    assert!(held.is_closed());
-    assert_eq!(held.gain(Good::Shelf, 1), Err(QuotaError::Closed));
+fn close_requires_no_blocking_usage_and_prevents_allocation() {
+    let mut usage = Usage::default();
+    usage.allocate(TestKind::Shelf, 2).unwrap();
+    let error = usage.close(&[TestKind::Memory, TestKind::Shelf]).unwrap_err();
+    assert_eq!(error.to_string(), "the project has 2 spaces, which must be deleted first");
+    usage.close(&[TestKind::Memory]).unwrap();
+    usage.close(&[TestKind::Memory]).unwrap();
+    assert!(usage.is_closed());
+    assert_eq!(usage.allocate(TestKind::Shelf, 1), Err(QuotaError::Closed));
 }
 
 #[test]
-fn nothing_comes_to_what_is_being_deleted() {
-    let (mut held, id) = (Held::default(), Uuid::now_v7());
-    held.begin_to_lose(id);
-    assert_eq!(held.ensure_stays(Good::Shelf, id), Err(QuotaError::Going(Good::Shelf)));
-    held.ensure_stays(Good::Shelf, Uuid::now_v7()).unwrap();
-    held.has_lost(id);
-    held.ensure_stays(Good::Shelf, id).unwrap();
+fn resource_being_deleted_rejects_additions() {
+    let mut usage = Usage::default();
+    let id = Uuid::now_v7();
+    usage.begin_deletion(id);
+    assert_eq!(usage.ensure_not_deleting(TestKind::Shelf, id), Err(QuotaError::Going(TestKind::Shelf)));
+    usage.ensure_not_deleting(TestKind::Shelf, Uuid::now_v7()).unwrap();
+    usage.finish_deletion(id);
+    usage.ensure_not_deleting(TestKind::Shelf, id).unwrap();
 }
 
-/// Whoever has read it before something came and went has to decide again.
+/// The record must be rewritten, so that transactions that read it earlier conflict.
 #[test]
-fn what_came_and_went_is_written_down() {
-    let before = Held::default();
-    let mut held = before.clone();
-    held.gain(Good::Shelf, 1).unwrap();
-    held.lose(Good::Shelf, 1);
-    assert_ne!(held, before);
-    assert_eq!(decode::<Held>("/x", &encode(&held).unwrap()).unwrap(), before);
-    let mut held = before.clone();
-    held.tie();
-    assert_ne!(held, before);
+fn net_zero_change_marks_record_dirty() {
+    let before = Usage::default();
+    let mut usage = before.clone();
+    usage.allocate(TestKind::Shelf, 1).unwrap();
+    usage.release(TestKind::Shelf, 1);
+    assert_ne!(usage, before);
+    assert_eq!(decode::<Usage>("/x", &encode(&usage).unwrap()).unwrap(), before);
+    let mut usage = before.clone();
+    usage.mark_dirty();
+    assert_ne!(usage, before);
 }
 
-/// A process that knows another kind may have written the record.
+/// A newer version with more resource kinds may have written the record.
 #[test]
-fn stock_of_an_unknown_kind_stays() {
+fn unknown_kind_is_preserved() {
     let newer =
         r#"{"kind":"Project","schema":1,"record":{"stocks":{"memory_mib":{"count":2},"robot":{"count":1}}}}"#;
-    let mut held: Held = decode("/x", newer.as_bytes()).unwrap();
-    held.lose(Good::Memory, 1);
-    let written = encode(&held).unwrap();
-    assert_eq!(String::from_utf8(written.to_vec()).unwrap(), newer.replace(r#""count":2"#, r#""count":1"#));
+    let mut usage: Usage = decode("/x", newer.as_bytes()).unwrap();
+    usage.release(TestKind::Memory, 1);
+    let encoded = encode(&usage).unwrap();
+    assert_eq!(String::from_utf8(encoded.to_vec()).unwrap(), newer.replace(r#""count":2"#, r#""count":1"#));
 }

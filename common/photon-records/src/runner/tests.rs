@@ -1,4 +1,4 @@
-//! Two processes that change the same at once.
+//! Tests of transactions, conflicts and queueing.
 
 use metadata_store::encode;
 use tempfile::TempDir;
@@ -14,7 +14,7 @@ use crate::{
 const KEY: &str = "/shop/items/a";
 const NAME: &str = "/shop/names/a";
 
-/// Adds a size to an item, which it creates if it is not there.
+/// Adds a size to an item, creating the item if necessary.
 struct AddSize;
 
 impl Change for AddSize {
@@ -30,10 +30,10 @@ impl Change for AddSize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_when_two_processes_change_the_same() {
-    let folder = TempDir::new().unwrap();
-    let store = store(&folder).await;
-    // Each has queues of its own, as two processes have.
+async fn concurrent_runners_lose_no_updates() {
+    let dir = TempDir::new().unwrap();
+    let store = store(&dir).await;
+    // Each runner has its own queues, like separate processes.
     let runners = [(); 2].map(|()| TransactionRunner::new(store.clone()));
     let add = async |runner: &TransactionRunner| {
         for _ in 0..20 {
@@ -41,12 +41,12 @@ async fn nothing_is_lost_when_two_processes_change_the_same() {
         }
     };
     tokio::join!(add(&runners[0]), add(&runners[1]));
-    let (made, version) = runners[0].edit("shop", &AddSize).await.unwrap();
-    let (found, item) = read::<Item>(&store, KEY).await.unwrap().unwrap();
-    assert_eq!((made, version, item.sizes.len()), (41, found, 41));
+    let (output, version) = runners[0].edit("shop", &AddSize).await.unwrap();
+    let (stored_version, item) = read::<Item>(&store, KEY).await.unwrap().unwrap();
+    assert_eq!((output, version, item.sizes.len()), (41, stored_version, 41));
 }
 
-/// Gives a name to something, or takes it away.
+/// Adds a resource to a name's index entry, or removes it.
 struct Rename {
     id: Uuid,
     has_name: bool,
@@ -67,44 +67,46 @@ impl Change for Rename {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn name_is_there_for_as_long_as_somebody_has_it() {
-    let folder = TempDir::new().unwrap();
-    let store = store(&folder).await;
-    let (runner, [one, other]) = (TransactionRunner::new(store.clone()), [(); 2].map(|()| Uuid::now_v7()));
-    let mut before = Version::ABSENT;
+async fn name_record_exists_while_it_has_holders() {
+    let dir = TempDir::new().unwrap();
+    let store = store(&dir).await;
+    let runner = TransactionRunner::new(store.clone());
+    let first = Uuid::now_v7();
+    let second = Uuid::now_v7();
+    let mut previous_version = Version::ABSENT;
     for (id, has_name, expected, is_written) in [
-        (one, true, vec![one], true),
-        (other, true, vec![one, other], true),
-        (one, false, vec![other], true),
-        (one, false, vec![other], false),
-        (other, false, vec![], true),
+        (first, true, vec![first], true),
+        (second, true, vec![first, second], true),
+        (first, false, vec![second], true),
+        (first, false, vec![second], false),
+        (second, false, vec![], true),
     ] {
-        let (made, _) = runner.edit("shop", &Rename { id, has_name }).await.unwrap();
+        let (output, _) = runner.edit("shop", &Rename { id, has_name }).await.unwrap();
         let (version, NameRecord { ids }) = read(&store, NAME).await.unwrap().unwrap_or_default();
-        assert_eq!((&made, &ids, version != before), (&expected, &expected, is_written));
-        before = version;
+        assert_eq!((&output, &ids, version != previous_version), (&expected, &expected, is_written));
+        previous_version = version;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_fetched_stays_as_it_was_read() {
+async fn prefetched_records_are_not_reread() {
     const OTHER: &str = "/shop/items/b";
     const ITEMS: &str = "/shop/items/";
-    let folder = TempDir::new().unwrap();
-    let store = store(&folder).await;
+    let dir = TempDir::new().unwrap();
+    let store = store(&dir).await;
     let version = store.create(KEY, encode(&item("a")).unwrap()).await.unwrap();
     let mut transaction = Transaction::new(&store, true);
     transaction.fetch([KEY, OTHER, ITEMS].map(str::to_owned).to_vec()).await.unwrap();
     store.create(OTHER, encode(&item("b")).unwrap()).await.unwrap();
-    assert_eq!(transaction.look::<Item>(OTHER).await.unwrap(), None);
+    assert_eq!(transaction.peek::<Item>(OTHER).await.unwrap(), None);
     assert_eq!(transaction.read::<Item>(KEY).await.unwrap(), Some((version, item("a"))));
     assert_eq!(transaction.keys_under(ITEMS).await.unwrap(), [KEY]);
     assert_eq!(transaction.keys_under("/shop/").await.unwrap(), [KEY, OTHER]);
     transaction.fetch(vec![OTHER.to_owned()]).await.unwrap();
-    assert_eq!(transaction.look::<Item>(OTHER).await.unwrap(), None, "it is read once");
+    assert_eq!(transaction.peek::<Item>(OTHER).await.unwrap(), None, "a key is fetched only once");
 }
 
-/// Creates so many items.
+/// Creates the given number of items.
 struct Fill(usize);
 
 impl Change for Fill {
@@ -115,33 +117,33 @@ impl Change for Fill {
         for number in 0..self.0 {
             transaction.create(format!("/shop/items/{number}"), &item("a"))?;
         }
-        Ok(transaction.has_room_for(1))
+        Ok(transaction.has_capacity_for(1))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_is_too_much_before_the_store_says_so() {
-    let folder = TempDir::new().unwrap();
-    let runner = TransactionRunner::new(store(&folder).await);
-    let refused = runner.edit("shop", &Fill(501)).await.unwrap_err();
-    assert!(matches!(refused, CommitError::TooMuch), "{refused}");
+async fn oversized_change_is_rejected_before_commit() {
+    let dir = TempDir::new().unwrap();
+    let runner = TransactionRunner::new(store(&dir).await);
+    let error = runner.edit("shop", &Fill(501)).await.unwrap_err();
+    assert!(matches!(error, CommitError::TooMuch), "{error}");
     assert!(!runner.edit("shop", &Fill(500)).await.unwrap().0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn change_does_not_wait_for_ever_for_those_before_it() {
+async fn queued_change_times_out() {
     let runner = TransactionRunner::new(LazyStore::default());
-    let _before = runner.turn("shop").await.unwrap();
-    let refused = runner.edit("shop", &AddSize).await.unwrap_err();
-    assert!(matches!(refused, CommitError::Busy), "{refused}");
+    let _queue_guard = runner.lock_queue("shop").await.unwrap();
+    let error = runner.edit("shop", &AddSize).await.unwrap_err();
+    assert!(matches!(error, CommitError::Busy), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn busy_project_delays_no_other() {
     let runner = TransactionRunner::new(LazyStore::default());
-    let _busy = runner.turn("shop").await.unwrap();
+    let _busy = runner.lock_queue("shop").await.unwrap();
     for project in 0..1_000 {
-        drop(runner.turn(&project.to_string()).await.unwrap());
+        drop(runner.lock_queue(&project.to_string()).await.unwrap());
     }
     assert_eq!(runner.queues.lock().unwrap().len(), 2);
 }
