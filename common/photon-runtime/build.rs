@@ -48,7 +48,7 @@ fn include_log(git_dir: &Path) -> Option<String> {
     Some(format!(r#"include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/", {path:?}))"#))
 }
 
-/// For a repository that keeps no log. There, each commit recompiles this crate.
+/// The fallback for a repository without a reflog: embeds the commit, so each commit recompiles this crate.
 fn literal_log() -> Option<String> {
     for name in ["HEAD", "refs/heads", "reftable"] {
         let path = Path::new(ROOT).join(rev_parse(&["--git-path", name])?);

@@ -1,7 +1,7 @@
 //! The admin port: plain HTTP on loopback with `/metrics`, `/livez` and `/readyz`.
 //!
-//! It answers from the moment the ports are bound, so that a slow start can be watched, until the last task has
-//! ended. It changes nothing.
+//! It is read-only. It starts serving as soon as the ports are bound, so that a slow startup can be observed,
+//! and stops after the last task has finished.
 
 use std::io;
 
@@ -17,31 +17,31 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::{
-    health::{About, Health},
+    health::{Health, ProcessInfo},
     metrics::Metrics,
 };
 
-/// What the admin port tells about.
+/// The state that the admin endpoints report.
 #[derive(Debug, Clone)]
 pub(crate) struct Admin {
-    pub(crate) about: About,
+    pub(crate) about: ProcessInfo,
     pub(crate) health: Health,
     pub(crate) metrics: Metrics,
 }
 
 impl Admin {
-    /// Answers until `closing` is over.
+    /// Serves requests until `shutdown` completes.
     pub(crate) async fn serve(
         self,
         listener: TcpListener,
-        closing: impl Future<Output = ()> + Send + 'static,
+        shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<()> {
         let routes = Router::new()
             .route("/metrics", get(metrics))
             .route("/livez", get(livez))
             .route("/readyz", get(readyz))
             .with_state(self);
-        axum::serve(listener, routes).with_graceful_shutdown(closing).await
+        axum::serve(listener, routes).with_graceful_shutdown(shutdown).await
     }
 }
 
@@ -53,7 +53,7 @@ async fn metrics(State(admin): State<Admin>) -> Response {
     }
 }
 
-/// That this is answered at all shows that the process schedules its tasks; there is nothing else to ask.
+/// Always succeeds: responding at all proves that the process is scheduling its tasks.
 async fn livez(State(admin): State<Admin>) -> Response {
     json_response(StatusCode::OK, &json!({ "live": true, "service": admin.about.service }))
 }

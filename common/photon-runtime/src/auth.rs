@@ -1,8 +1,8 @@
 //! Authentication: bearer tokens for users, client certificates for services.
 //!
-//! A call that names a token is judged by that token alone: a wrong one is refused even on a connection with a good
-//! certificate, since the caller meant to be somebody else. There is no anonymous principal and no way to configure
-//! one.
+//! A call with a token is authenticated by that token alone. An invalid token is rejected even on a
+//! connection with a valid certificate, because the caller intended another identity. Anonymous access does
+//! not exist and cannot be configured.
 
 mod source;
 mod tokens;
@@ -27,39 +27,39 @@ use crate::{
     identity::{Identity, IdentityError},
     open_port::CommonName,
     principal::Principal,
-    reload::follow,
+    reload::watch_files,
     token::digest_hex,
 };
 
-/// Knows the tokens and the cluster, and thereby who calls. Clones know the same tokens.
+/// Identifies callers by token or cluster certificate. Clones share the tokens.
 #[derive(Debug, Clone, Default)]
 pub struct Authenticator {
     cluster: String,
     tokens: Arc<RwLock<Tokens>>,
-    /// For those that the file does not have.
-    others: Option<Arc<dyn TokenSource>>,
+    /// Consulted for tokens that are not in the file.
+    fallback: Option<Arc<dyn TokenSource>>,
 }
 
-/// What a connection's certificate says.
+/// The identity from a connection's client certificate.
 #[derive(Debug, Clone)]
 pub(crate) enum Peer {
-    /// There is none.
+    /// The client presented no certificate.
     Anonymous,
-    /// It is one of our services.
+    /// A service of this cluster.
     Known(Arc<Principal>),
-    /// Our CA signed it, and it is nobody here.
+    /// The certificate is signed by the cluster's CA but has no valid identity in this cluster.
     Unknown(Arc<IdentityError>),
-    /// Somebody on an open port, whose service may know them by this name.
+    /// A client of an open port. The service may identify it by this common name.
     Named(CommonName),
 }
 
-/// Why a caller is not known.
+/// The reason why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unauthenticated {
     #[error(
         "no credentials: send `authorization: Bearer <token>`, or connect with a certificate of this cluster"
     )]
-    Nothing,
+    NoCredentials,
     #[error("the authorization header is not `Bearer <token>`")]
     Scheme,
     #[error("the token is not known here: it was mistyped, revoked, or belongs to another cluster")]
@@ -67,32 +67,32 @@ pub(crate) enum Unauthenticated {
     #[error("the certificate has no valid identity: {0}")]
     Certificate(IdentityError),
     #[error(transparent)]
-    Unread(#[from] TokensUnread),
+    TokensNotLoaded(#[from] TokensUnread),
 }
 
 impl Authenticator {
-    /// Reads the tokens file that `[auth]` names, if it names one.
+    /// Loads the tokens file configured in `[auth]`, if any.
     ///
     /// # Errors
-    /// When the file cannot be read or parsed.
+    /// If the file cannot be read or parsed.
     pub fn load(config: &AuthConfig) -> Result<Self, ConfigError> {
         let tokens = config.tokens_file.as_deref().map(Tokens::read).transpose()?.unwrap_or_default();
-        Ok(Self { cluster: config.cluster.clone(), tokens: Arc::new(RwLock::new(tokens)), others: None })
+        Ok(Self { cluster: config.cluster.clone(), tokens: Arc::new(RwLock::new(tokens)), fallback: None })
     }
 
-    /// The same, with another source of tokens beside the file.
+    /// Sets a second source for tokens that are not in the file.
     #[must_use]
-    pub fn with(self, others: Option<Arc<dyn TokenSource>>) -> Self {
-        Self { others, ..self }
+    pub fn with(self, fallback: Option<Arc<dyn TokenSource>>) -> Self {
+        Self { fallback, ..self }
     }
 
-    /// Reads the tokens file again whenever it has changed, for ever, so that tokens are given out and revoked without a
-    /// restart. While the file cannot be used, those that were known count.
-    pub(crate) async fn follow(self, file: PathBuf) {
-        follow(&[&file], || self.read_again(&file)).await;
+    /// Reloads the tokens file whenever it changes, so that tokens can be added and revoked without a
+    /// restart. While the file is invalid, the previous tokens stay valid. Never returns.
+    pub(crate) async fn watch_tokens_file(self, file: PathBuf) {
+        watch_files(&[&file], || self.reload(&file)).await;
     }
 
-    fn read_again(&self, file: &Path) {
+    fn reload(&self, file: &Path) {
         match Tokens::read(file) {
             Ok(tokens) => {
                 *self.tokens.write().unwrap_or_else(PoisonError::into_inner) = tokens;
@@ -104,7 +104,8 @@ impl Authenticator {
         }
     }
 
-    /// What the certificates of a connection say; rustls has verified them against our CA.
+    /// Extracts the peer's identity from its certificate chain, which rustls has already verified against the
+    /// cluster's CA.
     pub(crate) fn peer(&self, certificates: Option<&[CertificateDer<'_>]>) -> Peer {
         let Some(certificate) = certificates.and_then(<[_]>::first) else { return Peer::Anonymous };
         match Identity::of_certificate(certificate).and_then(|identity| identity.in_cluster(&self.cluster)) {
@@ -113,7 +114,7 @@ impl Authenticator {
         }
     }
 
-    /// Who sent a request with these headers over a connection of this peer.
+    /// Identifies the caller by its `authorization` header or, without one, by its certificate.
     pub(crate) fn authenticate(
         &self,
         headers: &HeaderMap,
@@ -127,7 +128,7 @@ impl Authenticator {
             }
             (Some(_), Some(_)) => Err(Unauthenticated::Scheme),
             (None, _) => match peer {
-                Peer::Anonymous | Peer::Named(_) => Err(Unauthenticated::Nothing),
+                Peer::Anonymous | Peer::Named(_) => Err(Unauthenticated::NoCredentials),
                 Peer::Known(principal) => Ok(Arc::clone(principal)),
                 Peer::Unknown(error) => Err(Unauthenticated::Certificate(error.as_ref().clone())),
             },
@@ -136,22 +137,23 @@ impl Authenticator {
 }
 
 impl Authenticator {
-    /// Whose token this is, for protocols that send tokens in their own ways.
+    /// Returns a token's principal, for protocols that do not send it as a bearer token.
     ///
     /// # Errors
-    /// UNAUTHENTICATED if it is nobody's, UNAVAILABLE if that is not known yet.
+    /// `UNAUTHENTICATED` if the token is unknown, `UNAVAILABLE` if the tokens are not loaded yet.
     pub fn identify(&self, token: &str) -> Result<Arc<Principal>, Status> {
         Ok(self.owner(token)?)
     }
 
-    /// Whose token this is. The file comes first: its operators get in whatever becomes of the database.
+    /// Returns a token's principal. The file is checked first, so its operators can authenticate while the
+    /// database is down.
     fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {
-        let listed = self.tokens.read().unwrap_or_else(PoisonError::into_inner).find(token);
-        if let Some(principal) = listed {
+        let file_principal = self.tokens.read().unwrap_or_else(PoisonError::into_inner).find(token);
+        if let Some(principal) = file_principal {
             return Ok(principal);
         }
-        let others = self.others.as_ref().ok_or(Unauthenticated::Token)?;
-        others.owner(&digest_hex(token))?.map(Arc::new).ok_or(Unauthenticated::Token)
+        let fallback = self.fallback.as_ref().ok_or(Unauthenticated::Token)?;
+        fallback.owner(&digest_hex(token))?.map(Arc::new).ok_or(Unauthenticated::Token)
     }
 }
 
@@ -163,7 +165,7 @@ fn bearer(credential: &[u8]) -> Option<&str> {
 impl From<Unauthenticated> for Status {
     fn from(error: Unauthenticated) -> Self {
         match error {
-            Unauthenticated::Unread(_) => Self::unavailable(error.to_string()),
+            Unauthenticated::TokensNotLoaded(_) => Self::unavailable(error.to_string()),
             _ => Self::unauthenticated(error.to_string()),
         }
     }
@@ -193,17 +195,17 @@ mod tests {
         let tokens =
             format!("[[token]]\nname = \"ada\"\nsha256 = \"{}\"\nrole = \"admin\"\n", token.sha256_hex());
         let tokens = Arc::new(RwLock::new(tokens.parse().unwrap()));
-        Authenticator { cluster: "photon".to_owned(), tokens, others: None }
+        Authenticator { cluster: "photon".to_owned(), tokens, fallback: None }
     }
 
-    /// Records that know one token, once they were read.
+    /// A token source with one token hash, or `None` if it is not loaded yet.
     #[derive(Debug)]
     struct Records(Option<String>);
 
     impl TokenSource for Records {
         fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-            let known = self.0.as_ref().ok_or(TokensUnread)?;
-            Ok((known == sha256_hex).then(member))
+            let known_hash = self.0.as_ref().ok_or(TokensUnread)?;
+            Ok((known_hash == sha256_hex).then(member))
         }
     }
 
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn caller_is_known_by_token_or_certificate_and_not_otherwise() {
+    fn authentication_requires_valid_token_or_certificate() {
         let token = Token::generate();
         let authenticator = authenticator(&token);
         let good = format!("Bearer {}", token.expose());
@@ -231,7 +233,7 @@ mod tests {
                 service(),
                 Ok(Principal::Service { service: "flashdns".to_owned(), node: "1".to_owned() }),
             ),
-            (vec![], Peer::Anonymous, Err(Unauthenticated::Nothing)),
+            (vec![], Peer::Anonymous, Err(Unauthenticated::NoCredentials)),
             (vec![], unknown, Err(Unauthenticated::Certificate(IdentityError::UriNames(0)))),
             (vec![wrong.as_str()], Peer::Anonymous, Err(Unauthenticated::Token)),
             (vec![wrong.as_str()], service(), Err(Unauthenticated::Token)),
@@ -239,9 +241,9 @@ mod tests {
             (vec!["Basic YTpi"], service(), Err(Unauthenticated::Scheme)),
             (vec![good.as_str(), good.as_str()], Peer::Anonymous, Err(Unauthenticated::Scheme)),
         ] {
-            let found = authenticator.authenticate(&headers(&credentials), &peer);
+            let result = authenticator.authenticate(&headers(&credentials), &peer);
             assert_eq!(
-                found.map(|principal| principal.as_ref().clone()),
+                result.map(|principal| principal.as_ref().clone()),
                 expected,
                 "{credentials:?} {peer:?}"
             );
@@ -249,43 +251,44 @@ mod tests {
     }
 
     #[test]
-    fn token_that_is_in_no_file_is_looked_up_in_the_records() {
-        let (operators, members) = (Token::generate(), Token::generate());
-        let asked = |records: Records, token: &Token| {
-            let authenticator = authenticator(&operators).with(Some(Arc::new(records)));
+    fn token_missing_from_file_uses_fallback_source() {
+        let operator_token = Token::generate();
+        let member_token = Token::generate();
+        let authenticate = |records: Records, token: &Token| {
+            let authenticator = authenticator(&operator_token).with(Some(Arc::new(records)));
             let credentials = headers(&[&format!("Bearer {}", token.expose())]);
             authenticator
                 .authenticate(&credentials, &Peer::Anonymous)
                 .map(|principal| principal.as_ref().clone())
         };
-        let records = || Records(Some(members.sha256_hex()));
-        assert_eq!(asked(records(), &members), Ok(member()));
-        assert_eq!(asked(records(), &Token::generate()), Err(Unauthenticated::Token));
-        assert_eq!(asked(Records(None), &operators), Ok(operator()));
-        let unread = asked(Records(None), &members).unwrap_err();
-        assert_eq!(Status::from(unread).code(), tonic::Code::Unavailable);
+        let records = || Records(Some(member_token.sha256_hex()));
+        assert_eq!(authenticate(records(), &member_token), Ok(member()));
+        assert_eq!(authenticate(records(), &Token::generate()), Err(Unauthenticated::Token));
+        assert_eq!(authenticate(Records(None), &operator_token), Ok(operator()));
+        let error = authenticate(Records(None), &member_token).unwrap_err();
+        assert_eq!(Status::from(error).code(), tonic::Code::Unavailable);
     }
 
     #[test]
-    fn token_counts_from_when_the_file_has_it_until_it_has_it_no_more() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("tokens.toml");
+    fn reload_applies_changes_and_ignores_invalid_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("tokens.toml");
         let token = Token::generate();
-        let with = add_token("", "ada", &token, Role::Admin).unwrap();
+        let with_token = add_token("", "ada", &token, Role::Admin).unwrap();
         fs::write(&file, "").unwrap();
         let config = AuthConfig { tokens_file: Some(file.clone()), ..AuthConfig::default() };
         let authenticator = Authenticator::load(&config).unwrap();
         let credentials = headers(&[&format!("Bearer {}", token.expose())]);
-        for (text, counts) in [(with.as_str(), true), ("no tokens", true), ("", false)] {
+        for (text, expected) in [(with_token.as_str(), true), ("no tokens", true), ("", false)] {
             fs::write(&file, text).unwrap();
-            authenticator.read_again(&file);
+            authenticator.reload(&file);
             let is_known = authenticator.authenticate(&credentials, &Peer::Anonymous).is_ok();
-            assert_eq!(is_known, counts, "{text}");
+            assert_eq!(is_known, expected, "{text}");
         }
     }
 
     #[test]
-    fn bytes_that_are_no_certificate_identify_nobody() {
+    fn malformed_certificate_yields_unknown_peer() {
         let authenticator = authenticator(&Token::generate());
         let peer = authenticator.peer(Some(&[CertificateDer::from(vec![1, 2, 3])]));
         assert!(matches!(peer, Peer::Unknown(error) if *error == IdentityError::NotACertificate));

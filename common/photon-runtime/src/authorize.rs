@@ -1,6 +1,6 @@
-//! The one function that decides who may do what.
+//! The authorization policy of all services.
 //!
-//! Pure, and written as a table of what is allowed: whatever no row allows is denied.
+//! The policy is a pure function, written as an allow list: anything that no rule allows is denied.
 
 use std::fmt;
 
@@ -11,62 +11,63 @@ use crate::principal::{MemberRole, Principal, Role};
 /// The ID of the project that owns the cloud's own buckets and access keys. It has no members.
 pub const SYSTEM_PROJECT: &str = "00000000000000000000000000000001";
 
-/// The namespace with the projects and tokens of the whole cloud. Every service reads it, and only operators write it.
-const CLOUD: &str = "photon";
+/// The namespace with the projects and tokens of the whole cloud. Every service reads it, and only operators
+/// write it.
+const SHARED_NAMESPACE: &str = "photon";
 
-/// The service whose virtual machines are in networks. Its clients sign with access keys of object storage.
-const MACHINES: &str = "plasmavmc";
+/// The compute service. It attaches instances to networks, and its clients sign requests with object storage
+/// access keys.
+const COMPUTE_SERVICE: &str = "plasmavmc";
 
-/// The service that tells guests about themselves.
-const NETWORKS: &str = "prismnet";
+/// The network service, which serves instance metadata to guests.
+const NETWORK_SERVICE: &str = "prismnet";
 
-/// What somebody wants to do.
+/// An operation that needs authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Read or watch.
     Read,
-    /// Create, change or delete what is in the resource.
+    /// Create, change or delete the resource's contents.
     Write,
     /// Create, change or delete the resource itself.
     Admin,
-    /// Speak the protocol that the nodes of one service speak among themselves.
+    /// Use a service's internal node-to-node protocol.
     Peer,
 }
 
-/// What somebody wants to do it to.
+/// The target of an [`Action`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// A namespace of the metadata database, by name.
     Namespace(&'a str),
     /// The database's cluster: members, status, snapshots.
     Cluster,
-    /// The nodes of a service that replicates among them.
+    /// The replicas of the named service.
     Replicas(&'a str),
     /// Zones and record sets.
     Dns,
-    /// What a project has in object storage: its access keys and buckets. The project's id.
+    /// The access keys and buckets of the project with this id.
     Storage(&'a str),
-    /// What a project has in load balancing: its load balancers, with their listeners, pools and members, and its certificates.
-    /// The project's id.
+    /// The load balancers, listeners, pools, members and certificates of the project with this id.
     Balancing(&'a str),
-    /// What a project has in networking: its networks with their subnets and ports, its security groups, routers and floating IPs.
-    /// The project's id.
+    /// The networks, subnets, ports, security groups, routers and floating IPs of the project with this id.
     Networking(&'a str),
-    /// What a project has in virtual machines: its instances, volumes, snapshots, images, key pairs and groups. The project's id.
+    /// The instances, volumes, snapshots, images, key pairs and groups of the project with this id.
     Computing(&'a str),
-    /// Where ports of networks are plugged in: network namespaces and virtual machines, on all machines.
+    /// Port bindings on all nodes: the attachment of ports to network namespaces and instances.
     Plugs,
-    /// The disks of object storage, with the data of all projects.
+    /// The object storage disks, which hold the data of all projects.
     Disks,
-    /// What limits the projects in object storage.
+    /// The projects' object storage quotas.
     Quotas,
-    /// What signatures by access keys of object storage are checked with, in other services. Who has it can sign, too.
+    /// The signing keys with which other services verify requests signed by object storage access keys. Their
+    /// holder can also sign requests.
     Signatures,
-    /// What virtual machines are told of themselves, with all that they were given for their first boot.
+    /// Instance metadata, including the user data for the first boot.
     Guests,
 }
 
-/// Somebody wanted to do what they may not. A gRPC status of PERMISSION_DENIED.
+/// An authorization failure. Converts to the gRPC status `PERMISSION_DENIED`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{principal} may not {action} {resource}")]
 pub struct Denied {
@@ -75,10 +76,10 @@ pub struct Denied {
     resource: String,
 }
 
-/// Decides whether `principal` may do `action` to `resource`.
+/// Checks that `principal` may perform `action` on `resource`.
 ///
 /// # Errors
-/// [`Denied`], which says who may not do what.
+/// [`Denied`] if no rule allows it.
 pub fn authorize(principal: &Principal, action: Action, resource: &Resource<'_>) -> Result<(), Denied> {
     let allowed = match principal {
         Principal::Service { service, .. } => service_may(service, action, resource),
@@ -91,7 +92,7 @@ pub fn authorize(principal: &Principal, action: Action, resource: &Resource<'_>)
     }
 }
 
-/// Like [`authorize`], for a DNS zone of the project `owner`, or with `None` of the operator.
+/// Like [`authorize`], for a DNS zone. `owner` is the zone's project, or `None` for an operator's zone.
 pub fn authorize_zone(principal: &Principal, action: Action, owner: Option<&str>) -> Result<(), Denied> {
     match (principal, owner) {
         (Principal::Member { project, role, .. }, Some(owner))
@@ -105,18 +106,21 @@ pub fn authorize_zone(principal: &Principal, action: Action, owner: Option<&str>
 
 fn service_may(service: &str, action: Action, resource: &Resource<'_>) -> bool {
     match (action, resource) {
-        (_, Resource::Namespace(CLOUD)) => action == Action::Read,
+        (_, Resource::Namespace(SHARED_NAMESPACE)) => action == Action::Read,
         (Action::Read | Action::Write | Action::Admin, Resource::Namespace(name)) => *name == service,
-        // A client finds the leader by asking for the members.
+        // Clients find the leader by listing the members.
         (Action::Read, Resource::Cluster) => true,
-        // It makes ports for its virtual machines, in their projects, and plugs them in.
-        (Action::Read | Action::Write, Resource::Networking(_) | Resource::Plugs) => service == MACHINES,
-        // It keeps images and backups there.
-        (Action::Read | Action::Write, Resource::Storage(SYSTEM_PROJECT)) => service == MACHINES,
-        (Action::Read, Resource::Signatures) => service == MACHINES,
-        (Action::Read, Resource::Guests) => service == NETWORKS,
-        // Its processes ask each other for what somebody may read who has signed a call to one of them.
-        (Action::Read, Resource::Computing(_)) => service == MACHINES,
+        // PlasmaVMC creates and binds ports for instances, in the instances' projects.
+        (Action::Read | Action::Write, Resource::Networking(_) | Resource::Plugs) => {
+            service == COMPUTE_SERVICE
+        }
+        // PlasmaVMC stores images and backups in the system project.
+        (Action::Read | Action::Write, Resource::Storage(SYSTEM_PROJECT)) => service == COMPUTE_SERVICE,
+        (Action::Read, Resource::Signatures) => service == COMPUTE_SERVICE,
+        (Action::Read, Resource::Guests) => service == NETWORK_SERVICE,
+        // PlasmaVMC processes read from each other on behalf of a user who sent a signed request to one of
+        // them.
+        (Action::Read, Resource::Computing(_)) => service == COMPUTE_SERVICE,
         (Action::Peer, Resource::Replicas(name)) => *name == service,
         _ => false,
     }
@@ -124,17 +128,18 @@ fn service_may(service: &str, action: Action, resource: &Resource<'_>) -> bool {
 
 fn operator_may(role: Role, action: Action, resource: &Resource<'_>) -> bool {
     match action {
-        // They would act in the name of whoever has the access key, or read what a guest alone was given.
+        // An operator could otherwise impersonate an access key's owner, or read data meant only for a guest.
         _ if matches!(resource, Resource::Signatures | Resource::Guests) => false,
         Action::Read => true,
         Action::Write | Action::Admin => role == Role::Admin,
-        // A person who could speak as a peer could write to the log past every check.
+        // A user with peer access could write to the replicated log and bypass every check.
         Action::Peer => false,
     }
 }
 
-/// What belongs to other projects is not there for a member. Whoever answers them hides what they may not read.
-fn member_may(own: &str, role: MemberRole, action: Action, resource: &Resource<'_>) -> bool {
+/// Members have no access to other projects. Handlers must also hide the existence of resources that a member
+/// may not read.
+fn member_may(own_project: &str, role: MemberRole, action: Action, resource: &Resource<'_>) -> bool {
     let (Resource::Storage(project)
     | Resource::Balancing(project)
     | Resource::Networking(project)
@@ -142,16 +147,16 @@ fn member_may(own: &str, role: MemberRole, action: Action, resource: &Resource<'
     else {
         return false;
     };
-    role_allows(own, role, action, project)
+    role_allows(own_project, role, action, project)
 }
 
-fn role_allows(own: &str, role: MemberRole, action: Action, project: &str) -> bool {
-    let may = match action {
+fn role_allows(own_project: &str, role: MemberRole, action: Action, project: &str) -> bool {
+    let is_action_allowed = match action {
         Action::Read => true,
         Action::Write => role == MemberRole::Editor,
         Action::Admin | Action::Peer => false,
     };
-    may && project == own && project != SYSTEM_PROJECT
+    is_action_allowed && project == own_project && project != SYSTEM_PROJECT
 }
 
 impl fmt::Display for Action {
@@ -205,7 +210,7 @@ mod tests {
         Principal::Operator { name: "ada".to_owned(), role }
     }
 
-    /// What `principal` may do to `resource`, as one letter for each action.
+    /// Returns the allowed actions as letters: `r`ead, `w`rite, `a`dmin and `p`eer.
     fn rights(principal: &Principal, resource: Resource<'_>) -> String {
         let letters = ACTIONS.iter().zip("rwap".chars());
         letters
@@ -218,13 +223,13 @@ mod tests {
         Principal::Member { name: "eve".to_owned(), project: "shop".to_owned(), role }
     }
 
-    /// The same rights to everything but what signatures are checked with, and what guests are told.
+    /// Returns `rights` for every resource except the last two, `Signatures` and `Guests`.
     fn everywhere(rights: &str) -> [&str; 19] {
         std::array::from_fn(|resource| if resource < 17 { rights } else { "" })
     }
 
     #[test]
-    fn rights_are_exactly_those_of_the_table() {
+    fn rights_match_permission_matrix() {
         let resources = [
             Resource::Namespace("flashdns"),
             Resource::Namespace("fiberlb"),
@@ -267,7 +272,7 @@ mod tests {
                 service("prismnet"),
                 ["", "", "r", "r", "", "", "", "", "", "", "", "", "", "", "", "", "", "", "r"],
             ),
-            // Nobody gets to write who may do what by a name.
+            // Naming a service `photon` does not give it write access to the shared namespace.
             (
                 service("photon"),
                 ["", "", "r", "r", "", "", "", "", "", "", "", "", "", "", "", "", "", "", ""],
@@ -315,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn denial_says_who_may_not_do_what() {
+    fn denial_names_principal_action_and_resource() {
         let denied =
             authorize(&service("flashdns"), Action::Write, &Resource::Namespace("fiberlb")).unwrap_err();
         assert_eq!(denied.to_string(), "service flashdns/1 may not write to namespace fiberlb");
@@ -323,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_neighbours_name_that_starts_alike_is_another_namespace() {
+    fn namespace_match_is_exact_not_by_prefix() {
         let denied = authorize(&service("fiberlb"), Action::Read, &Resource::Namespace("fiberlb2"));
         assert!(denied.is_err());
     }

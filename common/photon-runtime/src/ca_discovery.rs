@@ -1,7 +1,8 @@
 //! CA discovery: fetches the CA certificate and verifies it against a pinned key hash.
 //!
-//! It connects, says nothing, and looks at what the server shows: the CA's certificate has to be there, have the key of that hash, and
-//! have signed the server's own. Whoever has the certificate calls as everybody else does.
+//! The client performs a TLS handshake and sends no application data. The server's chain must include a CA
+//! certificate whose key matches the hash and that has signed the server's certificate. Later calls use this
+//! CA certificate for ordinary TLS verification.
 
 use std::{
     io,
@@ -26,51 +27,51 @@ use x509_parser::parse_x509_certificate;
 
 use crate::tls::provider;
 
-/// Longest silence of a server.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Applies to connecting and to each read and write.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Characters in a line of PEM (RFC 7468 §2).
 const PEM_LINE_CHARS: usize = 64;
 
-/// What is known of a cloud: the SHA-256 of its CA's public key, as [`authority_sha256`] has it.
+/// A pin that identifies a cloud: the SHA-256 of its CA's public key, from [`authority_sha256`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Introduction(pub [u8; 32]);
+pub struct CaPin(pub [u8; 32]);
 
-/// Why a server is not believed.
+/// An error from fetching or verifying the CA certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum IntroductionError {
-    /// Nobody answers there.
+pub enum CaDiscoveryError {
+    /// The server is unreachable.
     #[error("{address} does not answer")]
     Unreached {
-        /// Where.
+        /// The server's address.
         address: SocketAddr,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// It is of another cloud, or something between here and there.
+    /// Verification failed: the server belongs to another cloud, or the connection was intercepted.
     #[error("{0} belongs to a different cloud")]
     Stranger(SocketAddr),
-    /// Its certificate does not count yet, or no more, by the clock of this machine.
+    /// The server's certificate is expired or not yet valid according to the local clock.
     #[error("the certificate of {0} is not valid at the time that this node's clock shows; set the clock")]
     Clock(SocketAddr),
 }
 
-impl Introduction {
-    /// The certificate (PEM) of the CA that has signed that of the server at this address. It blocks for some seconds at most.
+impl CaPin {
+    /// Fetches the pinned CA's certificate (PEM) from the server at `address`. May block for several seconds.
     ///
     /// # Errors
-    /// When the server does not answer, or is not of this cloud.
-    pub fn authority_pem(self, address: SocketAddr) -> Result<String, IntroductionError> {
-        let connected = self.connect(address);
-        let connection = connected.map_err(|source| refusal(address, source))?;
-        let shown = connection.peer_certificates().unwrap_or_default();
-        let authority = shown.iter().find(|shown| self.is_of(shown));
-        authority.map(pem).ok_or(IntroductionError::Stranger(address))
+    /// If the server is unreachable or fails verification.
+    pub fn authority_pem(self, address: SocketAddr) -> Result<String, CaDiscoveryError> {
+        let result = self.connect(address);
+        let connection = result.map_err(|source| classify_connect_error(address, source))?;
+        let chain = connection.peer_certificates().unwrap_or_default();
+        let authority = chain.iter().find(|certificate| self.matches(certificate));
+        authority.map(pem).ok_or(CaDiscoveryError::Stranger(address))
     }
 
-    /// Connects, and says nothing.
+    /// Completes a TLS handshake without sending application data.
     fn connect(self, address: SocketAddr) -> io::Result<ClientConnection> {
-        let verifier = Verifier { known: self, provider: provider() };
+        let verifier = Verifier { pin: self, provider: provider() };
         let config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
@@ -79,26 +80,26 @@ impl Introduction {
             .with_no_client_auth();
         let name = ServerName::from(address.ip());
         let mut connection = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
-        let mut stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN)?;
-        stream.set_read_timeout(Some(ANSWER_WITHIN))?;
-        stream.set_write_timeout(Some(ANSWER_WITHIN))?;
+        let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         while connection.is_handshaking() {
             connection.complete_io(&mut stream)?;
         }
         Ok(connection)
     }
 
-    fn is_of(self, certificate: &CertificateDer<'_>) -> bool {
-        sha256_of(certificate).is_some_and(|found| found == self.0)
+    fn matches(self, certificate: &CertificateDer<'_>) -> bool {
+        public_key_sha256(certificate).is_some_and(|hash| hash == self.0)
     }
 }
 
-/// The SHA-256 of the public key in a CA's certificate (PEM); none if it is no certificate.
+/// Returns the SHA-256 of the public key in a CA certificate (PEM), or `None` if it cannot be parsed.
 pub fn authority_sha256(ca_pem: &[u8]) -> Option<[u8; 32]> {
-    sha256_of(&CertificateDer::from_pem_slice(ca_pem).ok()?)
+    public_key_sha256(&CertificateDer::from_pem_slice(ca_pem).ok()?)
 }
 
-fn sha256_of(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
+fn public_key_sha256(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     Some(Sha256::digest(certificate.public_key().raw).into())
 }
@@ -110,23 +111,22 @@ fn pem(certificate: &CertificateDer<'_>) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
-/// What a failed connection means.
-fn refusal(address: SocketAddr, source: io::Error) -> IntroductionError {
+fn classify_connect_error(address: SocketAddr, source: io::Error) -> CaDiscoveryError {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
-    let found = source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match found {
+    let tls_error = source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    match tls_error {
         Some(rustls::Error::InvalidCertificate(
             Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
-        )) => IntroductionError::Clock(address),
-        Some(_) => IntroductionError::Stranger(address),
-        None => IntroductionError::Unreached { address, source },
+        )) => CaDiscoveryError::Clock(address),
+        Some(_) => CaDiscoveryError::Stranger(address),
+        None => CaDiscoveryError::Unreached { address, source },
     }
 }
 
-/// Believes whom the CA has signed whose key is known.
+/// Accepts server certificates that are signed by the pinned CA.
 #[derive(Debug)]
 struct Verifier {
-    known: Introduction,
+    pin: CaPin,
     provider: Arc<CryptoProvider>,
 }
 
@@ -139,7 +139,7 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let authority = intermediates.iter().find(|shown| self.known.is_of(shown));
+        let authority = intermediates.iter().find(|certificate| self.pin.matches(certificate));
         let authority =
             authority.ok_or(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))?;
         let mut roots = RootCertStore::empty();
@@ -186,7 +186,7 @@ mod tests {
         pki::{self, Issued, Leaf, Validity},
     };
 
-    /// A server that shows its certificate and the CA's, once.
+    /// Starts a server that accepts one connection and presents its own and the CA's certificate.
     fn serve(ca: &Issued) -> SocketAddr {
         let leaf = Leaf {
             identity: Identity::new("photon", "photon-join", "1").unwrap(),
@@ -194,11 +194,11 @@ mod tests {
             addresses: vec![[127, 0, 0, 1].into()],
             validity: Validity::days(1).unwrap(),
         };
-        let own = pki::issue(ca, &leaf).unwrap();
-        let chain = [&own.cert_pem, &ca.cert_pem]
+        let server_certificate = pki::issue(ca, &leaf).unwrap();
+        let chain = [&server_certificate.cert_pem, &ca.cert_pem]
             .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap())
             .to_vec();
-        let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap();
+        let key = PrivateKeyDer::from_pem_slice(server_certificate.key_pem.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
             .unwrap()
@@ -210,27 +210,27 @@ mod tests {
         thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let mut connection = ServerConnection::new(Arc::new(config)).unwrap();
-            // Who does not believe the server leaves.
+            // A client that rejects the certificate aborts the handshake.
             while connection.is_handshaking() && connection.complete_io(&mut stream).is_ok() {}
         });
         address
     }
 
     #[test]
-    fn authority_is_known_by_the_hash_of_its_key_and_no_other_is_believed() {
+    fn only_pinned_ca_is_accepted() {
         let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
-        let known = Introduction(authority_sha256(ca.cert_pem.as_bytes()).unwrap());
-        let pem = known.authority_pem(serve(&ca)).unwrap();
-        assert_eq!(authority_sha256(pem.as_bytes()), Some(known.0));
+        let pin = CaPin(authority_sha256(ca.cert_pem.as_bytes()).unwrap());
+        let pem = pin.authority_pem(serve(&ca)).unwrap();
+        assert_eq!(authority_sha256(pem.as_bytes()), Some(pin.0));
         let other = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
-        let refused = known.authority_pem(serve(&other));
-        assert!(matches!(refused, Err(IntroductionError::Stranger(_))), "{refused:?}");
+        let result = pin.authority_pem(serve(&other));
+        assert!(matches!(result, Err(CaDiscoveryError::Stranger(_))), "{result:?}");
     }
 
     #[test]
-    fn server_that_is_away_is_told_from_one_that_is_not_believed() {
-        let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let refused = Introduction([0; 32]).authority_pem(nobody);
-        assert!(matches!(refused, Err(IntroductionError::Unreached { .. })), "{refused:?}");
+    fn closed_port_is_reported_as_unreachable() {
+        let closed_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let result = CaPin([0; 32]).authority_pem(closed_port);
+        assert!(matches!(result, Err(CaDiscoveryError::Unreached { .. })), "{result:?}");
     }
 }

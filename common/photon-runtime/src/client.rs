@@ -1,6 +1,7 @@
-//! Client connections to our servers: TLS with the cloud's CA, a certificate or token, keepalive and timeouts.
+//! Client connections to PhotonCloud servers: TLS with the cloud's CA, a certificate or token, keepalive and
+//! timeouts.
 //!
-//! Refuses to send a token in plaintext off this machine.
+//! A token is sent in plaintext only over loopback.
 
 use std::{
     fs, io,
@@ -25,14 +26,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Credentials of a caller. Everything is PEM as it stands in the files, ready for other clients' own types.
+/// A caller's credentials. Certificates and keys stay in PEM form, so that other client libraries can convert
+/// them to their own types.
 #[derive(Clone, Default)]
 pub struct ClientTls {
-    /// The CA whose servers are believed.
+    /// The CA that server certificates are verified against.
     pub ca_pem: Option<Vec<u8>>,
     /// Certificate chain and private key of the calling service.
     pub identity_pem: Option<(Vec<u8>, Vec<u8>)>,
-    /// Token of the calling person.
+    /// The calling user's bearer token.
     pub token: Option<Token>,
 }
 
@@ -47,37 +49,37 @@ pub struct CredentialFiles {
     pub token: Option<PathBuf>,
 }
 
-/// Why a server cannot be called.
+/// An error from loading credentials or configuring an endpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// A file of credentials cannot be read.
+    /// A credentials file cannot be read.
     #[error("cannot read {}", file.display())]
     Unreadable {
         /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// A token file holds no token.
+    /// The token file does not contain a valid token.
     #[error("{} holds no token", file.display())]
     Token {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The parse error.
         #[source]
         source: MalformedToken,
     },
-    /// The endpoint is no URL, or the certificates cannot be used.
+    /// The endpoint is not a URL, or the certificates are invalid.
     #[error("cannot call {endpoint}, expected https://host:port and PEM certificates")]
     Endpoint {
         /// The endpoint.
         endpoint: String,
-        /// What is wrong with it, or with them.
+        /// The underlying URL or TLS error.
         #[source]
         source: BoxError,
     },
-    /// Credentials are only sent over TLS, except on this machine.
+    /// The token would be sent in plaintext to a non-loopback address.
     #[error("{0} would get the credentials in plaintext over the network; use https://")]
     Plaintext(String),
 }
@@ -106,50 +108,50 @@ impl ClientTls {
         self.identity_pem.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()))
     }
 
-    /// The token as it goes after `Bearer `.
+    /// Returns the token, without the `Bearer ` prefix.
     pub fn token(&self) -> Option<&str> {
         self.token.as_ref().map(Token::expose)
     }
 
-    /// An endpoint with these credentials' TLS, keepalive and a connect timeout. The token goes in by
-    /// [`ClientTls::bearer`].
+    /// Returns an endpoint with these TLS credentials, keepalive and a connect timeout. Use
+    /// [`ClientTls::bearer`] to add the token.
     ///
     /// # Errors
-    /// When the endpoint is no URL, a PEM is none, or credentials would leave the machine in plaintext.
+    /// If the URL or the PEM data is malformed, or if the token would cross the network in plaintext.
     pub fn endpoint(&self, endpoint: &str) -> Result<Endpoint, ClientError> {
-        let wrong = |source| ClientError::Endpoint { endpoint: endpoint.to_owned(), source };
-        let is_secured =
+        let to_error = |source| ClientError::Endpoint { endpoint: endpoint.to_owned(), source };
+        let is_https =
             endpoint.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"));
-        let handshake = is_secured.then(|| Handshake::new(&self.dialed(), None)).transpose();
-        let handshake = handshake.map_err(|error| wrong(error.into()))?;
-        let with_bounds = Endpoint::new(endpoint, handshake.as_ref())
-            .map_err(|error| wrong(error.into()))?
+        let handshake = is_https.then(|| Handshake::new(&self.to_dial_tls(), None)).transpose();
+        let handshake = handshake.map_err(|error| to_error(error.into()))?;
+        let dial_endpoint = Endpoint::new(endpoint, handshake.as_ref())
+            .map_err(|error| to_error(error.into()))?
             .connect_timeout(CONNECT_TIMEOUT)
             .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT);
-        let exposed = !is_secured && !is_loopback(with_bounds.uri().host().unwrap_or_default());
-        match exposed && self.token.is_some() {
+        let is_exposed = !is_https && !is_loopback(dial_endpoint.uri().host().unwrap_or_default());
+        match is_exposed && self.token.is_some() {
             true => Err(ClientError::Plaintext(endpoint.to_owned())),
-            false => Ok(with_bounds),
+            false => Ok(dial_endpoint),
         }
     }
 
-    /// An interceptor that sends the token with every call, or nothing when there is none.
+    /// Returns an interceptor that adds the token, if any, to every call.
     pub fn bearer(&self) -> BearerToken {
-        // A token is letters, digits and an underscore, so it is always a header value.
+        // A token has only letters, digits and an underscore, so it is always a valid header value.
         BearerToken(self.token().and_then(|token| BearerToken::value(token).ok()))
     }
 
-    /// Why a call that was made with these credentials failed, in words.
+    /// Describes a failed call for users, with a hint if a client certificate may be missing.
     pub fn explain(&self, status: &Status) -> String {
-        let words = photon_dial::words(status);
-        let is_bare = self.ca_pem.is_some() && self.identity_pem.is_none();
-        match is_bare && words.contains(photon_dial::CLOSED) {
-            true => format!("{words}; it may ask for a certificate, and none was given"),
-            false => words,
+        let message = photon_dial::describe_status(status);
+        let lacks_identity = self.ca_pem.is_some() && self.identity_pem.is_none();
+        match lacks_identity && message.contains(photon_dial::CLOSED) {
+            true => format!("{message}; it may ask for a certificate, and none was given"),
+            false => message,
         }
     }
 
-    pub(crate) fn dialed(&self) -> photon_dial::Tls {
+    pub(crate) fn to_dial_tls(&self) -> photon_dial::Tls {
         photon_dial::Tls { ca: self.ca_pem.clone().unwrap_or_default(), identity: self.identity_pem.clone() }
     }
 }
@@ -213,7 +215,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn token_is_not_sent_in_plaintext_off_the_machine() {
+    async fn plaintext_token_requires_loopback() {
         let credentials = ClientTls { token: Some(Token::generate()), ..ClientTls::default() };
         for endpoint in
             ["http://127.0.0.1:1", "http://localhost:1", "http://[::1]:1", "https://example.org:1"]
@@ -226,20 +228,20 @@ mod tests {
     }
 
     #[test]
-    fn closed_connection_is_put_down_to_a_certificate_only_where_none_was_given() {
+    fn closed_connection_hints_at_certificate_only_if_missing() {
         let mut status = Status::unavailable("transport error");
         status.set_source(Arc::new(io::Error::from(io::ErrorKind::BrokenPipe)));
-        let bare = ClientTls { ca_pem: Some(Vec::new()), ..ClientTls::default() };
-        let words = bare.explain(&status);
-        assert!(words.ends_with("it may ask for a certificate, and none was given"), "{words}");
-        let known = ClientTls { identity_pem: Some((Vec::new(), Vec::new())), ..bare };
-        assert_eq!(known.explain(&status), photon_dial::CLOSED);
+        let ca_only = ClientTls { ca_pem: Some(Vec::new()), ..ClientTls::default() };
+        let message = ca_only.explain(&status);
+        assert!(message.ends_with("it may ask for a certificate, and none was given"), "{message}");
+        let with_identity = ClientTls { identity_pem: Some((Vec::new(), Vec::new())), ..ca_only };
+        assert_eq!(with_identity.explain(&status), photon_dial::CLOSED);
     }
 
     #[test]
     fn credentials_are_not_in_debug_output() {
         let credentials = ClientTls { token: Some(Token::generate()), ..ClientTls::default() };
-        let shown = format!("{credentials:?} {:?}", credentials.bearer());
-        assert!(!shown.contains("pct_"), "{shown}");
+        let debug_output = format!("{credentials:?} {:?}", credentials.bearer());
+        assert!(!debug_output.contains("pct_"), "{debug_output}");
     }
 }

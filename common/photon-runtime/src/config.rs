@@ -1,10 +1,12 @@
-//! Configuration: built-in defaults, then a file (TOML or JSON), then `<SERVICE>__A__B` variables, then `--set a.b=c`.
+//! Configuration: built-in defaults, then a file (TOML or JSON), then `<SERVICE>__A__B` variables, then
+//! `--set a.b=c`.
 //!
-//! A later layer wins key by key. Whatever is wrong is one [`ConfigError`] that names where the value came from (the
-//! file, the variable as it is really called, the flag), the key, what was found and what would be accepted. Unknown
-//! keys are errors, with the nearest known one: a misspelt limit that is silently ignored is worse than no limit.
+//! Later layers override earlier ones key by key. Any problem is reported as one [`ConfigError`] that names
+//! the value's origin (file, exact variable name or flag), the key, the value and the accepted values. An
+//! unknown key is an error, with the closest known key as a suggestion, because silently ignoring a misspelt
+//! limit is worse than having no limit.
 //!
-//! Services embed the four sections of [`CommonRef`] in a struct of their own with
+//! Services embed the four sections of [`CommonRef`] in their own struct, with
 //! `#[serde(default, deny_unknown_fields)]` on it and on every section.
 
 mod check;
@@ -25,13 +27,14 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use self::layer::Layer;
 pub(crate) use self::{
-    check::check_common, schema::schema, syntax::toml_problem, unknown_variables::unread_variables,
+    check::check_common, schema::schema, syntax::toml_problem,
+    unknown_variables::misspelled_variable_warnings,
 };
 pub use self::{
     common::{AuthConfig, CommonRef, HasCommon, LogConfig, LogFormat, ServerConfig, TlsConfig},
     error::{ConfigError, Origin},
     keys::keys,
-    preflight::{check_address, check_folder},
+    preflight::{check_address, check_writable_dir},
 };
 
 /// Where a configuration is read from. Nothing here is read before [`load`] is called.
@@ -41,14 +44,14 @@ pub struct Sources {
     pub service: &'static str,
     /// The config file, TOML unless its name ends in `.json`.
     pub file: Option<PathBuf>,
-    /// Environment variables; those without the prefix are passed over.
+    /// Environment variables. Those without the service's prefix are ignored.
     pub variables: Vec<(String, String)>,
-    /// `key=value` settings of the command line.
+    /// `key=value` settings from the command line.
     pub settings: Vec<String>,
 }
 
 impl Sources {
-    /// Sources with the variables of this process.
+    /// Creates sources that include this process's environment variables.
     pub fn of_process(service: &'static str, file: Option<PathBuf>, settings: Vec<String>) -> Self {
         let variables = std::env::vars_os()
             .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
@@ -67,29 +70,29 @@ impl Sources {
     }
 }
 
-/// Reads a configuration and checks it: first what every service has, then `validate`.
+/// Loads a configuration, validates the common sections, and then calls `validate`.
 ///
 /// # Errors
-/// The first thing that is wrong, with where it came from.
+/// The first problem found, with the origin of the offending value.
 pub fn load<C>(sources: &Sources, validate: fn(&C) -> Result<(), ConfigError>) -> Result<C, ConfigError>
 where
     C: Serialize + DeserializeOwned + Default + HasCommon,
 {
-    let found = Found::merge(Figment::from(Serialized::defaults(C::default())), sources)?;
+    let merged = MergedLayers::merge(Figment::from(Serialized::defaults(C::default())), sources)?;
     // `Figment::extract` would compile the deserializer of each section six times.
-    let config: C = found.root.deserialize().map_err(|error| found.explain(error))?;
-    check_common(&config.common()).and_then(|()| validate(&config)).map_err(|error| found.locate(error))?;
+    let config: C = merged.root.deserialize().map_err(|error| merged.explain(error))?;
+    check_common(&config.common()).and_then(|()| validate(&config)).map_err(|error| merged.locate(error))?;
     Ok(config)
 }
 
-/// The merged layers, asked where a value came from.
-struct Found {
+/// The merged configuration, which tracks the origin of each value.
+struct MergedLayers {
     figment: Figment,
     layers: Vec<Layer>,
     root: Value,
 }
 
-impl Found {
+impl MergedLayers {
     fn merge(defaults: Figment, sources: &Sources) -> Result<Self, ConfigError> {
         let layers = sources.layers()?;
         let mut figment = defaults;
@@ -115,15 +118,15 @@ impl Found {
         self.layers.get(index).map(|layer| layer.origin().clone())
     }
 
-    /// Adds to an error about a value where that value came from.
+    /// Adds the offending value's origin to a validation error.
     fn locate(&self, error: ConfigError) -> ConfigError {
-        error.located(|key| self.origin(self.figment.find_metadata(key)))
+        error.with_origin(|key| self.origin(self.figment.find_metadata(key)))
     }
 
     fn explain(&self, error: figment::Error) -> ConfigError {
         let tag = self.innermost(&error.path).tag();
         let origin = self.origin(self.figment.get_metadata(tag));
-        let found = self.figment.find_value(&error.path.join(".")).ok();
-        explain::explain(error, origin, found)
+        let value = self.figment.find_value(&error.path.join(".")).ok();
+        explain::explain(error, origin, value)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use prometheus_client::metrics::gauge::Gauge;
 
-/// The connections at all ports of a process. Clones are of the same.
+/// Counts the connections on all ports of a process. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub struct Connections {
     pub(crate) open: Gauge,
@@ -12,19 +12,18 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// How many are open.
+    /// The number of open connections.
     pub fn open(&self) -> u32 {
         u32::try_from(self.open.get()).unwrap_or_default()
     }
 
-    /// How many may be. 0: the process does not serve yet.
+    /// The maximum number of connections, or 0 if the process is not serving yet.
     pub fn limit(&self) -> u32 {
         self.limit.get().copied().unwrap_or_default()
     }
 
-    /// Notes how many each of `ports` may have.
-    pub(crate) fn bound(&self, each: u32, ports: u32) {
-        // A process serves once.
-        self.limit.get_or_init(|| each.saturating_mul(ports));
+    pub(crate) fn set_limit(&self, per_port: u32, ports: u32) {
+        // A process starts its servers only once, so the limit never changes.
+        self.limit.get_or_init(|| per_port.saturating_mul(ports));
     }
 }

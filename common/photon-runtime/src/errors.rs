@@ -1,6 +1,6 @@
 //! Formats an error and its chain of causes on one line.
 //!
-//! Messages never repeat their source, so the chain can be joined without saying anything twice.
+//! Messages never repeat their source, so the joined chain has no duplicates.
 
 use std::{error::Error, fmt};
 

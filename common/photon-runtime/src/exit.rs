@@ -2,13 +2,14 @@
 
 use std::io::{self, Write as _};
 
-/// Ends the process at once, with this exit code.
+/// Exits the process immediately with `code`, without running exit handlers.
 ///
-/// A process that ends in order runs the destructors of its C++ libraries while other threads go on. A database that is
-/// being written or closed then finds its locks gone, and aborts the process. Nothing here needs those destructors.
+/// A normal exit runs the destructors of C++ libraries while other threads are still running. A database that
+/// is being written or closed then uses destroyed locks and aborts the process. Nothing here needs those
+/// destructors.
 pub fn end_process(code: u8) -> ! {
-    // A closed stdout leaves nobody to tell.
+    // Ignore the error: stdout may be closed.
     drop(io::stdout().flush());
-    // SAFETY: it takes any number, and does not return.
+    // SAFETY: `_exit` accepts any exit code and does not return.
     unsafe { nix::libc::_exit(code.into()) }
 }

@@ -1,8 +1,8 @@
-//! Feature levels, by which a migration or a new restriction waits until all nodes understand it.
+//! Feature levels, which delay a migration or a new restriction until all nodes support it.
 //!
-//! Each process reports the level of its build in its health report. [`require`] asks all of them, every time.
-//! No level is stored, so a downgrade or a restore cannot leave a stale one behind. A node that is down blocks
-//! the caller until it returns or is removed. Servers wait by a [`FeatureGate`].
+//! Each process includes the level of its build in its health report. [`require`] queries all processes on
+//! every call. No level is stored, so a downgrade or a restore cannot leave a stale one behind. A node that
+//! is down blocks the caller until it returns or is removed. Servers wait on a [`FeatureGate`].
 //!
 //! | level | meaning |
 //! | --- | --- |
@@ -29,10 +29,12 @@ use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_t
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
 pub const CURRENT: u32 = PROJECT_ISOLATION;
 
-/// The system project, owners of names, shared ports, closed nodes, project budgets and tunnel encryption.
+/// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
+/// tunnel encryption.
 pub const PROJECT_ISOLATION: u32 = 2;
 
-/// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per line.
+/// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per
+/// line.
 pub const ENDPOINTS_FILE: &str = "endpoints.txt";
 
 const ROSTER_FILE: &str = "machines.toml";
@@ -43,7 +45,8 @@ const VOTER_PORT: u16 = 7001;
 const PROBES_MAX: usize = 32;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reason why a feature level is not confirmed. Callers report it in a health condition and try again later.
+/// The reason why a feature level is not confirmed. Callers report it in a health condition and try again
+/// later.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FeatureLevelError {
@@ -83,8 +86,8 @@ struct Report {
 
 /// Confirms that every process on every node runs with at least the `required` level. They need not be ready.
 ///
-/// `ca_file` is a service's `tls.ca` or a command's CA certificate; the list of nodes is beside it. The result
-/// holds for this moment: an older node can still join or start later.
+/// `ca_file` is a service's `tls.ca` or a command's CA certificate; the list of nodes is beside it. The
+/// result holds for this moment: an older node can still join or start later.
 ///
 /// # Errors
 /// When the nodes are unknown, or for the first process that is outdated or does not answer in 5 seconds.
@@ -102,7 +105,7 @@ pub async fn require(
     Ok(())
 }
 
-/// The URLs of the processes that [`require`] asks.
+/// Returns the URLs of the processes that [`require`] queries.
 ///
 /// # Errors
 /// [`FeatureLevelError::UnknownNodes`]

@@ -1,12 +1,13 @@
-//! The server of gRPC and HTTP: what a service adds to it, and the gates before every call.
+//! The gRPC and HTTP server: service registration and request admission.
 //!
-//! One connection is one task: TLS, then the identity of its certificate, once; then HTTP/2 or HTTP/1.1. Every call on it
-//! passes the same gates in the same order: who is it ([`Authenticator`](crate::Authenticator)), is there room, how long
-//! may it take; then the service. Health and reflection are services like any other and stand behind the same gates, and
-//! so do RPCs in JSON, which every control API has, and plain HTTP, where a service has it.
+//! Each connection runs in one task, which completes the TLS handshake, reads the client certificate's
+//! identity once, and then serves HTTP/2 or HTTP/1.1. Before it reaches its service, every call passes the
+//! same checks in the same order: authentication ([`Authenticator`](crate::Authenticator)), the concurrency
+//! limit and the deadline. This includes health checks, reflection, the JSON form of the control API, and
+//! plain HTTP requests.
 //!
-//! It is built on hyper and not on tonic's own server, which routes through a second router with boxes of its own,
-//! closes connections without a count of what was cut, and looks at the certificate again in every call.
+//! The server is built directly on hyper. Tonic's server adds a second router with its own boxing, does not
+//! count the connections that it aborts, and reads the certificate again for every call.
 
 mod api;
 mod body;
@@ -38,48 +39,48 @@ pub use self::{
     descriptors::{DescriptorError, RpcPath, rpc_paths},
 };
 pub(crate) use self::{
-    call::Rules,
+    call::Dispatcher,
     concurrency::ConcurrencyLimit,
-    listener::{Gates, Served, serve},
+    listener::{DrainOutcome, ListenerConfig, serve},
     metrics::GrpcMetrics,
     router::{Router, RouterError},
 };
 use self::{json::JsonPaths, service::Handler};
 use crate::service::BoxError;
 
-/// What a service serves by gRPC. Health and reflection are added to it.
+/// The gRPC services of a port. Health and reflection are added automatically.
 ///
-/// Each added service bounds what it reads, by tonic's `max_decoding_message_size` and
+/// Each service must limit its own request size, by setting tonic's `max_decoding_message_size` to
 /// [`ServerConfig::message_size_max`](crate::ServerConfig::message_size_max).
 #[derive(Default)]
 pub struct GrpcServer {
     services: Vec<(&'static str, Box<dyn Handler>)>,
     descriptors: Vec<&'static [u8]>,
-    /// Those that are not for users.
+    /// The names of the services that are not part of the public API.
     internal: BTreeSet<&'static str>,
     rules: RpcRules,
     json: Vec<JsonPaths>,
-    http: Option<Http>,
-    tells_in_go: bool,
+    http: Option<HttpFallback>,
+    has_go_metrics: bool,
 }
 
-/// What answers requests that are no calls.
-struct Http {
+/// The handler for requests that are not RPCs.
+struct HttpFallback {
     handler: Box<dyn Handler>,
-    /// Paths that are let in however many calls are in flight.
+    /// Paths that are exempt from the limit on in-flight calls.
     vital: &'static [&'static str],
-    /// Requests last, and end by themselves.
-    lasts: bool,
+    /// Whether requests are long-lived and left to finish during a drain.
+    is_long_lived: bool,
 }
 
-/// RPCs for which not the usual rules hold, as `/package.Service/Method`.
+/// RPCs that are exempt from the default limits, as `/package.Service/Method`.
 #[derive(Debug, Default)]
 pub(crate) struct RpcRules {
-    /// They last, and end when the process drains.
+    /// Long-lived RPCs that are terminated when the process drains.
     streams: BTreeSet<&'static str>,
-    /// They last, and end by themselves.
+    /// Long-lived RPCs that are left to finish when the process drains.
     finishing: BTreeSet<&'static str>,
-    /// They are let in however many calls are in flight.
+    /// RPCs that are exempt from the limit on in-flight calls.
     vital: BTreeSet<&'static str>,
 }
 
@@ -89,39 +90,40 @@ impl GrpcServer {
         Self::default()
     }
 
-    /// Adds an encoded `FileDescriptorSet`. Every service that is added must be in one: calls are routed, counted and
-    /// reflected by it.
+    /// Adds an encoded `FileDescriptorSet`. Every service needs a descriptor, which is used for routing,
+    /// metrics and reflection.
     #[must_use]
     pub fn descriptors(mut self, encoded: &'static [u8]) -> Self {
         self.descriptors.push(encoded);
         self
     }
 
-    /// Names RPCs, as `/package.Service/Method`, that last: they have no deadline but the caller's and are not counted
-    /// as calls in flight. Their responses end, with UNAVAILABLE, when the process drains.
+    /// Marks RPCs, given as `/package.Service/Method`, as long-lived. Only the caller's deadline applies to
+    /// them, and they do not count as in-flight calls. Their responses end with UNAVAILABLE when the process
+    /// drains.
     #[must_use]
     pub fn streams(mut self, paths: &[&'static str]) -> Self {
         self.rules.streams.extend(paths);
         self
     }
 
-    /// Names RPCs that last as [`GrpcServer::streams`] do, but end by themselves when the process drains, after they
-    /// have answered what they took. The process waits for them no longer than for calls.
+    /// Like [`GrpcServer::streams`], for RPCs that handle a drain themselves: they respond to the requests
+    /// that they have accepted and then finish. The usual drain timeout applies.
     #[must_use]
     pub fn finishing(mut self, paths: &[&'static str]) -> Self {
         self.rules.finishing.extend(paths);
         self
     }
 
-    /// Names RPCs that are let in however many calls are in flight: few and small ones by which nodes keep each other
-    /// alive. Were they refused under load, the load would take the cluster down.
+    /// Exempts RPCs from the limit on in-flight calls. Use it for small, infrequent calls such as heartbeats
+    /// between nodes: shedding those under load would take the cluster down.
     #[must_use]
     pub fn vital(mut self, paths: &[&'static str]) -> Self {
         self.rules.vital.extend(paths);
         self
     }
 
-    /// Adds a service as tonic generates it, with or without an interceptor.
+    /// Adds a tonic-generated service, with or without an interceptor.
     #[must_use]
     pub fn service<S, B>(mut self, service: S) -> Self
     where
@@ -133,8 +135,8 @@ impl GrpcServer {
         self
     }
 
-    /// As [`GrpcServer::service`], for what only processes of this cloud ask each other: no program can call it in JSON, and
-    /// the API's document does not have it.
+    /// Like [`GrpcServer::service`], for a service that only the cloud's own processes call. It has no JSON
+    /// form and is omitted from the OpenAPI document.
     #[must_use]
     pub fn internal<S, B>(mut self, service: S) -> Self
     where
@@ -146,9 +148,11 @@ impl GrpcServer {
         self.service(service)
     }
 
-    /// Lets RPCs be called in JSON as clients of grpc-gateway do it, which is for protocols that have such clients: each at a
-    /// path of its own, given with the RPC's as `/package.Service/Method`. Their messages are in `descriptors`, an encoded
-    /// `FileDescriptorSet`; one may have `bytes_max` bytes of JSON. What holds for an RPC holds for it in JSON.
+    /// Serves RPCs as JSON in the style of grpc-gateway, for protocols whose clients expect that.
+    ///
+    /// `paths` maps each HTTP path to its RPC's `/package.Service/Method`. `descriptors` is the encoded
+    /// `FileDescriptorSet` that defines the messages, and `bytes_max` limits the size of one JSON message. An
+    /// RPC's rules also apply to its JSON form.
     #[must_use]
     pub fn json(
         mut self,
@@ -160,16 +164,16 @@ impl GrpcServer {
         self
     }
 
-    /// Counts its RPCs under the names that servers in Go have for that, too.
+    /// Also exports RPC metrics under the names that Go gRPC servers use.
     #[must_use]
     pub fn metrics_as_in_go(mut self) -> Self {
-        self.tells_in_go = true;
+        self.has_go_metrics = true;
         self
     }
 
-    /// Answers all other requests, over HTTP/1.1 and HTTP/2, e.g. by an `axum::Router`. They are counted and bounded as
-    /// calls are; `server.request_timeout_ms` is the time until an answer begins. Paths in `vital`, such as those of
-    /// probes, are let in however many calls are in flight.
+    /// Serves all non-RPC requests over HTTP/1.1 and HTTP/2 with `service`, such as an `axum::Router`. They
+    /// are counted and limited like RPCs; `server.request_timeout_ms` limits the time until the response
+    /// starts. Paths in `vital`, such as health probes, are exempt from the limit on in-flight calls.
     #[must_use]
     pub fn http<S, B>(mut self, service: S, vital: &'static [&'static str]) -> Self
     where
@@ -177,12 +181,12 @@ impl GrpcServer {
         S: Clone + Send + Sync + 'static,
         B: HttpBody<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        self.http = Some(Http { handler: service::handler(service), vital, lasts: false });
+        self.http = Some(HttpFallback { handler: service::handler(service), vital, is_long_lived: false });
         self
     }
 
-    /// As [`GrpcServer::http`], for requests and answers that may take as long as their data needs. The service bounds their
-    /// number and their time by itself; when the process drains, it waits for them no longer than for calls.
+    /// Like [`GrpcServer::http`], for long-running transfers. The service must enforce its own concurrency
+    /// limit and timeouts. The usual drain timeout applies.
     #[must_use]
     pub fn lasting_http<S, B>(mut self, service: S) -> Self
     where
@@ -190,7 +194,8 @@ impl GrpcServer {
         S: Clone + Send + Sync + 'static,
         B: HttpBody<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        self.http = Some(Http { handler: service::handler(service), vital: &[], lasts: true });
+        self.http =
+            Some(HttpFallback { handler: service::handler(service), vital: &[], is_long_lived: true });
         self
     }
 }

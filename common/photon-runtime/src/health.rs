@@ -1,7 +1,7 @@
-//! Readiness: named conditions, each kept by whoever knows whether it holds, and the draining that overrides them.
+//! Process readiness: named conditions, each reported by the component that owns it. Draining overrides them.
 //!
-//! A condition is not met until its owner says so: a process never looks ready because somebody forgot to report.
-//! `/readyz` and gRPC health read this one state, so they cannot disagree.
+//! A condition starts unmet, so a missing report never makes the process look ready. `/readyz` and gRPC
+//! health read the same state, so they cannot disagree.
 
 mod grpc;
 mod report;
@@ -12,33 +12,33 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub(crate) use self::{grpc::Server, report::About};
+pub(crate) use self::{grpc::Server, report::ProcessInfo};
 pub use self::{report::PROCESS_METADATA, warning::Warning};
 
-/// The readiness of the process. Clones are of the same process.
+/// The readiness of the process. Clones share the state.
 #[derive(Debug, Clone)]
 pub struct Health(watch::Sender<Readiness>);
 
-/// What is known about the readiness of the process; what `/readyz` shows.
+/// A snapshot of the process's readiness, as `/readyz` reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Readiness {
-    /// The process is on its way out; not ready whatever the conditions say.
+    /// Whether the process is shutting down. A draining process is never ready.
     pub draining: bool,
-    /// Every condition by its name.
+    /// The conditions, keyed by name.
     pub conditions: BTreeMap<&'static str, State>,
 }
 
 /// The state of one condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct State {
-    /// Whether it is met.
+    /// Whether the condition is met.
     pub ok: bool,
-    /// Why not; or, of one that is met, what there is to know.
+    /// The reason why the condition is unmet, or an informational note if it is met.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// A handle with which the owner of a condition reports it.
+/// A handle for reporting the state of one condition.
 #[derive(Debug, Clone)]
 pub struct Condition {
     name: &'static str,
@@ -52,26 +52,26 @@ impl Default for Health {
 }
 
 impl Readiness {
-    /// Whether calls are welcome.
+    /// Whether all conditions are met and the process is not draining.
     pub fn is_ready(&self) -> bool {
         !self.draining && self.conditions.values().all(|state| state.ok)
     }
 }
 
 impl Health {
-    /// Adds a condition, not met until its handle says so.
+    /// Adds a condition, which is unmet until it is reported through the returned handle.
     pub fn condition(&self, name: &'static str) -> Condition {
         let condition = Condition { name, health: self.0.clone() };
         condition.not_ready("not reported yet");
         condition
     }
 
-    /// The readiness now.
+    /// Returns the current readiness.
     pub fn readiness(&self) -> Readiness {
         self.0.borrow().clone()
     }
 
-    /// The readiness now and whenever it changes.
+    /// Subscribes to readiness changes.
     pub fn watch(&self) -> watch::Receiver<Readiness> {
         self.0.subscribe()
     }
@@ -82,25 +82,25 @@ impl Health {
 }
 
 impl Condition {
-    /// It is met.
+    /// Marks the condition as met.
     pub fn ok(&self) {
         self.set(State { ok: true, reason: None });
     }
 
-    /// It is met, and there is something to know, such as how old the data is.
+    /// Marks the condition as met, with a note such as the age of the data.
     pub fn ok_with(&self, note: impl Into<String>) {
         self.set(State { ok: true, reason: Some(note.into()) });
     }
 
-    /// It is not met.
-    pub fn not_ready(&self, why: impl Into<String>) {
-        self.set(State { ok: false, reason: Some(why.into()) });
+    /// Marks the condition as unmet.
+    pub fn not_ready(&self, reason: impl Into<String>) {
+        self.set(State { ok: false, reason: Some(reason.into()) });
     }
 
     fn set(&self, state: State) {
         self.health.send_if_modified(|readiness| {
-            let before = readiness.conditions.insert(self.name, state);
-            before.as_ref() != readiness.conditions.get(self.name)
+            let previous = readiness.conditions.insert(self.name, state);
+            previous.as_ref() != readiness.conditions.get(self.name)
         });
     }
 }
@@ -110,9 +110,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn process_is_ready_when_every_condition_says_so() {
+    fn ready_only_when_all_conditions_are_met() {
         let health = Health::default();
-        let (raft, disk) = (health.condition("raft"), health.condition("disk"));
+        let raft = health.condition("raft");
+        let disk = health.condition("disk");
         raft.ok();
         assert!(!health.readiness().is_ready());
         disk.ok_with("80 % full");
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn draining_process_is_not_ready_whatever_its_conditions_say() {
+    fn draining_overrides_conditions() {
         let health = Health::default();
         let condition = health.condition("raft");
         health.drain();
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn same_report_twice_is_no_change() {
+    fn repeated_report_does_not_notify_watchers() {
         let health = Health::default();
         let condition = health.condition("raft");
         let mut watch = health.watch();

@@ -1,6 +1,6 @@
 //! The SPIFFE identity of a certificate: `spiffe://<cluster>/<service>/<node>`, its only URI name.
 //!
-//! A certificate without such a name, or with two, identifies nobody; that is an error, never a default identity.
+//! A certificate with no URI name, or with several, is an error. There is no default identity.
 
 use std::{fmt, str::FromStr};
 
@@ -9,7 +9,7 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 const SCHEME: &str = "spiffe://";
 const SEGMENT_BYTES_MAX: usize = 63;
 
-/// A service's process, by name. Displayed as its URI.
+/// The identity of one process of a service. Displayed as its SPIFFE URI.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Identity {
     /// Name of the cloud.
@@ -20,41 +20,42 @@ pub struct Identity {
     pub node: String,
 }
 
-/// Why there is no identity.
+/// An error from reading or validating an identity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// The bytes are no certificate.
+    /// The input is not a valid X.509 certificate.
     #[error("it is not an X.509 certificate")]
     NotACertificate,
-    /// There must be one URI name, and there are none or several.
+    /// The certificate does not have exactly one URI name.
     #[error("it has {0} URI names; exactly one is needed, spiffe://<cluster>/<service>/<node>")]
     UriNames(usize),
     /// The URI is not an identity.
     #[error("its name {0:?} is not spiffe://<cluster>/<service>/<node>")]
     NotAnIdentity(String),
-    /// The identity is of another cloud.
+    /// The identity belongs to a different cluster.
     #[error("it is {found}, of another cluster than {cluster}")]
     OtherCluster {
-        /// Who it is.
+        /// The certificate's identity.
         found: String,
-        /// Whose certificates count here.
+        /// The expected cluster.
         cluster: String,
     },
 }
 
 impl Identity {
-    /// An identity of its parts.
+    /// Builds an identity from its segments.
     ///
     /// # Errors
-    /// When a part has other characters than letters, digits, `.`, `_` and `-`, or is longer than 63 bytes.
+    /// If a segment is empty, exceeds 63 bytes, or has characters other than letters, digits, `.`, `_` and
+    /// `-`.
     pub fn new(cluster: &str, service: &str, node: &str) -> Result<Self, IdentityError> {
         format!("{SCHEME}{cluster}/{service}/{node}").parse()
     }
 
-    /// The identity in a certificate (DER).
+    /// Reads the identity from a DER-encoded certificate.
     ///
     /// # Errors
-    /// When it has not exactly one.
+    /// If the certificate is malformed or does not have exactly one URI name that is a valid identity.
     pub fn of_certificate(der: &[u8]) -> Result<Self, IdentityError> {
         let (_, certificate) =
             parse_x509_certificate(der).map_err(|_detail| IdentityError::NotACertificate)?;
@@ -68,7 +69,7 @@ impl Identity {
         }
     }
 
-    /// This identity, provided that it is of `cluster`.
+    /// Returns the identity if it belongs to `cluster`.
     ///
     /// # Errors
     /// [`IdentityError::OtherCluster`]
@@ -89,18 +90,18 @@ fn uri<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
     }
 }
 
-/// Whether a text can be a part of an identity.
+/// Whether `text` is a valid segment of an identity.
 pub(crate) fn is_segment(text: &str) -> bool {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    (1..=SEGMENT_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    (1..=SEGMENT_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
 impl FromStr for Identity {
     type Err = IdentityError;
 
     fn from_str(text: &str) -> Result<Self, IdentityError> {
-        let wrong = || IdentityError::NotAnIdentity(text.to_owned());
-        let path = text.strip_prefix(SCHEME).ok_or_else(wrong)?;
+        let invalid = || IdentityError::NotAnIdentity(text.to_owned());
+        let path = text.strip_prefix(SCHEME).ok_or_else(invalid)?;
         let parts = path.split('/').collect::<Vec<_>>();
         match parts.as_slice() {
             [cluster, service, node] if parts.iter().all(|part| is_segment(part)) => Ok(Self {
@@ -108,7 +109,7 @@ impl FromStr for Identity {
                 service: (*service).to_owned(),
                 node: (*node).to_owned(),
             }),
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         }
     }
 }
@@ -124,14 +125,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identity_is_read_back_as_it_is_written() {
+    fn identity_round_trips() {
         let identity = Identity::new("photon", "flaredb", "1").unwrap();
         assert_eq!(identity.to_string(), "spiffe://photon/flaredb/1");
         assert_eq!(identity.to_string().parse(), Ok(identity));
     }
 
     #[test]
-    fn anything_but_three_plain_segments_is_no_identity() {
+    fn rejects_malformed_uris() {
         for text in [
             "",
             "https://photon/flaredb/1",
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn identity_of_another_cluster_is_refused() {
+    fn rejects_identity_from_other_cluster() {
         let identity = Identity::new("proton", "flaredb", "1").unwrap();
         assert!(matches!(identity.in_cluster("photon"), Err(IdentityError::OtherCluster { .. })));
     }

@@ -1,25 +1,25 @@
 //! The server runtime that all PhotonCloud services share: everything between `main` and the service.
 //!
-//! A service implements [`Service`] (its name, its config type, its `start`) and its whole `main` is
-//! [`run::<S>()`](run()). The runtime reads the configuration, sets up tracing, loads the certificate, binds the ports,
-//! starts the service, answers health and metrics, and on SIGTERM drains: first NOT_SERVING, then no new
-//! connections, then the calls in flight, then the tasks, all within a bound.
+//! A service implements [`Service`] (its name, config type and `start`), and its whole `main` is
+//! [`run::<S>()`](run()). The runtime reads the configuration, sets up tracing, loads the certificate, binds
+//! the ports, starts the service, and serves health and metrics. On SIGTERM it drains within a deadline: it
+//! reports NOT_SERVING, stops accepting connections, waits for calls in flight, and then stops the tasks.
 //!
 //! # Invariants
-//! - Whoever calls is known: there is no RPC on the process's own port, not even health or reflection, that answers
-//!   without a [`Principal`]; and what a principal may do is decided in [`authorize()`] and nowhere else. A port of its
-//!   own for a foreign protocol ([`OpenPort`]) has no principals, and so nothing there can pass for one.
-//! - Every call has a deadline or is a stream that ends when the process drains; every message, queue and connection
-//!   count has a limit.
-//! - Every task is joined by shutdown, or reported by name as not having ended in time.
-//! - A wrong configuration is refused before anything is bound or opened, with one message that names the file, flag
-//!   or variable, the key, what was found and what would be accepted.
+//! - Every RPC on the process's own port, including health and reflection, requires a [`Principal`]. All
+//!   authorization decisions are made in [`authorize()`]. A separate port for a third-party protocol
+//!   ([`OpenPort`]) has no principals, so its callers cannot pose as one.
+//! - Every call has a deadline, or is a stream that ends when the process drains. Message sizes, queues and
+//!   connection counts are bounded.
+//! - Shutdown joins every task, or reports by name those that did not finish in time.
+//! - An invalid configuration is rejected before anything is bound or opened. The error names the file, flag
+//!   or variable, the key, the value and the accepted values.
 //!
-//! # What it refuses to do
-//! Plaintext on anything but loopback; a server that nobody could authenticate to; a certificate of another service
-//! or cluster. It knows no service's protobuf.
+//! # Restrictions
+//! The runtime rejects plaintext except on loopback, a server with no way to authenticate callers, and a
+//! certificate of another service or cluster. It does not depend on any service's protobuf definitions.
 //!
-//! What command lines share, those of servers and `photon` alike, is in [`operator`] and [`output`].
+//! [`operator`] and [`output`] hold the command-line code shared by the servers and `photon`.
 
 mod admin;
 pub mod auth;
@@ -65,7 +65,7 @@ mod whole_file;
 pub use auth::{Authenticator, TokenSource, TokensUnread};
 pub use authorize::{Action, Denied, Resource, SYSTEM_PROJECT, authorize, authorize_zone};
 pub use budget::{Budget, BudgetPermit};
-pub use ca_discovery::{Introduction, IntroductionError, authority_sha256};
+pub use ca_discovery::{CaDiscoveryError, CaPin, authority_sha256};
 pub use client::ClientTls;
 pub use config::{
     AuthConfig, CommonRef, ConfigError, HasCommon, LogConfig, LogFormat, ServerConfig, TlsConfig,

@@ -2,33 +2,33 @@
 
 use crate::ConfigError;
 
-/// Longest name of a machine: what a host may be called.
+/// The maximum length of a node name, equal to that of a host name.
 const NAME_BYTES_MAX: usize = 253;
 
-/// What the host is called, if it has a name.
+/// Returns the host name, if one is set.
 pub fn host() -> Option<String> {
     let host = nix::sys::utsname::uname().ok();
     let name = host.and_then(|host| host.nodename().to_str().map(str::to_owned));
     name.filter(|name| !name.is_empty())
 }
 
-/// Checks what `node.name` says, which is a part of the keys of records. It may be empty.
+/// Validates `node.name`, which becomes part of record keys. It may be empty.
 ///
 /// # Errors
-/// When no machine can be called so.
+/// If the name is too long, or has characters other than letters, digits, `.`, `_` and `-`.
 pub fn check(name: &str) -> Result<(), ConfigError> {
-    let is_char = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
-    if name.len() > NAME_BYTES_MAX || !name.bytes().all(is_char) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+    if name.len() > NAME_BYTES_MAX || !name.bytes().all(is_allowed) {
         let accepted = "letters, digits, '.', '_' and '-'";
         return Err(ConfigError::invalid("node.name", format!("{name:?}"), accepted));
     }
     Ok(())
 }
 
-/// What a machine is called whose `node.name` says this. Where it is empty, the host's name counts.
+/// Returns the configured `node.name`, or the host name if it is empty.
 ///
 /// # Errors
-/// When neither says anything.
+/// If both are empty.
 pub fn name(configured: &str) -> Result<String, ConfigError> {
     if !configured.is_empty() {
         return Ok(configured.to_owned());
@@ -41,12 +41,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_has_a_name_that_can_be_in_a_key() {
-        for fine in ["host-1.example", "a_b", ""] {
-            check(fine).unwrap();
+    fn node_name_is_validated_and_defaults_to_host_name() {
+        for valid in ["host-1.example", "a_b", ""] {
+            check(valid).unwrap();
         }
-        for wrong in ["a/b", "a b", "ä", &"a".repeat(254)] {
-            assert!(check(wrong).unwrap_err().to_string().contains("node.name"), "{wrong}");
+        for invalid in ["a/b", "a b", "ä", &"a".repeat(254)] {
+            assert!(check(invalid).unwrap_err().to_string().contains("node.name"), "{invalid}");
         }
         assert_eq!(name("host-1").unwrap(), "host-1");
         assert!(!name("").unwrap().is_empty());

@@ -1,7 +1,7 @@
 //! The process's Prometheus registry.
 //!
-//! Metrics are named `<service>_<thing>_<unit>[_total]`; [`Metrics::register`] adds the prefix. Text is made when it
-//! is asked for and nothing is kept besides the values.
+//! Metrics are named `<service>_<thing>_<unit>[_total]`; [`Metrics::register`] adds the prefix. Only the
+//! values are stored, and the text is rendered for each scrape.
 
 use std::{
     fmt, fs,
@@ -16,7 +16,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// The registry of the process. Clones are of the same registry.
+/// The metrics registry of the process. Clones share the state.
 #[derive(Clone)]
 pub struct Metrics {
     service: &'static str,
@@ -24,20 +24,20 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// A registry with the metrics of the process itself.
+    /// Creates a registry with the standard `process_*` metrics.
     pub fn new(service: &'static str) -> Self {
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(ProcessMetrics { started: SystemTime::now() }));
+        registry.register_collector(Box::new(ProcessMetrics { started_at: SystemTime::now() }));
         Self { service, registry: Arc::new(Mutex::new(registry)) }
     }
 
     /// Registers metrics whose names get the prefix `<service>_`.
     pub fn register<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
-        // A hyphen is none of the letters of a metric's name.
+        // Metric names cannot contain hyphens.
         register(self.registry().sub_registry_with_prefix(self.service.replace('-', "_")))
     }
 
-    /// Registers metrics and collectors under the names that they have.
+    /// Registers metrics and collectors without the service prefix.
     pub fn register_unprefixed<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
         register(&mut self.registry())
     }
@@ -66,22 +66,23 @@ impl fmt::Debug for Metrics {
 
 #[derive(Debug)]
 struct ProcessMetrics {
-    started: SystemTime,
+    started_at: SystemTime,
 }
 
 impl Collector for ProcessMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let started =
-            self.started.duration_since(UNIX_EPOCH).map(|since| since.as_secs_f64()).unwrap_or_default();
+        let start_time_s =
+            self.started_at.duration_since(UNIX_EPOCH).map(|since| since.as_secs_f64()).unwrap_or_default();
         let mut gauge = |name: &str, help: &str, value: f64| {
             ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
         };
-        gauge("process_start_time_seconds", "When the process started, in seconds since 1970", started)?;
-        let open = fs::read_dir("/proc/self/fd").ok().and_then(|open| u32::try_from(open.count()).ok());
+        gauge("process_start_time_seconds", "When the process started, in seconds since 1970", start_time_s)?;
+        let entries = fs::read_dir("/proc/self/fd").ok();
+        let open_fds = entries.and_then(|entries| u32::try_from(entries.count()).ok());
         for (name, help, value) in [
-            ("process_resident_memory_bytes", "Memory that is resident", resident_bytes()),
-            ("process_open_fds", "Open files and connections", open.map(f64::from)),
-            ("process_max_fds", "Files and connections that may be open", open_max()),
+            ("process_resident_memory_bytes", "Resident memory size", resident_bytes()),
+            ("process_open_fds", "Open files and connections", open_fds.map(f64::from)),
+            ("process_max_fds", "Maximum number of open file descriptors", max_fds()),
         ] {
             value.map_or(Ok(()), |value| gauge(name, help, value))?;
         }
@@ -89,14 +90,14 @@ impl Collector for ProcessMetrics {
     }
 }
 
-/// How many files may be open (proc_pid_limits(5)): the soft limit.
-fn open_max() -> Option<f64> {
+/// Returns the soft limit on open files (proc_pid_limits(5)).
+fn max_fds() -> Option<f64> {
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Resident memory by `/proc/self/status`, which gives it in KiB whatever the page size.
+/// Reads the resident memory size from `/proc/self/status`, which reports KiB regardless of the page size.
 fn resident_bytes() -> Option<f64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exposition_has_the_process_and_the_service_with_its_prefix() {
+    fn encodes_process_and_prefixed_service_metrics() {
         let metrics = Metrics::new("flaredb");
         let writes = Counter::<u64>::default();
         metrics.register(|registry| registry.register("writes", "Writes", writes.clone()));

@@ -1,49 +1,49 @@
-//! The process's limit of open files and connections.
+//! The process's file descriptor limit.
 //!
-//! Every process starts with a soft limit, usually 1,024, and may raise it to its hard limit, usually hundreds of thousands.
-//! The soft one protects programs that call `select`, which ours do not. What the limit is in the end bounds the connections,
-//! so that clients never take the files from those who keep the data.
+//! A process starts with a soft limit, usually 1,024, and may raise it to its hard limit, usually hundreds of
+//! thousands. The soft limit protects programs that call `select`, which ours do not. The resulting limit
+//! caps the number of connections, so that clients cannot use up the descriptors that storage needs.
 
 use std::io;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// With fewer, something is smaller than it could be.
-const ENOUGH: u64 = 4_096;
+/// A lower limit reduces the process's capacity and causes a warning.
+const RECOMMENDED_LIMIT: u64 = 4_096;
 
-/// How many the process may have now.
+/// Returns the current soft limit on open files.
 #[must_use]
 pub fn limit() -> u64 {
     // The call fails only where the system has no such limit.
     getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _hard)| soft)
 }
 
-/// Raises the limit as far as the process may, and says so where that is not far.
+/// Raises the soft limit to the hard limit, and warns if it is still low.
 pub(crate) fn raise() {
-    let raised = getrlimit(Resource::RLIMIT_NOFILE)
+    let result = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard))
         .map_err(io::Error::from);
-    if let Err(error) = raised {
+    if let Err(error) = result {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
     let limit = limit();
-    if limit < ENOUGH {
+    if limit < RECOMMENDED_LIMIT {
         tracing::warn!(
             limit,
-            enough = ENOUGH,
+            enough = RECOMMENDED_LIMIT,
             "the open file limit is low, so this process uses fewer connections and a shorter log; raise \
              LimitNOFILE= of its systemd service, --ulimit nofile= of its container, or ulimit -n"
         );
     }
 }
 
-/// Connections that each of `ports` may have, where `configured` are wanted.
+/// Returns the connection limit per port: `configured`, lowered if necessary to fit the file limit.
 pub(crate) fn connections_max(configured: u32, ports: u32) -> u32 {
-    within(limit(), configured, ports)
+    fit_to_limit(limit(), configured, ports)
 }
 
-/// Half of what may be open is for connections.
-fn within(limit: u64, configured: u32, ports: u32) -> u32 {
+/// Connections may use half of the file descriptors, divided evenly between the ports.
+fn fit_to_limit(limit: u64, configured: u32, ports: u32) -> u32 {
     let share = u32::try_from(limit / 2).unwrap_or(u32::MAX) / ports.max(1);
     if share < configured {
         tracing::warn!(
@@ -60,15 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_leave_half_of_the_files_to_the_data() {
-        assert_eq!(within(524_288, 1_024, 1), 1_024);
-        assert_eq!(within(1_024, 1_024, 1), 512);
-        assert_eq!(within(1_024, 1_024, 2), 256);
-        assert_eq!(within(u64::MAX, 1_024, 2), 1_024);
+    fn connections_use_at_most_half_of_file_limit() {
+        assert_eq!(fit_to_limit(524_288, 1_024, 1), 1_024);
+        assert_eq!(fit_to_limit(1_024, 1_024, 1), 512);
+        assert_eq!(fit_to_limit(1_024, 1_024, 2), 256);
+        assert_eq!(fit_to_limit(u64::MAX, 1_024, 2), 1_024);
     }
 
     #[test]
-    fn limit_is_raised_to_the_hard_one() {
+    fn raises_soft_limit_to_hard_limit() {
         raise();
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         assert_eq!((soft, limit()), (hard, hard));

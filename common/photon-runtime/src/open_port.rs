@@ -1,8 +1,8 @@
-//! A second port, for a protocol that is older than this cloud and brings its own clients.
+//! An additional port for a third-party protocol with its own clients, such as etcd or S3.
 //!
-//! On it nobody is authenticated by the runtime: no call carries a [`Principal`](crate::Principal), and the service
-//! decides by its protocol's own rules, for which it is told the name in the caller's certificate ([`common_name`]). What
-//! the runtime still decides is who may connect, and all of its bounds hold.
+//! The runtime does not authenticate calls on this port, so they carry no [`Principal`](crate::Principal).
+//! The service applies its protocol's own authentication, for which it can read the client certificate's
+//! [`common_name`]. The runtime still enforces the TLS mode and all its limits.
 
 use std::{
     io,
@@ -22,24 +22,24 @@ use crate::{
     service::{Context, StartError},
 };
 
-/// Who may connect to an open port.
+/// The TLS mode of an open port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OpenTls {
-    /// Whoever reaches it, in plaintext.
+    /// Plaintext. Any client may connect.
     Off,
-    /// Whoever reaches it; the server shows its certificate.
+    /// TLS with a server certificate only. Any client may connect.
     Server,
-    /// Who has a certificate of the cloud's CA.
+    /// Mutual TLS. Clients need a certificate signed by the cloud's CA.
     #[default]
     Mutual,
 }
 
-/// The oldest TLS that an open port speaks.
+/// A TLS version: the minimum that a port accepts, or the one that a connection negotiated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(try_from = "Written")]
+#[serde(try_from = "RawTlsVersion")]
 pub enum TlsVersion {
-    /// TLS 1.2, with forward secrecy and authenticated encryption alone.
+    /// TLS 1.2, restricted to AEAD cipher suites with forward secrecy.
     #[default]
     #[serde(rename = "1.2")]
     V1_2,
@@ -48,21 +48,21 @@ pub enum TlsVersion {
     V1_3,
 }
 
-/// A version as people write it; without quotes it is a number.
+/// A version in the configuration, where an unquoted value parses as a number.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum RawTlsVersion {
     Text(String),
     Number(f64),
 }
 
-impl TryFrom<Written> for TlsVersion {
+impl TryFrom<RawTlsVersion> for TlsVersion {
     type Error = String;
 
-    fn try_from(written: Written) -> Result<Self, String> {
-        let text = match written {
-            Written::Text(text) => text,
-            Written::Number(number) => number.to_string(),
+    fn try_from(raw: RawTlsVersion) -> Result<Self, String> {
+        let text = match raw {
+            RawTlsVersion::Text(text) => text,
+            RawTlsVersion::Number(number) => number.to_string(),
         };
         match text.as_str() {
             "1.2" => Ok(Self::V1_2),
@@ -72,16 +72,16 @@ impl TryFrom<Written> for TlsVersion {
     }
 }
 
-/// Where a request comes from. It is in the request's extensions.
+/// The source of a request, stored in its extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
-    /// The other end of the connection. What is IPv4 is told as IPv4, whatever the port is bound to.
+    /// The peer's address. An IPv4-mapped IPv6 address is converted to IPv4.
     pub address: IpAddr,
-    /// The connection's TLS, if it has any.
+    /// The negotiated TLS version, or `None` for plaintext.
     pub tls: Option<TlsVersion>,
 }
 
-/// An open port that is bound.
+/// The listening socket and TLS settings of an open port.
 #[derive(Debug)]
 pub struct OpenPort {
     pub(crate) listener: TcpListener,
@@ -91,22 +91,22 @@ pub struct OpenPort {
 }
 
 impl OpenPort {
-    /// Binds the port that `key` of the configuration names, to be served with this process's certificate and no TLS
-    /// older than `least`. If this process takes over from another one, it gets that one's port.
+    /// Binds the port configured under `key`. With TLS, it uses this process's certificate and requires at
+    /// least `min_version`. During a takeover, the socket is inherited from the old process.
     ///
     /// # Errors
-    /// When it cannot be had, or its TLS needs a certificate that the process does not have.
+    /// If the address cannot be bound, or `mode` needs a certificate and the process has none.
     pub async fn bind(
         key: &'static str,
         address: SocketAddr,
         mode: OpenTls,
-        least: TlsVersion,
+        min_version: TlsVersion,
         context: &Context,
     ) -> Result<Self, StartError> {
         let tls = match (mode, &context.tls) {
             (OpenTls::Off, _) => None,
-            (OpenTls::Server, Some(own)) => Some(own.anybodys(least)?),
-            (OpenTls::Mutual, Some(own)) => Some(own.members(least)?),
+            (OpenTls::Server, Some(process_tls)) => Some(process_tls.server_only_config(min_version)?),
+            (OpenTls::Mutual, Some(process_tls)) => Some(process_tls.mutual_config(min_version)?),
             (OpenTls::Server | OpenTls::Mutual, None) => {
                 return Err(ConfigError::invalid(
                     "tls.cert",
@@ -119,20 +119,20 @@ impl OpenPort {
         Self::listen(key, address, tls, context).await
     }
 
-    /// Binds the port that `key` of the configuration names for callers who know nothing of this cloud but the hash of its CA's
-    /// key ([`Introduction`](crate::Introduction)): they are shown the CA's certificate as well.
+    /// Binds the port configured under `key` for clients that know only the hash of the CA's key
+    /// ([`CaPin`](crate::Introduction)). The server includes the CA certificate in its chain.
     ///
     /// # Errors
-    /// When it cannot be had, or the process has no certificate.
-    pub async fn introduce(
+    /// If the address cannot be bound, or the process has no certificate.
+    pub async fn bind_with_ca_certificate(
         key: &'static str,
         address: SocketAddr,
         context: &Context,
     ) -> Result<Self, StartError> {
-        let Some(own) = &context.tls else {
+        let Some(process_tls) = &context.tls else {
             return Err(ConfigError::invalid("tls.cert", "nothing", "a certificate, which is shown").into());
         };
-        Self::listen(key, address, Some(own.with_authority()?), context).await
+        Self::listen(key, address, Some(process_tls.config_with_ca()?), context).await
     }
 
     async fn listen(
@@ -141,16 +141,17 @@ impl OpenPort {
         tls: Option<Arc<ServerConfig>>,
         context: &Context,
     ) -> Result<Self, StartError> {
-        let failed = |source: io::Error| BindError { key, address, source };
-        let listener = context.takeover.listen(key, address).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let bind_error = |source: io::Error| BindError { key, address, source };
+        let listener = context.takeover.listen(key, address).await.map_err(bind_error)?;
+        let address = listener.local_addr().map_err(bind_error)?;
         Ok(Self { listener, tls, second: None, address })
     }
 
-    /// Serves the same by TLS at a second address, if there is one and the first does not cover it.
+    /// Also serves the port over TLS at `address`, unless that is `None` or the first socket already covers
+    /// it.
     ///
     /// # Errors
-    /// As [`OpenPort::bind`].
+    /// See [`OpenPort::bind`].
     pub async fn with_tls_at(
         mut self,
         key: &'static str,
@@ -162,38 +163,38 @@ impl OpenPort {
             *second == first || (first.ip().is_unspecified() && second.port() == first.port())
         };
         if let Some(address) = address.filter(|address| !is_covered(address)) {
-            self.second =
-                Some(Box::new(Self::bind(key, address, OpenTls::Server, TlsVersion::V1_2, context).await?));
+            let second = Self::bind(key, address, OpenTls::Server, TlsVersion::V1_2, context).await?;
+            self.second = Some(Box::new(second));
         }
         Ok(self)
     }
 
-    /// The address of [`OpenPort::with_tls_at`].
+    /// Returns the address that [`OpenPort::with_tls_at`] bound, if any.
     pub fn tls_address(&self) -> Option<SocketAddr> {
         self.second.as_deref().map(Self::address)
     }
 
-    /// Where it is, with the real port.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// The common name in a certificate that was verified. Put into every request's extensions on an open port.
+/// The common name of a verified client certificate. Stored in each request's extensions on an open port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommonName(Arc<str>);
 
 impl CommonName {
-    /// The last one in the subject of the first certificate, which is the holder's own: Go's programs read it so.
-    pub(crate) fn of(certificates: Option<&[CertificateDer<'_>]>) -> Option<Self> {
+    /// Reads the last common name in the leaf certificate's subject, as Go programs do.
+    pub(crate) fn from_chain(certificates: Option<&[CertificateDer<'_>]>) -> Option<Self> {
         let (_, certificate) = parse_x509_certificate(certificates?.first()?).ok()?;
         let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;
         Some(Self(name.into()))
     }
 }
 
-/// The common name in the certificate that the caller connected with; `None` where the port asks for no certificate, or
-/// the certificate has no such name.
+/// Returns the common name of the caller's certificate, or `None` if the port does not request certificates
+/// or the certificate has no common name.
 pub fn common_name<T>(request: &tonic::Request<T>) -> Option<&str> {
     request.extensions().get::<CommonName>().map(|CommonName(name)| name.as_ref())
 }
@@ -203,11 +204,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_of_tls_is_read_with_and_without_quotes() {
-        for (text, wanted) in
+    fn tls_version_parses_from_string_or_number() {
+        for (text, expected) in
             [("\"1.2\"", Some(TlsVersion::V1_2)), ("1.3", Some(TlsVersion::V1_3)), ("1.1", None)]
         {
-            assert_eq!(serde_json::from_str(text).ok(), wanted, "{text}");
+            assert_eq!(serde_json::from_str(text).ok(), expected, "{text}");
         }
         assert_eq!(serde_json::to_string(&TlsVersion::V1_2).unwrap(), "\"1.2\"");
     }

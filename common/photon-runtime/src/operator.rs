@@ -1,9 +1,9 @@
-//! What every command line of the cloud shares: where the cluster is and who the operator is ([`ConnectionOptions`], [`Contexts`]), a
-//! question before much is deleted ([`confirm()`]), a word about what takes long ([`told`]), how a failure is told and which
-//! exit code it has ([`Exit`]).
+//! Support shared by all CLIs: endpoints and credentials ([`ConnectionOptions`], [`Contexts`]), confirmation
+//! prompts ([`confirm()`]), progress notices ([`with_progress`]), error reports and exit codes ([`Exit`]).
 //!
-//! `photon` writes the context file; `flaredb` and `chainfire` read it, so that an address, a CA and a token are given once.
-//! The context's credentials are sent to no server but those that the context's own CA vouches for.
+//! `photon` writes the context file, and `flaredb` and `chainfire` read it, so that addresses, the CA and the
+//! token are configured once. A context's credentials are sent only to servers whose certificates its own CA
+//! signed.
 
 mod confirm;
 mod context;
@@ -17,11 +17,11 @@ use clap::Command;
 pub use clap_complete::Shell;
 
 pub use self::{
-    confirm::{Alone, confirm},
+    confirm::{NonInteractive, confirm},
     context::{Context, ContextError, Contexts},
-    failure::{Exit, Misuse, report, unreached, usage},
+    failure::{Exit, Misuse, connection_hint, report, usage},
     options::{ConnectionOptions, ConnectionTarget, ConnectionTargetError},
-    wait::{told, unless_ended},
+    wait::{cancel_on_signal, with_progress},
 };
 use crate::output;
 
@@ -34,26 +34,27 @@ pub use self::{ConnectionOptions as Given, ConnectionTarget as Reach, Connection
 /// # Errors
 /// When stdout cannot be written.
 pub fn completions(shell: Shell, mut command: Command) -> io::Result<()> {
-    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    let name = command.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);
     output::bytes(&script)
 }
 
-/// Writes the manual into a folder, which is made if it is not there: a page for the program, and one for each of its verbs.
+/// Writes man pages for the program and each subcommand to `dir`, creating it if necessary.
 ///
 /// # Errors
-/// When the folder takes no files.
-pub fn manual(folder: &Path, command: Command) -> io::Result<()> {
-    let written = fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(command, folder));
-    written.map_err(|error| {
-        let words = format!("cannot write the manual to {}: {error}", folder.display());
-        io::Error::new(error.kind(), words)
+/// If the directory cannot be created or written.
+pub fn manual(dir: &Path, command: Command) -> io::Result<()> {
+    let result = fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(command, dir));
+    result.map_err(|error| {
+        let message = format!("cannot write the manual to {}: {error}", dir.display());
+        io::Error::new(error.kind(), message)
     })
 }
 
-/// The known name that a person most likely meant, if one is near enough to be a misspelling.
-pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// Returns the candidate closest to `word`, if `word` is plausibly a misspelling of it.
+pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let distance = |name: &str| strsim::damerau_levenshtein(word, name);
-    let nearest = known.into_iter().min_by_key(|name| distance(name))?;
+    let nearest = candidates.into_iter().min_by_key(|name| distance(name))?;
     (distance(nearest) <= nearest.len().max(6) / 3).then_some(nearest)
 }

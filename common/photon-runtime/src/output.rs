@@ -1,7 +1,7 @@
 //! CLI output: tables or JSON, from the same rows.
 //!
-//! One way for every binary, so that `photon` and the operator's verbs of a service look alike and can be piped alike.
-//! Data goes to stdout; a reader that went away (`photon … | head`) is no error.
+//! All binaries use this module, so that `photon` and the services' own commands have consistent output. Data
+//! goes to stdout. A broken pipe (`photon … | head`) is not an error.
 
 use std::io::{self, Write as _};
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::secret::hide;
 
-/// How a verb prints what it found.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Output {
     /// Aligned columns under a header.
@@ -19,7 +19,7 @@ pub enum Output {
     Json,
 }
 
-/// Something that a table shows as one row.
+/// A value that can be shown as a table row.
 pub trait Row: Serialize {
     /// Names of the columns.
     const COLUMNS: &'static [&'static str];
@@ -40,7 +40,7 @@ impl Output {
         }
     }
 
-    /// Prints one row: as a table of one, or as a JSON object.
+    /// Prints one row: as a single-row table, or as a JSON object.
     ///
     /// # Errors
     /// When stdout cannot be written.
@@ -51,7 +51,7 @@ impl Output {
         }
     }
 
-    /// Prints one row of an endless list: without a header, or as one line of JSON.
+    /// Prints one row of a stream: without a header, or as one line of JSON.
     ///
     /// # Errors
     /// When stdout cannot be written.
@@ -71,7 +71,7 @@ pub fn line(text: &str) -> io::Result<()> {
     bytes(format!("{text}\n").as_bytes())
 }
 
-/// Writes bytes to stdout as they are.
+/// Writes raw bytes to stdout.
 ///
 /// # Errors
 /// When stdout cannot be written.
@@ -83,12 +83,12 @@ pub fn bytes(bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// A remark on stderr, without secrets; a closed stderr leaves nobody to tell.
+/// Writes a line to stderr with secrets redacted. Write errors are ignored.
 pub fn remark(text: &str) {
     drop(writeln!(io::stderr().lock(), "{}", hide(text)));
 }
 
-/// Beyond so many characters in all, cells are not measured as they are on a screen, which takes long.
+/// Larger tables are aligned by character count, because measuring display width is slow.
 const MEASURED_CHARS_MAX: usize = 1 << 20;
 
 fn table<R: Row>(rows: &[R]) -> String {
@@ -101,16 +101,16 @@ fn table<R: Row>(rows: &[R]) -> String {
 
 fn layout(columns: &[&str], cells: Vec<Vec<String>>) -> String {
     match cells.iter().flatten().map(String::len).sum::<usize>() {
-        0..=MEASURED_CHARS_MAX => aligned(columns, cells),
-        _ => simple(columns, &cells),
+        0..=MEASURED_CHARS_MAX => align_by_display_width(columns, cells),
+        _ => align_by_char_count(columns, &cells),
     }
 }
 
-/// So wide are columns at most: a cell that is longer moves what is behind it, and no other row.
+/// The maximum column width. A longer cell shifts the rest of its own row only.
 const COLUMN_CHARS_MAX: usize = 60;
 
-/// Columns by the number of characters; the last one is as long as it is.
-fn simple(columns: &[&str], rows: &[Vec<String>]) -> String {
+/// Pads each column except the last to a common number of characters.
+fn align_by_char_count(columns: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
         cells
@@ -135,7 +135,7 @@ fn simple(columns: &[&str], rows: &[Vec<String>]) -> String {
     [header].into_iter().chain(rows).collect::<Vec<_>>().join("\n")
 }
 
-fn aligned(columns: &[&str], rows: Vec<Vec<String>>) -> String {
+fn align_by_display_width(columns: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(columns);
@@ -164,20 +164,20 @@ mod tests {
 
     #[test]
     fn columns_are_aligned_and_lines_have_no_trailing_space() {
-        let printed = table(&[Pair("a", 1), Pair("longer", 22)]);
-        assert_eq!(printed, "NAME    COUNT\na       1\nlonger  22");
+        let text = table(&[Pair("a", 1), Pair("longer", 22)]);
+        assert_eq!(text, "NAME    COUNT\na       1\nlonger  22");
         let rows = [Pair("a", 1), Pair("longer", 22)].map(|pair| pair.cells());
-        assert_eq!(simple(Pair::COLUMNS, &rows), printed);
+        assert_eq!(align_by_char_count(Pair::COLUMNS, &rows), text);
     }
 
     #[test]
-    fn large_table_is_not_measured_as_it_is_on_a_screen() {
-        // Longer than what Rust's own formatting pads to.
+    fn large_table_is_aligned_by_char_count() {
+        // Exceeds the maximum padding width of `format!`.
         const WIDTH: usize = 1 << 17;
         let long: &'static str = "x".repeat(WIDTH).leak();
         let rows = (0..=MEASURED_CHARS_MAX / WIDTH).map(|_| Pair(long, 1));
-        // On a screen, these two characters are as wide as four others.
-        let printed = table(&rows.chain([Pair("日本", 1)]).collect::<Vec<_>>());
-        assert_eq!(printed.lines().last().unwrap().chars().count(), COLUMN_CHARS_MAX + "  1".len());
+        // These two characters take four terminal columns.
+        let text = table(&rows.chain([Pair("日本", 1)]).collect::<Vec<_>>());
+        assert_eq!(text.lines().last().unwrap().chars().count(), COLUMN_CHARS_MAX + "  1".len());
     }
 }

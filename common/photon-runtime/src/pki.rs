@@ -1,8 +1,9 @@
-//! The cloud's certificate authority: makes a CA, and certificates signed by it.
+//! The cloud's certificate authority: creates a CA and issues certificates.
 //!
-//! A service's certificate names one identity, `spiffe://<cluster>/<service>/<node>`, and the DNS names and addresses under
-//! which its process is reached; it serves for both ends of a connection. A person's has nothing but their name: no service
-//! takes it for one of its own. Nothing here reads a clock or a file except [`write_private`].
+//! A service certificate contains one identity, `spiffe://<cluster>/<service>/<node>`, and the process's DNS
+//! names and addresses. It is valid for both server and client authentication. A user certificate contains
+//! only a common name, so it cannot be mistaken for a service's. Only [`Validity`] reads the clock, and only
+//! [`write_private`] accesses files.
 
 mod certified;
 mod proof;
@@ -30,18 +31,18 @@ use crate::identity::{Identity, IdentityError};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const LIFETIME_MAX: Duration = DAY.saturating_mul(3_653);
-/// Clocks of two machines differ; a certificate that is valid from this second on is not valid everywhere. A clock that
-/// is an hour behind, as by a wrong time zone, must not refuse new peers.
+/// Certificates are backdated by this much to tolerate clock skew. A node whose clock is an hour behind, for
+/// example because of a wrong time zone, must still accept new peers.
 const CLOCK_SKEW: Duration = Duration::from_secs(2 * 3_600);
 
-/// From when to when a certificate counts. One that a person renews lasts 24 hours to 10 years.
+/// A certificate's validity period. A manually renewed certificate lasts between 24 hours and 10 years.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    from: OffsetDateTime,
-    until: OffsetDateTime,
+    not_before: OffsetDateTime,
+    not_after: OffsetDateTime,
 }
 
-/// A certificate and its private key, PEM.
+/// A PEM-encoded certificate and its private key.
 #[derive(Clone)]
 pub struct Issued {
     /// The certificate.
@@ -50,61 +51,62 @@ pub struct Issued {
     pub key_pem: String,
 }
 
-/// What a service's certificate is to say.
+/// The contents of a service certificate to issue.
 #[derive(Debug, Clone)]
 pub struct Leaf {
-    /// Who it is.
+    /// The SPIFFE identity of the process.
     pub identity: Identity,
-    /// DNS names under which it is reached.
+    /// The DNS names to include as subject alternative names.
     pub dns_names: Vec<String>,
-    /// Addresses under which it is reached.
+    /// The IP addresses to include as subject alternative names.
     pub addresses: Vec<IpAddr>,
-    /// When it counts.
+    /// The validity period.
     pub validity: Validity,
 }
 
-/// Why there is no certificate.
+/// An error from creating or parsing a certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// Lifetimes are bounded.
+    /// The lifetime is outside the allowed range.
     #[error("a lifetime of {found_hours} h, expected 24 h to 10 years")]
     Lifetime {
-        /// The lifetime asked for.
+        /// The requested lifetime.
         found_hours: u64,
     },
-    /// A name cannot be an identity.
+    /// A name is not valid in an identity.
     #[error("a name cannot be in a certificate")]
     Identity(#[from] IdentityError),
-    /// A text is not what it was taken for.
+    /// The input is not a valid certificate.
     #[error("found no certificate, expected PEM with BEGIN CERTIFICATE")]
     Unreadable,
-    /// The CA's files, or a DNS name, cannot be used.
+    /// The CA certificate, a key or a DNS name is invalid.
     #[error("cannot make a certificate")]
     Certificate(#[from] rcgen::Error),
 }
 
 impl Validity {
-    /// Valid for `lifetime` from `now`, and two hours earlier for clocks that are behind.
+    /// Valid for `lifetime` from `now`, and backdated by two hours for clock skew.
     ///
     /// # Errors
     /// [`PkiError::Lifetime`]
     pub fn starting(now: OffsetDateTime, lifetime: Duration) -> Result<Self, PkiError> {
         match (DAY..=LIFETIME_MAX).contains(&lifetime) {
-            true => Ok(Self::of(now, lifetime)),
+            true => Ok(Self::backdated(now, lifetime)),
             false => Err(PkiError::Lifetime { found_hours: lifetime.as_secs() / 3_600 }),
         }
     }
 
-    /// Valid from the time that the system's clock shows, however briefly: for a certificate that a program renews.
+    /// Valid for `lifetime` from the current time. There is no minimum, so use it for automatically renewed
+    /// certificates.
     pub fn lasting(lifetime: Duration) -> Self {
-        Self::of(OffsetDateTime::now_utc(), lifetime.min(LIFETIME_MAX))
+        Self::backdated(OffsetDateTime::now_utc(), lifetime.min(LIFETIME_MAX))
     }
 
-    fn of(now: OffsetDateTime, lifetime: Duration) -> Self {
-        Self { from: now - CLOCK_SKEW, until: now + lifetime }
+    fn backdated(now: OffsetDateTime, lifetime: Duration) -> Self {
+        Self { not_before: now - CLOCK_SKEW, not_after: now + lifetime }
     }
 
-    /// Valid for `days` from the time that the system's clock shows.
+    /// Valid for `days` from the current time.
     ///
     /// # Errors
     /// [`PkiError::Lifetime`]
@@ -113,13 +115,13 @@ impl Validity {
     }
 }
 
-/// Makes a CA for a cluster.
+/// Creates a self-signed CA for a cluster.
 ///
 /// # Errors
-/// When the cluster's name cannot be in an identity.
+/// If `cluster` is not a valid identity segment.
 pub fn create_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> {
     Identity::new(cluster, "ca", "ca")?;
-    let mut params = params(&format!("PhotonCloud CA {cluster}"), validity);
+    let mut params = base_params(&format!("PhotonCloud CA {cluster}"), validity);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = KeyPair::generate()?;
@@ -127,65 +129,65 @@ pub fn create_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> 
     Ok(Issued { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
 }
 
-/// Makes a service's certificate, signed by a CA that [`create_ca`] made.
+/// Generates a key and issues a service certificate for it, signed by a CA from [`create_ca`].
 ///
 /// # Errors
-/// When the CA's PEM or a DNS name cannot be used.
+/// If the CA's PEM or a DNS name is invalid.
 pub fn issue(ca: &Issued, leaf: &Leaf) -> Result<Issued, PkiError> {
-    sign(ca, of_service(leaf)?)
+    issue_with_new_key(ca, service_params(leaf)?)
 }
 
-/// Makes a service's certificate for a key that somebody else keeps: `public_key` is what [`public_key`] has of it. Returns the
-/// certificate, PEM.
+/// Issues a PEM-encoded service certificate for an existing public key, in the format that [`public_key`]
+/// returns.
 ///
 /// # Errors
-/// When the CA's PEM, a DNS name or the key cannot be used.
+/// If the CA's PEM, a DNS name or the key is invalid.
 pub fn certify(ca: &Issued, leaf: &Leaf, public_key: &[u8]) -> Result<String, PkiError> {
-    certificate(ca, of_service(leaf)?, &SubjectPublicKeyInfo::from_der(public_key)?)
+    sign_certificate(ca, service_params(leaf)?, &SubjectPublicKeyInfo::from_der(public_key)?)
 }
 
-/// Makes a private key, PEM.
+/// Generates a PEM-encoded private key.
 ///
 /// # Errors
-/// When the system has no randomness.
+/// If the system's random number generator fails.
 pub fn create_key() -> Result<String, PkiError> {
     Ok(KeyPair::generate()?.serialize_pem())
 }
 
-/// The public half of a private key (PEM), as certificates have it (DER).
+/// Returns the DER-encoded SubjectPublicKeyInfo of a PEM-encoded private key.
 ///
 /// # Errors
-/// When it is no key.
+/// If `key_pem` is not a valid private key.
 pub fn public_key(key_pem: &str) -> Result<Vec<u8>, PkiError> {
     Ok(KeyPair::from_pem(key_pem)?.subject_public_key_info())
 }
 
-fn of_service(leaf: &Leaf) -> Result<CertificateParams, PkiError> {
+fn service_params(leaf: &Leaf) -> Result<CertificateParams, PkiError> {
     let Identity { service, node, .. } = &leaf.identity;
-    let mut params = params(&format!("{service}/{node}"), leaf.validity);
-    params.subject_alt_names = names(leaf)?;
+    let mut params = base_params(&format!("{service}/{node}"), leaf.validity);
+    params.subject_alt_names = subject_alt_names(leaf)?;
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     Ok(params)
 }
 
-/// Makes a certificate by which a person connects, signed by a CA that [`create_ca`] made. Its common name is theirs; where
-/// etcd's auth is enabled, that is the user who calls.
+/// Issues a client certificate for a user, signed by a CA from [`create_ca`]. `name` becomes its common name,
+/// which etcd authentication treats as the user name.
 ///
 /// # Errors
-/// When the CA's PEM cannot be used.
+/// If the CA's PEM is invalid.
 pub fn issue_to_person(ca: &Issued, name: &str, validity: Validity) -> Result<Issued, PkiError> {
-    let mut params = params(name, validity);
+    let mut params = base_params(name, validity);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    sign(ca, params)
+    issue_with_new_key(ca, params)
 }
 
-fn sign(ca: &Issued, params: CertificateParams) -> Result<Issued, PkiError> {
+fn issue_with_new_key(ca: &Issued, params: CertificateParams) -> Result<Issued, PkiError> {
     let key = KeyPair::generate()?;
-    Ok(Issued { cert_pem: certificate(ca, params, &key)?, key_pem: key.serialize_pem() })
+    Ok(Issued { cert_pem: sign_certificate(ca, params, &key)?, key_pem: key.serialize_pem() })
 }
 
-fn certificate(
+fn sign_certificate(
     ca: &Issued,
     mut params: CertificateParams,
     key: &impl PublicKeyData,
@@ -196,16 +198,16 @@ fn certificate(
     Ok(params.signed_by(key, &issuer)?.pem())
 }
 
-fn params(common_name: &str, validity: Validity) -> CertificateParams {
+fn base_params(common_name: &str, validity: Validity) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = validity.from;
-    params.not_after = validity.until;
+    params.not_before = validity.not_before;
+    params.not_after = validity.not_after;
     params
 }
 
-fn names(leaf: &Leaf) -> Result<Vec<SanType>, PkiError> {
+fn subject_alt_names(leaf: &Leaf) -> Result<Vec<SanType>, PkiError> {
     let mut names = vec![SanType::URI(leaf.identity.to_string().try_into()?)];
     for name in &leaf.dns_names {
         names.push(SanType::DnsName(name.as_str().try_into()?));
@@ -214,17 +216,18 @@ fn names(leaf: &Leaf) -> Result<Vec<SanType>, PkiError> {
     Ok(names)
 }
 
-/// Writes a file that only its owner may read, whole or not at all. One that is there keeps its owner.
+/// Atomically writes a file with mode 0600. An existing file keeps its owner.
 ///
 /// # Errors
-/// When the system says so.
+/// If the file cannot be created, written or renamed.
 pub fn write_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut partial = path.as_os_str().to_owned();
     partial.push(".partial");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
     if let Ok(old) = std::fs::metadata(path) {
-        // It may be read by a process of another user, whom only root can give it to.
-        let _given = fchown(&file, Some(old.uid()), Some(old.gid()));
+        // The process that reads the file may run as another user. Only root can change the owner, so ignore
+        // a failure.
+        let _result = fchown(&file, Some(old.uid()), Some(old.gid()));
     }
     file.write_all(contents)?;
     file.sync_all()?;
@@ -246,21 +249,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lifetimes_outside_a_day_to_ten_years_are_refused() {
-        for (days, accepted) in [(0, false), (1, true), (3_650, true), (3_660, false)] {
-            assert_eq!(Validity::days(days).is_ok(), accepted, "{days}");
+    fn lifetime_must_be_one_day_to_ten_years() {
+        for (days, is_valid) in [(0, false), (1, true), (3_650, true), (3_660, false)] {
+            assert_eq!(Validity::days(days).is_ok(), is_valid, "{days}");
         }
     }
 
     #[test]
-    fn certificate_counts_by_a_clock_that_is_an_hour_behind() {
+    fn validity_tolerates_one_hour_of_clock_skew() {
         let now = OffsetDateTime::now_utc();
         let validity = Validity::starting(now, DAY).unwrap();
-        assert!(validity.from <= now - Duration::from_secs(3_600));
+        assert!(validity.not_before <= now - Duration::from_secs(3_600));
     }
 
     #[test]
-    fn certificate_is_made_for_a_key_that_stays_with_its_owner() {
+    fn certifies_existing_public_key() {
         let ca = create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let leaf = Leaf {
             identity: Identity::new("photon", "flashdns", "2").unwrap(),
@@ -277,9 +280,9 @@ mod tests {
     }
 
     #[test]
-    fn private_file_is_its_owners_only_and_replaces_what_was_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("ca.key");
+    fn write_private_replaces_file_with_mode_0600() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.key");
         std::fs::write(&path, "old and longer").unwrap();
         write_private(&path, b"new").unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"new");

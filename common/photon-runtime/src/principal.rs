@@ -5,57 +5,57 @@ use std::{fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-/// Who calls: one of our services by its certificate, or a person by a token. Operators are there for the whole cloud, members
-/// for what belongs to one project.
+/// An authenticated caller: a service with a certificate, or a user with a token. Operators have access to
+/// the whole cloud, and members to one project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// A service, by the identity in its certificate.
+    /// A service, identified by its certificate.
     Service {
-        /// Its name, such as `flashdns`.
+        /// The service name, such as `flashdns`.
         service: String,
-        /// Its node, such as `1`.
+        /// The node name, such as `1`.
         node: String,
     },
-    /// A person, by a bearer token.
+    /// An operator, identified by a bearer token.
     Operator {
         /// Name of the token.
         name: String,
-        /// What the token may do.
+        /// The token's role.
         role: Role,
     },
-    /// Somebody who works in one project, by a bearer token.
+    /// A project member, identified by a bearer token.
     Member {
         /// Name of the token.
         name: String,
         /// Id of the project.
         project: String,
-        /// What the token may do there.
+        /// The token's role in the project.
         role: MemberRole,
     },
 }
 
-/// What an operator's token may do.
+/// The role of an operator's token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Everything that people do.
+    /// Full access to all user-facing operations.
     Admin,
-    /// Read everything, change nothing.
+    /// Read-only access to everything.
     Viewer,
 }
 
-/// What a member's token may do in its project.
+/// The role of a member's token in its project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberRole {
-    /// Read what belongs to the project.
+    /// Read-only access to the project's resources.
     Viewer,
-    /// Read it and change it.
+    /// Read and write access to the project's resources.
     Editor,
 }
 
 impl Principal {
-    /// Id of the project that somebody is a member of; `None`: they are there for no single one.
+    /// Returns a member's project ID, or `None` for services and operators.
     pub fn project(&self) -> Option<&str> {
         match self {
             Self::Member { project, .. } => Some(project),
@@ -81,11 +81,10 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Who sent a request.
+/// Returns the authenticated caller of a request.
 ///
 /// # Errors
-/// UNAUTHENTICATED when the request did not come through a [`GrpcServer`](crate::GrpcServer), which lets none in
-/// without a principal.
+/// UNAUTHENTICATED if the request did not pass the authentication of a [`GrpcServer`](crate::GrpcServer).
 pub fn principal<T>(request: &tonic::Request<T>) -> Result<&Principal, Status> {
     let principal = request.extensions().get::<Arc<Principal>>();
     principal.map(Arc::as_ref).ok_or_else(|| Status::unauthenticated("the caller is not known"))

@@ -1,8 +1,8 @@
-//! A process of a service, from its first port to its last task: started, waited for, drained in bounded time.
+//! The life cycle of a service's process: startup, waiting for shutdown, and a time-limited drain.
 //!
-//! The order is what matters. Files are read and ports are bound before the service opens anything, so that whatever
-//! can be refused is refused without a trace. On the way out: NOT_SERVING, no new connections, the calls in flight,
-//! the tasks; each part gets what is left of `server.drain_timeout_ms`.
+//! Files are read and ports are bound before the service opens anything, so that a failure there has no side
+//! effects. Shutdown reports NOT_SERVING, stops accepting connections, waits for in-flight calls, and then
+//! stops the tasks. Each step gets the remainder of `server.drain_timeout_ms`.
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -20,19 +20,22 @@ use crate::{
     auth::Authenticator,
     config::{CommonRef, HasCommon as _, ServerConfig},
     connections::Connections,
-    grpc::{self, ConcurrencyLimit, Gates, GrpcMetrics, GrpcServer, Router, RouterError, Rules, Served},
-    health::{self, About, Condition, Health},
+    grpc::{
+        self, ConcurrencyLimit, Dispatcher, DrainOutcome, GrpcMetrics, GrpcServer, ListenerConfig, Router,
+        RouterError,
+    },
+    health::{self, Condition, Health, ProcessInfo},
     metrics::Metrics,
     open_files,
-    roster::Keys,
+    roster::TrustedKeys,
     service::{BoxError, Context, Service, StartError, Started},
     shutdown::{Shutdown, TaskFailure},
     takeover::Takeover,
     tasks::Tasks,
-    tls::{Tls, until_renewed},
+    tls::{Tls, wait_for_renewal},
 };
 
-/// Calls get this much of the drain's time at most, so that tasks have some to end in.
+/// The fraction of the drain timeout that in-flight calls may use. The rest is reserved for stopping tasks.
 const CALLS_SHARE: (u32, u32) = (4, 5);
 
 /// A running process of a service; [`run`](crate::run()) has one, and tests may have several in one program.
@@ -45,11 +48,11 @@ pub struct Process {
     takeover: Takeover,
     tasks: Tasks,
     drain_timeout: Duration,
-    cut: CancellationToken,
-    served: oneshot::Receiver<Served>,
+    abort: CancellationToken,
+    drain_outcome: oneshot::Receiver<DrainOutcome>,
 }
 
-/// A port cannot be had.
+/// A port cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: cannot listen on {address}")]
 pub(crate) struct BindError {
@@ -59,36 +62,36 @@ pub(crate) struct BindError {
     pub(crate) source: io::Error,
 }
 
-/// Why a process did not end as it should.
+/// The reason for an unclean shutdown.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
-    /// A task that the process is pointless without ended by itself.
+    /// A critical task exited unexpectedly.
     #[error("critical task {task} ended")]
     Task {
-        /// Its name.
+        /// The name of the task.
         task: &'static str,
-        /// Why it ended.
+        /// The task's error.
         #[source]
         source: BoxError,
     },
-    /// Tasks did not end in time and were dropped.
+    /// Tasks did not stop within the drain timeout and were dropped.
     #[error("after {timeout_ms} ms (server.drain_timeout_ms) these tasks had not ended: {}", tasks.join(", "))]
     Late {
-        /// Their names.
+        /// The names of the tasks.
         tasks: Vec<&'static str>,
-        /// The time they had.
+        /// The drain timeout.
         timeout_ms: u128,
     },
 }
 
-/// Everything that can be refused before the service is touched.
+/// The credentials and sockets that are acquired before the service starts.
 struct Prepared {
     server: ServerConfig,
     authenticator: Authenticator,
-    keys: Option<Keys>,
+    keys: Option<TrustedKeys>,
     grpc: TcpListener,
     admin_address: SocketAddr,
-    about: About,
+    process_info: ProcessInfo,
     /// Whether the service has started.
     serving: Condition,
     context: Context,
@@ -99,214 +102,238 @@ async fn bind(
     address: SocketAddr,
     takeover: &Takeover,
 ) -> Result<(TcpListener, SocketAddr), BindError> {
-    let failed = |source| BindError { key, address, source };
-    let listener = takeover.listen(key, address).await.map_err(failed)?;
-    let bound = listener.local_addr().map_err(failed)?;
+    let bind_error = |source| BindError { key, address, source };
+    let listener = takeover.listen(key, address).await.map_err(bind_error)?;
+    let bound = listener.local_addr().map_err(bind_error)?;
     Ok((listener, bound))
 }
 
 impl Process {
-    /// Starts a service; on return it answers calls.
+    /// Starts a service. It is serving calls when this returns.
     ///
     /// # Errors
-    /// A certificate or tokens file that is wrong, a port that is taken, or what the service itself failed with. What
-    /// had been started has then ended.
+    /// If a certificate or the tokens file is invalid, a port is in use, or the service fails to start. Tasks
+    /// that were already running are stopped.
     pub async fn start<S: Service>(config: S::Config) -> Result<Self, StartError> {
         S::prepare(&config).await?;
         let prepared = Prepared::prepare(S::NAME, config.common(), S::takeover_folder(&config)).await?;
         let context = prepared.context.clone();
         let condition = prepared.serving.clone();
         let drain_timeout = prepared.server.drain_timeout();
-        let started = match S::start(config, context.clone()).await {
+        let result = match S::start(config, context.clone()).await {
             Ok(started) => {
                 prepared.serve(started).inspect(|_process| condition.ok()).map_err(StartError::from)
             }
             Err(error) => Err(error),
         };
-        if started.is_err() {
-            end(&context, drain_timeout).await;
+        if result.is_err() {
+            stop_tasks(&context, drain_timeout).await;
         }
-        started
+        result
     }
 
-    /// Where gRPC is served, with the real port.
+    /// The bound address of the gRPC port.
     pub fn grpc_address(&self) -> SocketAddr {
         self.grpc
     }
 
-    /// Where `/metrics`, `/livez` and `/readyz` are answered, with the real port.
+    /// The bound address of the admin port, which serves `/metrics`, `/livez` and `/readyz`.
     pub fn admin_address(&self) -> SocketAddr {
         self.admin
     }
 
-    /// Whether the process is ready, and why not.
+    /// The readiness of the process.
     pub fn health(&self) -> &Health {
         &self.health
     }
 
-    /// The end of the process, to watch or to ask for.
+    /// A handle to observe or request shutdown.
     pub fn shutdown(&self) -> &Shutdown {
         &self.shutdown
     }
 
-    /// Waits until the end is asked for, by [`Process::shutdown`] or by a critical task that broke, then drains.
+    /// Waits until shutdown is requested through [`Process::shutdown`] or by a failed critical task, and then
+    /// drains.
     ///
     /// # Errors
-    /// When a critical task was the reason, or tasks did not end in time.
+    /// If a critical task failed, or tasks did not stop in time.
     pub async fn wait(self) -> Result<(), StopError> {
         self.shutdown.requested().await;
         self.drain().await
     }
 
-    /// Drains and ends.
+    /// Requests shutdown and waits for the drain.
     ///
     /// # Errors
-    /// As of [`Process::wait`].
+    /// See [`Process::wait`].
     pub async fn stop(self) -> Result<(), StopError> {
         self.shutdown.request();
         self.wait().await
     }
 
     async fn drain(mut self) -> Result<(), StopError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         tracing::info!(timeout_ms = self.drain_timeout.as_millis(), "draining");
         self.health.drain();
         self.takeover.release();
         self.shutdown.drain();
-        if timeout_at(began + self.drain_timeout * CALLS_SHARE.0 / CALLS_SHARE.1, &mut self.served)
-            .await
-            .is_err()
-        {
-            self.cut.cancel();
+        let calls_deadline = started_at + self.drain_timeout * CALLS_SHARE.0 / CALLS_SHARE.1;
+        if timeout_at(calls_deadline, &mut self.drain_outcome).await.is_err() {
+            self.abort.cancel();
             // An error would mean that the server's task panicked, which is reported as its failure.
-            let Served { cut } = self.served.await.unwrap_or_default();
-            tracing::warn!(connections = cut, "unfinished calls were cancelled");
+            let DrainOutcome { aborted } = self.drain_outcome.await.unwrap_or_default();
+            tracing::warn!(connections = aborted, "unfinished calls were cancelled");
         }
         self.shutdown.stop();
         self.drain_timeout = self.drain_timeout.max(self.takeover.extended_drain());
-        let late = self.tasks.join(self.drain_timeout.saturating_sub(began.elapsed())).await;
+        let unfinished = self.tasks.join(self.drain_timeout.saturating_sub(started_at.elapsed())).await;
         if let Some(TaskFailure { task, source }) = self.shutdown.into_failure() {
             return Err(StopError::Task { task, source });
         }
-        match late.is_empty() {
+        match unfinished.is_empty() {
             true => Ok(()),
-            false => Err(StopError::Late { tasks: late, timeout_ms: self.drain_timeout.as_millis() }),
+            false => Err(StopError::Late { tasks: unfinished, timeout_ms: self.drain_timeout.as_millis() }),
         }
     }
 }
 
 impl Prepared {
-    /// Reads the files, binds the ports, and answers on the admin port.
+    /// Reads the credentials, binds the ports, and starts the admin server.
     ///
     /// Boxed, because the body of an `async fn` is compiled in each crate that awaits it.
     fn prepare<'a>(
         service: &'static str,
         common: CommonRef<'a>,
-        takeover_folder: Option<&'a Path>,
+        takeover_dir: Option<&'a Path>,
     ) -> BoxFuture<'a, Result<Self, StartError>> {
-        Box::pin(Self::open(service, common, takeover_folder))
+        Box::pin(Self::open(service, common, takeover_dir))
     }
 
     async fn open(
         service: &'static str,
         common: CommonRef<'_>,
-        takeover_folder: Option<&Path>,
+        takeover_dir: Option<&Path>,
     ) -> Result<Self, StartError> {
         let server = common.server.clone();
-        let keys = common.auth.machines_file.as_deref().map(Keys::load).transpose()?;
+        let keys = common.auth.machines_file.as_deref().map(TrustedKeys::load).transpose()?;
         if let (Some(cert), Some(_)) = (&common.tls.cert, &keys) {
-            until_renewed(cert).await;
+            wait_for_renewal(cert).await;
         }
         let tls = Tls::load(common.tls, common.auth, service)?.map(Arc::new);
         let authenticator = Authenticator::load(common.auth)?;
-        let takeover = Takeover::begin(takeover_folder).await;
+        let takeover = Takeover::begin(takeover_dir).await;
         let (grpc, grpc_address) = bind("server.listen", server.listen, &takeover).await?;
         let (admin, admin_address) = bind("server.admin_listen", server.admin_listen, &takeover).await?;
         let mut context = Context::new(service, tls, grpc_address, authenticator.clone(), takeover);
         context.ca_file.clone_from(&common.tls.ca);
         let node = context.tls.as_ref().map_or_else(String::new, |tls| tls.identity().node.clone());
-        let about = About { service, node, grpc: grpc_address };
-        let answers =
-            Admin { about: about.clone(), health: context.health.clone(), metrics: context.metrics.clone() };
-        // Whoever asks for the health is answered from now on.
+        let process_info = ProcessInfo { service, node, grpc: grpc_address };
+        let admin_server = Admin {
+            about: process_info.clone(),
+            health: context.health.clone(),
+            metrics: context.metrics.clone(),
+        };
+        // The admin server starts before the service, so report "not ready" until then.
         let serving = context.health.condition("serving");
         serving.not_ready("the service is starting");
-        let (takeover, shutdown) = (context.takeover.clone(), context.shutdown.clone());
+        let takeover = context.takeover.clone();
+        let shutdown = context.shutdown.clone();
         context.tasks.spawn_critical("admin", async move {
-            match takeover.opens(&shutdown.draining()).await {
-                true => answers.serve(admin, takeover.closes(shutdown)).await,
+            match takeover.wait_for_control(&shutdown.draining()).await {
+                true => admin_server.serve(admin, takeover.admin_port_closing(shutdown)).await,
                 false => Ok(()),
             }
         });
         if let Some(file) = common.auth.tokens_file.clone() {
-            context.follow("tokens", authenticator.clone().follow(file));
+            context.spawn_watcher("tokens", authenticator.clone().watch_tokens_file(file));
         }
         if let Some(tls) = context.tls.clone() {
-            context.follow("certificate", tls.follow(common.tls.clone()));
+            context.spawn_watcher("certificate", tls.reload_on_change(common.tls.clone()));
         }
         if let Some(keys) = keys.clone() {
-            context.follow("machines", keys.follow());
+            context.spawn_watcher("machines", keys.reload_on_change());
         }
-        Ok(Self { server, authenticator, keys, grpc, admin_address, about, serving, context })
+        Ok(Self { server, authenticator, keys, grpc, admin_address, process_info, serving, context })
     }
 
     fn serve(self, started: Started) -> Result<Process, RouterError> {
-        let Self { server, authenticator, keys, grpc, admin_address, about, context, .. } = self;
+        let Self { server, authenticator, keys, grpc, admin_address, process_info, context, .. } = self;
         let Context {
             health, metrics, connections, tasks, shutdown, tls, grpc: grpc_address, takeover, ..
         } = context;
         let metrics = GrpcMetrics::new(&metrics, &connections);
         let ports = if started.open.is_some() { 2 } else { 1 };
         let connections_max = open_files::connections_max(server.connections_max, ports);
-        connections.bound(connections_max, ports);
+        connections.set_limit(connections_max, ports);
         let serves_projects = started.tokens.is_some();
-        let gates = |grpc: GrpcServer, authenticator: Option<Authenticator>, tls| {
+        let listener_config = |grpc: GrpcServer, authenticator: Option<Authenticator>, tls| {
             let names = grpc.names().map(str::to_owned).collect();
-            let answers = health::Server::new(health.clone(), names, about.clone(), serves_projects);
+            let health_server =
+                health::Server::new(health.clone(), names, process_info.clone(), serves_projects);
             // A port for a foreign protocol has no control API.
-            let api = authenticator.as_ref().map(|_known| server.message_size_max());
-            let rules = Rules {
-                router: Router::new(grpc, answers, &metrics, api)?,
+            let api_bytes_max = authenticator.as_ref().map(|_authenticator| server.message_size_max());
+            let dispatcher = Dispatcher {
+                router: Router::new(grpc, health_server, &metrics, api_bytes_max)?,
                 authenticator,
                 timeout: server.request_timeout(),
-                room: ConcurrencyLimit::new(server.requests_max, &metrics),
+                concurrency: ConcurrencyLimit::new(server.requests_max, &metrics),
                 draining: shutdown.draining(),
             };
-            Ok::<_, RouterError>(Gates {
+            Ok::<_, RouterError>(ListenerConfig {
                 second: None,
                 tls,
                 keys: keys.clone(),
                 connections_max,
-                rules,
+                dispatcher,
                 metrics: metrics.clone(),
             })
         };
-        let (cut, (served, ended)) = (CancellationToken::new(), oneshot::channel());
-        let mut serving = JoinSet::new();
-        let mut serve = |listener, gates| {
-            let (until, opening, draining) = (cut.clone(), takeover.clone(), shutdown.draining());
-            serving.spawn(async move {
-                match opening.opens(&draining).await {
-                    true => grpc::serve(listener, gates, until).await,
-                    false => Served::default(),
+        let abort = CancellationToken::new();
+        let (outcome_tx, outcome_rx) = oneshot::channel();
+        let mut listeners = JoinSet::new();
+        let mut serve = |listener, config| {
+            let abort = abort.clone();
+            let takeover = takeover.clone();
+            let draining = shutdown.draining();
+            listeners.spawn(async move {
+                match takeover.wait_for_control(&draining).await {
+                    true => grpc::serve(listener, config, abort).await,
+                    false => DrainOutcome::default(),
                 }
             });
         };
         if let Some((port, open)) = started.open {
-            serve(port.listener, Gates { second: port.second, ..gates(open, None, port.tls)? });
+            serve(
+                port.listener,
+                ListenerConfig { second: port.second, ..listener_config(open, None, port.tls)? },
+            );
         }
-        let own = gates(started.grpc, Some(authenticator.with(started.tokens)), tls.map(|tls| tls.server()))?;
-        serve(grpc, own);
+        let authenticator = authenticator.with(started.tokens);
+        let server_tls = tls.map(|tls| tls.control_port_config());
+        let control_config = listener_config(started.grpc, Some(authenticator), server_tls)?;
+        serve(grpc, control_config);
         tasks.spawn_critical("grpc", async move {
-            let cut = serving.join_all().await.iter().map(|served| served.cut).sum();
-            // Nobody is told when the process was dropped instead of waited for.
-            drop(served.send(Served { cut }));
+            let aborted = listeners.join_all().await.iter().map(|outcome| outcome.aborted).sum();
+            // There is no receiver if the `Process` was dropped instead of awaited.
+            drop(outcome_tx.send(DrainOutcome { aborted }));
         });
-        if takeover.is_on() {
+        if takeover.is_enabled() {
             tasks.spawn_critical("takeover", takeover.clone().run(shutdown.clone()));
         }
-        let (grpc, admin, drain_timeout) = (grpc_address, admin_address, server.drain_timeout());
-        Ok(Process { grpc, admin, health, shutdown, takeover, tasks, drain_timeout, cut, served: ended })
+        let grpc = grpc_address;
+        let admin = admin_address;
+        let drain_timeout = server.drain_timeout();
+        Ok(Process {
+            grpc,
+            admin,
+            health,
+            shutdown,
+            takeover,
+            tasks,
+            drain_timeout,
+            abort,
+            drain_outcome: outcome_rx,
+        })
     }
 }
 
@@ -334,20 +361,24 @@ impl Context {
         }
     }
 
-    /// Follows a file until the process ends.
-    pub(crate) fn follow(&self, name: &'static str, following: impl Future<Output = ()> + Send + 'static) {
+    /// Runs a background task, such as a file watcher, until the process stops.
+    pub(crate) fn spawn_watcher(
+        &self,
+        name: &'static str,
+        watcher: impl Future<Output = ()> + Send + 'static,
+    ) {
         let stopping = self.shutdown.stopping();
         self.tasks.spawn(name, async move {
-            stopping.run_until_cancelled(following).await;
+            stopping.run_until_cancelled(watcher).await;
         });
     }
 }
 
-/// Ends what a start that failed had begun.
-async fn end(context: &Context, timeout: Duration) {
+/// Stops the tasks that a failed start has spawned.
+async fn stop_tasks(context: &Context, timeout: Duration) {
     context.shutdown.stop();
-    let late = context.tasks.join(timeout).await;
-    if !late.is_empty() {
-        tracing::warn!(tasks = late.join(", "), "these tasks had not ended in time");
+    let unfinished = context.tasks.join(timeout).await;
+    if !unfinished.is_empty() {
+        tracing::warn!(tasks = unfinished.join(", "), "these tasks had not ended in time");
     }
 }

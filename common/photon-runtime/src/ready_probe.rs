@@ -1,7 +1,7 @@
-//! The readiness probe.
+//! A readiness probe that runs as a command.
 //!
-//! Asks a running process whether it is ready, for whoever can start a command but not reach its loopback port: the
-//! health check of a container, an `exec` probe.
+//! It is meant for container health checks and `exec` probes, which can run a command but cannot reach the
+//! process's loopback port.
 
 use std::{
     io::{Read as _, Write as _},
@@ -11,27 +11,24 @@ use std::{
 
 use crate::service::BoxError;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
-/// Fails unless the process with this admin port says that it is ready.
-///
-/// # Errors
-/// When it does not answer, or is not ready; with what it said.
-pub(crate) fn ready(admin: SocketAddr) -> Result<(), BoxError> {
-    let answer = answer(admin).map_err(|error| format!("nobody answers at {admin}: {error}"))?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+/// Fails unless the process at this admin address reports that it is ready. The error includes its report.
+pub(crate) fn check_ready(admin: SocketAddr) -> Result<(), BoxError> {
+    let response = get_readyz(admin).map_err(|error| format!("nobody answers at {admin}: {error}"))?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     match head.starts_with("HTTP/1.1 200") {
         true => Ok(()),
         false => Err(format!("it is not ready: {}", body.trim()).into()),
     }
 }
 
-fn answer(admin: SocketAddr) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&admin, ANSWER_WITHIN)?;
-    stream.set_read_timeout(Some(ANSWER_WITHIN))?;
+fn get_readyz(admin: SocketAddr) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&admin, RESPONSE_TIMEOUT)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
+    Ok(response)
 }

@@ -9,10 +9,10 @@ use std::{
 
 use tokio::time::sleep;
 
-/// How often they are looked at: what is revoked in one is good for so long.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often files are checked. A revoked credential stays valid for up to this long.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What changes with a file's contents: its inode, its length and its time. Nothing for one that is away.
+/// A file's inode, length and modification time, or `None` if the file is missing.
 type Stamp = Option<(u64, u64, SystemTime)>;
 
 fn stamp(file: &Path) -> Stamp {
@@ -20,16 +20,17 @@ fn stamp(file: &Path) -> Stamp {
     Some((metadata.ino(), metadata.len(), metadata.modified().ok()?))
 }
 
-/// Calls `read` whenever one of the files has changed, for ever. It does so at once as well: they may have changed since they were read.
-pub(crate) async fn follow(files: &[&Path], mut read: impl FnMut()) {
-    let mut known = None;
+/// Calls `reload` whenever one of the files changes, and never returns. The first call is immediate, because
+/// the files may have changed since they were loaded.
+pub(crate) async fn watch_files(files: &[&Path], mut reload: impl FnMut()) {
+    let mut previous = None;
     loop {
-        let now = Some(files.iter().copied().map(stamp).collect::<Vec<_>>());
-        if now != known {
-            known = now;
-            read();
+        let current = Some(files.iter().copied().map(stamp).collect::<Vec<_>>());
+        if current != previous {
+            previous = current;
+            reload();
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -42,16 +43,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn file_is_read_at_first_and_then_once_for_each_change() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, reads) = (folder.path().join("file"), Cell::new(0));
+    async fn reloads_at_start_and_once_per_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        let reads = Cell::new(0);
         let files = [file.as_path()];
-        let mut following = Box::pin(follow(&files, || reads.set(reads.get() + 1)));
+        let mut watcher = Box::pin(watch_files(&files, || reads.set(reads.get() + 1)));
         for (text, expected) in [(None, 1), (Some("a"), 2), (None, 2), (Some("bb"), 3)] {
             if let Some(text) = text {
                 fs::write(&file, text).unwrap();
             }
-            timeout(LOOK_EVERY * 3, &mut following).await.unwrap_err();
+            timeout(POLL_INTERVAL * 3, &mut watcher).await.unwrap_err();
             assert_eq!(reads.get(), expected);
         }
     }

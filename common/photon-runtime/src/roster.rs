@@ -1,8 +1,9 @@
-//! The machines of a cloud and their keys: whose certificates count.
+//! The roster: a cloud's nodes, and the allowlist of their certificate keys.
 //!
-//! A certificate cannot be taken back, and a machine that held the CA's key can make new ones. So where the configuration names a
-//! roster, the CA's signature is not enough: the roster must name the certificate's key, for as long as the connection lasts. It is a
-//! file, because the databases themselves need it before they answer anybody.
+//! Certificates cannot be revoked, and a node that once held the CA's key can issue new ones. If a roster is
+//! configured, the CA's signature is therefore not enough: the roster must list the certificate's key for as
+//! long as the connection lasts. The roster is a file because the databases need it before they can serve
+//! requests.
 
 use std::{
     collections::BTreeSet,
@@ -15,87 +16,91 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use crate::{config::ConfigError, errors::chain, reload::follow, text::read_text};
+use crate::{config::ConfigError, errors::chain, reload::watch_files, text::read_text};
 
 const SETTING: &str = "auth.machines_file";
-/// A machine that has just joined may call before the roster of this one has it. It waits so long, and need not try again.
-const NEWS_WITHIN: Duration = Duration::from_secs(3);
+/// How long a connection waits for its key to appear. A new node may connect before the local roster lists
+/// it, and this saves it a retry.
+const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the file has.
+/// The contents of the roster file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// In the order in which they came.
+    /// The nodes, in the order in which they joined.
     #[serde(default, rename = "machine")]
-    pub machines: Vec<Listed>,
+    pub machines: Vec<RosterNode>,
 }
 
-/// A machine in the roster.
+/// A node in the roster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
-    /// What it is called.
+pub struct RosterNode {
+    /// The node's name.
     pub name: String,
-    /// Where the others reach it.
+    /// The address at which other nodes reach this one.
     pub address: IpAddr,
-    /// It holds the data of FlareDB and ChainFire.
+    /// Whether the node stores the data of FlareDB and ChainFire.
     pub voter: bool,
-    /// Its public keys, each as [`Certified::key_sha256`](crate::pki::Certified::key_sha256) has it.
+    /// The hashes of the node's public keys, as in
+    /// [`Certified::key_sha256`](crate::pki::Certified::key_sha256).
     pub keys: BTreeSet<String>,
 }
 
 impl Roster {
-    /// Reads a file.
+    /// Reads a roster file.
     ///
     /// # Errors
-    /// When it cannot be read, or is no roster.
+    /// If the file cannot be read or parsed.
     pub fn read(file: &Path) -> Result<Self, ConfigError> {
         let text = read_text(file).map_err(|source| ConfigError::unreadable(SETTING, file, source))?;
         Self::parse(&text).map_err(|error| ConfigError::file(SETTING, file, error.message(), None))
     }
 
-    /// Reads what [`Roster::text`] has written.
+    /// Parses the output of [`Roster::text`].
     ///
     /// # Errors
-    /// When it is no roster.
+    /// If `text` is not a valid roster.
     pub fn parse(text: &str) -> Result<Self, toml::de::Error> {
         toml::from_str(text)
     }
 
-    /// The contents of its file.
+    /// Renders the roster file.
     pub fn text(&self) -> String {
-        // Texts, truth values and lists of texts are always TOML.
-        let machines = toml::to_string_pretty(self).unwrap_or_default();
+        // Serializing strings, booleans and lists of strings cannot fail.
+        let nodes = toml::to_string_pretty(self).unwrap_or_default();
         format!(
-            "# The machines of the cloud, and the keys whose certificates count. photon-join writes this file.\n\n{machines}"
+            "# The machines of the cloud, and the keys whose certificates count. photon-join writes this file.\n\n{nodes}"
         )
     }
 
-    /// Where the machines are that hold the data of FlareDB and ChainFire.
+    /// Returns the addresses of the nodes that store the data of FlareDB and ChainFire.
     pub fn voters(&self) -> impl Iterator<Item = IpAddr> {
-        self.machines.iter().filter(|machine| machine.voter).map(|machine| machine.address)
+        self.machines.iter().filter(|node| node.voter).map(|node| node.address)
     }
 
-    fn keys(self) -> BTreeSet<String> {
-        self.machines.into_iter().flat_map(|machine| machine.keys).collect()
+    fn into_keys(self) -> BTreeSet<String> {
+        self.machines.into_iter().flat_map(|node| node.keys).collect()
     }
 }
 
-/// The keys that count now. Clones know the same.
+/// The keys that the roster currently lists. Clones share the state.
 #[derive(Debug, Clone)]
-pub(crate) struct Keys {
+pub(crate) struct TrustedKeys {
     file: PathBuf,
-    named: Arc<watch::Sender<BTreeSet<String>>>,
+    hashes: Arc<watch::Sender<BTreeSet<String>>>,
 }
 
-impl Keys {
-    /// Those of a file.
+impl TrustedKeys {
+    /// Loads the keys from a roster file.
     pub(crate) fn load(file: &Path) -> Result<Self, ConfigError> {
-        Ok(Self { file: file.to_owned(), named: Arc::new(watch::Sender::new(Roster::read(file)?.keys())) })
+        let keys = Roster::read(file)?.into_keys();
+        Ok(Self { file: file.to_owned(), hashes: Arc::new(watch::Sender::new(keys)) })
     }
 
-    /// Reads the file again whenever it has changed, for ever. While it cannot be used, the keys that were known count.
-    pub(crate) async fn follow(self) {
-        follow(&[&self.file], || match Roster::read(&self.file) {
-            Ok(roster) => drop(self.named.send_replace(roster.keys())),
+    /// Reloads the roster whenever it changes, and never returns. If the file is unreadable or invalid, the
+    /// previous keys stay in effect.
+    pub(crate) async fn reload_on_change(self) {
+        watch_files(&[&self.file], || match Roster::read(&self.file) {
+            Ok(roster) => drop(self.hashes.send_replace(roster.into_keys())),
             Err(error) => {
                 tracing::warn!(error = %chain(&error), "keeping the previously loaded list of nodes")
             }
@@ -103,17 +108,18 @@ impl Keys {
         .await;
     }
 
-    /// Serves the holder of a key for as long as it counts; false if that has ended first, or never begun.
-    pub(crate) async fn while_named(&self, key: &str, serve: impl Future<Output = ()>) -> bool {
-        let mut named = self.named.subscribe();
-        let arrives = async { named.wait_for(|keys| keys.contains(key)).await.is_ok() };
-        if timeout(NEWS_WITHIN, arrives).await != Ok(true) {
+    /// Runs `serve` while the roster lists `key`. Returns false if the key does not appear in time, or is
+    /// removed before `serve` finishes.
+    pub(crate) async fn run_while_listed(&self, key: &str, serve: impl Future<Output = ()>) -> bool {
+        let mut hashes = self.hashes.subscribe();
+        let key_added = async { hashes.wait_for(|keys| keys.contains(key)).await.is_ok() };
+        if timeout(UNKNOWN_KEY_TIMEOUT, key_added).await != Ok(true) {
             return false;
         }
-        let goes = async { named.wait_for(|keys| !keys.contains(key)).await.is_ok() };
+        let key_removed = async { hashes.wait_for(|keys| !keys.contains(key)).await.is_ok() };
         tokio::select! {
             () = serve => true,
-            _gone = goes => false,
+            _gone = key_removed => false,
         }
     }
 }
@@ -123,16 +129,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roster_is_read_as_it_was_written() {
-        let machine = |name: &str, voter| Listed {
+    fn roster_round_trips() {
+        let node = |name: &str, voter| RosterNode {
             name: name.to_owned(),
             address: "fd00::1".parse().unwrap(),
             voter,
             keys: BTreeSet::from([format!("key of {name}")]),
         };
-        let roster = Roster { machines: vec![machine("m1", true), machine("m2", false)] };
+        let roster = Roster { machines: vec![node("m1", true), node("m2", false)] };
         assert_eq!(Roster::parse(&roster.text()).unwrap(), roster);
         assert_eq!(roster.voters().count(), 1);
-        assert_eq!(roster.keys().len(), 2);
+        assert_eq!(roster.into_keys().len(), 2);
     }
 }

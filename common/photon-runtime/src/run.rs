@@ -1,7 +1,8 @@
-//! The whole `main` of a service: the command line, the configuration, the logs, the process, the signals.
+//! The `main` function of a service: parses the command line, loads the configuration, sets up logging, runs
+//! the process and handles signals.
 //!
-//! What goes wrong before the process serves is one message on stderr, whatever `[log]` says. Exit codes: 64 for the
-//! command line and the configuration, 1 for everything that fails at run time.
+//! A startup error is printed to stderr as one message, regardless of `[log]`. The exit code is 64 for usage
+//! and configuration errors, and 1 for failures at run time.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -10,7 +11,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     auth::Authenticator,
-    config::{ConfigError, HasCommon as _, Sources, check_address, load, schema, unread_variables},
+    config::{
+        ConfigError, HasCommon as _, Sources, check_address, load, misspelled_variable_warnings, schema,
+    },
     errors::chain,
     exit::end_process,
     open_files,
@@ -20,7 +23,7 @@ use crate::{
     ready_probe,
     secret::hide,
     service::{BoxError, Service, StartError},
-    takeover::{hangups, start_next},
+    takeover::{reload_signal, spawn_successors},
     telemetry,
     tls::Tls,
 };
@@ -31,7 +34,8 @@ pub struct ServeArgs {
     /// The configuration file: TOML, or JSON when its name ends in .json.
     #[arg(long, short, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Set one value, whatever the file and the environment say, e.g. --set server.listen=127.0.0.1:7000; may be repeated.
+    /// Set one value, overriding the file and the environment, e.g. --set server.listen=127.0.0.1:7000; may
+    /// be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// Check the configuration, every file and folder that it names and its addresses, and exit.
@@ -40,7 +44,7 @@ pub struct ServeArgs {
     /// Print the settings in effect, without secrets, and exit.
     #[arg(long)]
     pub print_config: bool,
-    /// Print what a configuration may hold, as a JSON Schema, and exit.
+    /// Print the JSON Schema of the configuration, and exit.
     #[arg(long, conflicts_with_all = ["check_config", "print_config"])]
     pub print_schema: bool,
     /// Ask the process that runs with this configuration whether it is ready, and exit with 1 if it is not.
@@ -48,35 +52,35 @@ pub struct ServeArgs {
     pub check_ready: bool,
 }
 
-/// Why a process ended other than well.
+/// A fatal error, classified by the phase in which it occurred.
 enum Failure {
     Config(BoxError),
     Start(BoxError),
     Run(BoxError),
 }
 
-/// Runs a service whose command line is `serve` and nothing else. The word may be left out.
+/// Runs a service that has no subcommands of its own. The `serve` subcommand may be omitted.
 #[must_use]
 pub fn run<S: Service>() -> ExitCode {
     let matches = match command(S::NAME).try_get_matches() {
         Ok(matches) => matches,
         Err(error) => return usage(&error),
     };
-    let done = match matches.subcommand() {
-        Some(("completions", given)) => {
-            given.get_one::<Shell>("shell").map_or(Ok(()), |shell| completions(*shell, command(S::NAME)))
+    let result = match matches.subcommand() {
+        Some(("completions", sub_matches)) => sub_matches
+            .get_one::<Shell>("shell")
+            .map_or(Ok(()), |shell| completions(*shell, command(S::NAME))),
+        Some(("man", sub_matches)) => {
+            sub_matches.get_one::<PathBuf>("folder").map_or(Ok(()), |dir| manual(dir, command(S::NAME)))
         }
-        Some(("man", given)) => {
-            given.get_one::<PathBuf>("folder").map_or(Ok(()), |folder| manual(folder, command(S::NAME)))
-        }
-        Some((_serve, given)) => return serve_as::<S>(given),
-        None => return serve_as::<S>(&matches),
+        Some((_serve, sub_matches)) => return run_from_matches::<S>(sub_matches),
+        None => return run_from_matches::<S>(&matches),
     };
-    ExitCode::from(code(S::NAME, done.map_err(|error| Failure::Run(error.into()))))
+    ExitCode::from(exit_code(S::NAME, result.map_err(|error| Failure::Run(error.into()))))
 }
 
-fn serve_as<S: Service>(given: &ArgMatches) -> ExitCode {
-    match ServeArgs::from_arg_matches(given) {
+fn run_from_matches<S: Service>(matches: &ArgMatches) -> ExitCode {
+    match ServeArgs::from_arg_matches(matches) {
         Ok(args) => run_with::<S>(args),
         Err(error) => usage(&error),
     }
@@ -85,9 +89,8 @@ fn serve_as<S: Service>(given: &ArgMatches) -> ExitCode {
 fn command(name: &'static str) -> Command {
     let shell = clap::Arg::new("shell").required(true).value_parser(value_parser!(Shell)).help("The shell");
     let completions = Command::new("completions").about("Print the completion script of a shell").arg(shell);
-    let folder =
-        clap::Arg::new("folder").required(true).value_parser(value_parser!(PathBuf)).help("The folder");
-    let man = Command::new("man").about("Write the manual pages into a folder").arg(folder);
+    let dir = clap::Arg::new("folder").required(true).value_parser(value_parser!(PathBuf)).help("The folder");
+    let man = Command::new("man").about("Write the manual pages into a folder").arg(dir);
     ServeArgs::augment_args(Command::new(name))
         .about("Run the server, with or without the word `serve`")
         .version(crate::version::description())
@@ -98,17 +101,17 @@ fn command(name: &'static str) -> Command {
         .after_help(examples(name))
 }
 
-/// Runs a service that has a command line of its own, with the part of it that is the runtime's.
+/// Runs a service that parses its own command line, given the runtime's share of the arguments.
 #[must_use]
 pub fn run_with<S: Service>(args: ServeArgs) -> ExitCode {
-    let done = match (args.check_config, args.print_config) {
-        (true, _) => check::<S>(args),
-        (_, true) => print::<S>(args),
+    let result = match (args.check_config, args.print_config) {
+        (true, _) => check_config::<S>(args),
+        (_, true) => print_config::<S>(args),
         _ if args.print_schema => print_schema::<S>(),
-        _ if args.check_ready => ask::<S>(args),
-        _ => end_process(code(S::NAME, serve::<S>(args))),
+        _ if args.check_ready => check_ready::<S>(args),
+        _ => end_process(exit_code(S::NAME, serve::<S>(args))),
     };
-    ExitCode::from(code(S::NAME, done))
+    ExitCode::from(exit_code(S::NAME, result))
 }
 
 fn examples(name: &str) -> String {
@@ -121,19 +124,19 @@ fn examples(name: &str) -> String {
     )
 }
 
-fn config<S: Service>(args: ServeArgs) -> Result<S::Config, ConfigError> {
+fn load_config<S: Service>(args: ServeArgs) -> Result<S::Config, ConfigError> {
     let sources = Sources::of_process(S::NAME, args.config, args.set);
-    // First, because such a variable is often why the rest is refused.
-    unread_variables::<S::Config>(&sources).iter().for_each(|unread| warn(unread));
+    // Warn first, because a misspelled variable often explains why loading fails.
+    misspelled_variable_warnings::<S::Config>(&sources).iter().for_each(|warning| warn(warning));
     load(&sources, S::validate)
 }
 
-fn warn(what: &str) {
-    remark(&format!("warning: {what}"));
+fn warn(message: &str) {
+    remark(&format!("warning: {message}"));
 }
 
-fn check<S: Service>(args: ServeArgs) -> Result<(), Failure> {
-    let config = config::<S>(args)?;
+fn check_config<S: Service>(args: ServeArgs) -> Result<(), Failure> {
+    let config = load_config::<S>(args)?;
     open_files::raise();
     let common = config.common();
     let tls = Tls::load(common.tls, common.auth, S::NAME)?;
@@ -141,12 +144,13 @@ fn check<S: Service>(args: ServeArgs) -> Result<(), Failure> {
     common.auth.machines_file.as_deref().map(crate::roster::Roster::read).transpose()?;
     check_address("server.listen", common.server.listen)?;
     check_address("server.admin_listen", common.server.admin_listen)?;
-    S::examine(&config, tls.as_ref())?.iter().for_each(|found| warn(found));
+    S::examine(&config, tls.as_ref())?.iter().for_each(|warning| warn(warning));
     line(&format!("{}: the configuration is valid", S::NAME)).map_err(|error| Failure::Run(error.into()))
 }
 
-fn print<S: Service>(args: ServeArgs) -> Result<(), Failure> {
-    let text = toml::to_string_pretty(&config::<S>(args)?).map_err(|error| Failure::Config(error.into()))?;
+fn print_config<S: Service>(args: ServeArgs) -> Result<(), Failure> {
+    let text =
+        toml::to_string_pretty(&load_config::<S>(args)?).map_err(|error| Failure::Config(error.into()))?;
     bytes(hide(&text).as_bytes()).map_err(|error| Failure::Run(error.into()))
 }
 
@@ -154,27 +158,28 @@ fn print_schema<S: Service>() -> Result<(), Failure> {
     line(&format!("{:#}", schema::<S::Config>())).map_err(|error| Failure::Run(error.into()))
 }
 
-fn ask<S: Service>(args: ServeArgs) -> Result<(), Failure> {
-    ready_probe::ready(config::<S>(args)?.common().server.admin_listen).map_err(Failure::Run)
+fn check_ready<S: Service>(args: ServeArgs) -> Result<(), Failure> {
+    let config = load_config::<S>(args)?;
+    ready_probe::check_ready(config.common().server.admin_listen).map_err(Failure::Run)
 }
 
 fn serve<S: Service>(args: ServeArgs) -> Result<(), Failure> {
-    let config = config::<S>(args)?;
+    let config = load_config::<S>(args)?;
     telemetry::init(config.common().log, S::LOG_UNLESS_TOLD)?;
     open_files::raise();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::Start(error.into()))?;
-    let ended = runtime.block_on(until_signalled::<S>(config));
-    // What has not ended by now was named already; blocking work must not hold the process.
+    let result = runtime.block_on(run_until_signal::<S>(config));
+    // The drain has already reported unfinished tasks. Blocking work must not delay the exit.
     runtime.shutdown_background();
-    ended
+    result
 }
 
-async fn until_signalled<S: Service>(config: S::Config) -> Result<(), Failure> {
+async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> {
     let mut signals = Signals::new().map_err(|error| Failure::Start(error.into()))?;
-    let hangups = hangups(S::takeover_folder(&config).is_some());
+    let hangups = reload_signal(S::takeover_folder(&config).is_some());
     let process = tokio::select! {
         process = Process::start::<S>(config) => process,
         name = signals.next() => {
@@ -185,15 +190,15 @@ async fn until_signalled<S: Service>(config: S::Config) -> Result<(), Failure> {
     let process = process?;
     tracing::info!(service = S::NAME, grpc = %process.grpc_address(), admin = %process.admin_address(), "serving");
     let shutdown = process.shutdown().clone();
-    let twice = async {
+    let second_signal = async {
         tracing::info!(signal = signals.next().await, "asked to end; a second signal ends it at once");
         shutdown.request();
         signals.next().await
     };
     tokio::select! {
-        ended = process.wait() => ended.map_err(|error| Failure::Run(error.into())),
-        never = start_next(hangups) => match never {},
-        name = twice => Err(Failure::Run(format!("a second signal ({name}) ended it before it had drained").into())),
+        result = process.wait() => result.map_err(|error| Failure::Run(error.into())),
+        never = spawn_successors(hangups) => match never {},
+        name = second_signal => Err(Failure::Run(format!("a second signal ({name}) ended it before it had drained").into())),
     }
 }
 
@@ -208,7 +213,7 @@ impl Signals {
         Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }
 
-    /// The name of the next one.
+    /// Waits for the next signal and returns its name.
     async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
@@ -232,19 +237,19 @@ impl From<StartError> for Failure {
     }
 }
 
-/// The exit code of a command that ended like this.
-fn code(service: &str, done: Result<(), Failure>) -> u8 {
-    done.map_or_else(|failure| report(service, &failure), |()| 0)
+/// Reports a failure, if any, and returns the exit code.
+fn exit_code(service: &str, result: Result<(), Failure>) -> u8 {
+    result.map_or_else(|failure| report(service, &failure), |()| 0)
 }
 
-/// Tells what went wrong; returns the exit code.
+/// Prints the failure to stderr and returns its exit code.
 fn report(service: &str, failure: &Failure) -> u8 {
-    let (what, error, exit) = match failure {
+    let (summary, error, exit) = match failure {
         Failure::Config(error) => ("is not configured right", error, Exit::Usage),
         Failure::Start(error) => ("did not start", error, Exit::Failure),
         Failure::Run(error) => ("failed", error, Exit::Failure),
     };
-    remark(&format!("error: {service} {what}: {}", chain(error.as_ref())));
+    remark(&format!("error: {service} {summary}: {}", chain(error.as_ref())));
     exit as u8
 }
 
@@ -253,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn help_of_a_server_begins_with_what_the_program_does() {
+    fn help_starts_with_summary() {
         let help = command("flashdns").render_help().to_string();
         assert!(help.starts_with("Run the server, with or without the word `serve`\n"), "{help}");
     }

@@ -1,8 +1,8 @@
 //! Redacts secrets from `--print-config`, debug output, messages and logs.
 //!
-//! A secret is written as `<hidden>` by everything but [`Secret::expose`], so that a value read back from a printed
-//! config is wrong rather than leaked. Whoever gives a secret where none belongs (a token in place of its file, say) would
-//! find it in the message that refuses it; so every message and every line of a log goes through [`hide`].
+//! Everything except [`Secret::expose`] renders a secret as `<hidden>`, so a printed configuration has wrong
+//! values rather than leaked ones. A misplaced secret, such as a token given instead of its file's path,
+//! would be echoed in the error. Every message and log line therefore goes through [`hide`].
 
 use std::{
     borrow::Cow,
@@ -16,93 +16,102 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
 use zeroize::Zeroize as _;
 
 pub(crate) const HIDDEN: &str = "<hidden>";
-/// What a [`Secret`] accepts; who reads this in an error does not show what was found.
+/// Serde's description of a [`Secret`]. Configuration errors that contain it omit the offending value.
 pub(crate) const EXPECTED: &str = "a secret text in quotes";
-/// Tokens of this length are long enough to be of use to somebody, even if a part is missing.
+/// The shortest token fragment to redact. Even a partial token of this length may help an attacker.
 const TOKEN_CHARS_MIN: usize = 16;
-/// How tokens of people and of new machines begin, and what is in them besides letters and digits.
-const TOKENS: [(&str, &[u8]); 2] = [("pct_", b""), ("pcj_", b"-_")];
-/// 32 bytes in base64, without the `=` behind them.
+/// The prefixes of user tokens and join tokens, each with the characters that it allows besides letters and
+/// digits.
+const TOKEN_FORMATS: [(&str, &[u8]); 2] = [("pct_", b""), ("pcj_", b"-_")];
+/// The length of 32 bytes in Base64, without padding.
 const KEY_CHARS: usize = 43;
 const PRIVATE_KEY: &str = "PRIVATE KEY-----";
 
-/// A string that only [`expose`](Secret::expose) shows, and that is wiped from memory when it is dropped. The default, an empty one, means
-/// "not set" and is no secret.
+/// A string that only [`expose`](Secret::expose) shows, and that is wiped from memory when it is dropped. The
+/// default, an empty one, means "not set" and is no secret.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
-/// A text without the secrets of this cloud that are in it: tokens, keys of gossip, private keys.
+/// Redacts the cloud's tokens, gossip keys and private keys from `text`.
 pub fn hide(text: &str) -> Cow<'_, str> {
     if first_secret(text).is_none() {
         return Cow::Borrowed(text);
     }
-    let (mut shown, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some((from, to)) = first_secret(rest) {
-        shown.push_str(&rest[..from]);
-        shown.push_str(HIDDEN);
-        rest = &rest[to..];
+    let mut redacted = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((start, end)) = first_secret(rest) {
+        redacted.push_str(&rest[..start]);
+        redacted.push_str(HIDDEN);
+        rest = &rest[end..];
     }
-    Cow::Owned(shown + rest)
+    Cow::Owned(redacted + rest)
 }
 
-/// Where the first secret begins and ends.
+/// Returns the start and end offsets of the first secret.
 fn first_secret(text: &str) -> Option<(usize, usize)> {
-    [token(text), gossip_key(text), private_key(text)].into_iter().flatten().min()
+    [find_token(text), find_gossip_key(text), find_private_key(text)].into_iter().flatten().min()
 }
 
-fn token(text: &str) -> Option<(usize, usize)> {
-    TOKENS.iter().filter_map(|(prefix, others)| token_of(text, prefix, others)).min()
+fn find_token(text: &str) -> Option<(usize, usize)> {
+    TOKEN_FORMATS
+        .iter()
+        .filter_map(|(prefix, extra_chars)| find_token_with_prefix(text, prefix, extra_chars))
+        .min()
 }
 
-/// The first token that begins like this, and has these characters besides letters and digits.
-fn token_of(text: &str, prefix: &str, others: &[u8]) -> Option<(usize, usize)> {
-    let is_char = |byte: &u8| byte.is_ascii_alphanumeric() || others.contains(byte);
-    text.match_indices(prefix).find_map(|(at, _)| {
-        let from = at + prefix.len();
-        let chars = text[from..].bytes().take_while(is_char).count();
-        (chars >= TOKEN_CHARS_MIN).then_some((from, from + chars))
+/// Finds the first token that consists of `prefix` followed by letters, digits and `extra_chars`.
+fn find_token_with_prefix(text: &str, prefix: &str, extra_chars: &[u8]) -> Option<(usize, usize)> {
+    let is_token_char = |byte: &u8| byte.is_ascii_alphanumeric() || extra_chars.contains(byte);
+    text.match_indices(prefix).find_map(|(index, _)| {
+        let start = index + prefix.len();
+        let chars = text[start..].bytes().take_while(is_token_char).count();
+        (chars >= TOKEN_CHARS_MIN).then_some((start, start + chars))
     })
 }
 
-/// The `=` behind it may be gone, where it was taken for that of `KEY=VALUE`.
-fn gossip_key(text: &str) -> Option<(usize, usize)> {
-    let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
-    let mut behind = 0;
-    text.as_bytes().split(|byte| !is_digit(byte)).find_map(|run| {
-        let (from, to) = (behind, behind + run.len());
-        behind = to + 1;
-        let is_whole = text.as_bytes().get(to) == Some(&b'=');
-        (run.len() == KEY_CHARS && (is_whole || is_random(run))).then_some((from, to + usize::from(is_whole)))
+/// Finds a Base64 gossip key. Its padding may be missing if the `=` was parsed as the separator of
+/// `KEY=VALUE`.
+fn find_gossip_key(text: &str) -> Option<(usize, usize)> {
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
+    let mut offset = 0;
+    text.as_bytes().split(|byte| !is_base64(byte)).find_map(|run| {
+        let start = offset;
+        let end = offset + run.len();
+        offset = end + 1;
+        let is_padded = text.as_bytes().get(end) == Some(&b'=');
+        let is_key = run.len() == KEY_CHARS && (is_padded || looks_random(run));
+        is_key.then_some((start, end + usize::from(is_padded)))
     })
 }
 
-/// As paths and words are not.
-fn is_random(run: &[u8]) -> bool {
+/// Whether `run` mixes upper case, lower case and digits, which paths and words rarely do.
+fn looks_random(run: &[u8]) -> bool {
     let has = |kind: fn(&u8) -> bool| run.iter().any(kind);
     has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) && has(u8::is_ascii_digit)
 }
 
-/// What is between the first and the last line of a private key's PEM.
-fn private_key(text: &str) -> Option<(usize, usize)> {
-    text.match_indices(PRIVATE_KEY).find_map(|(at, _)| {
-        let begins = text[..at].rsplit("-----").next().is_some_and(|label| label.starts_with("BEGIN"));
-        let from = at + PRIVATE_KEY.len();
-        let to = text[from..].find("-----END").map_or(text.len(), |length| from + length);
-        (begins && from < to).then_some((from, to))
+/// Finds the body of a PEM private key, between its BEGIN and END markers.
+fn find_private_key(text: &str) -> Option<(usize, usize)> {
+    text.match_indices(PRIVATE_KEY).find_map(|(index, _)| {
+        let is_begin_marker =
+            text[..index].rsplit("-----").next().is_some_and(|label| label.starts_with("BEGIN"));
+        let start = index + PRIVATE_KEY.len();
+        let end = text[start..].find("-----END").map_or(text.len(), |length| start + length);
+        (is_begin_marker && start < end).then_some((start, end))
     })
 }
 
-/// stderr, to which no secret is written.
+/// Writes to stderr with secrets redacted.
 #[derive(Debug)]
-pub(crate) struct Discreet(pub(crate) Stderr);
+pub(crate) struct RedactingWriter(pub(crate) Stderr);
 
-impl Write for Discreet {
+impl Write for RedactingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // A line of a log comes as a whole.
+        // Each log line arrives in one write, so a secret is never split across calls.
         let text = String::from_utf8_lossy(bytes);
         match hide(&text) {
             Cow::Borrowed(_) => self.0.write_all(bytes)?,
-            Cow::Owned(hidden) => self.0.write_all(hidden.as_bytes())?,
+            Cow::Owned(redacted) => self.0.write_all(redacted.as_bytes())?,
         }
         Ok(bytes.len())
     }
@@ -118,12 +127,12 @@ impl Secret {
         Self(value.into())
     }
 
-    /// The value itself; for the one place that needs it.
+    /// Returns the plaintext. Call it only where the value is needed.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    fn shown(&self) -> &'static str {
+    fn redacted(&self) -> &'static str {
         if self.0.is_empty() { "" } else { HIDDEN }
     }
 }
@@ -144,9 +153,9 @@ impl FromStr for Secret {
 
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
+        struct SecretVisitor;
 
-        impl Visitor<'_> for Text {
+        impl Visitor<'_> for SecretVisitor {
             type Value = Secret;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -157,19 +166,19 @@ impl<'de> Deserialize<'de> for Secret {
                 Ok(Secret::new(text))
             }
         }
-        deserializer.deserialize_str(Text)
+        deserializer.deserialize_str(SecretVisitor)
     }
 }
 
 impl Serialize for Secret {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.shown())
+        serializer.serialize_str(self.redacted())
     }
 }
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Secret({})", self.shown())
+        write!(f, "Secret({})", self.redacted())
     }
 }
 
@@ -178,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secret_is_shown_by_expose_and_nothing_else() {
+    fn only_expose_reveals_secret() {
         let secret = Secret::new("pct_hunter2");
         assert_eq!(secret.expose(), "pct_hunter2");
         assert_eq!(format!("{secret:?}"), "Secret(<hidden>)");
@@ -186,7 +195,7 @@ mod tests {
         assert_eq!(serde_json::to_string(&Secret::default()).unwrap(), "\"\"");
     }
     #[test]
-    fn secrets_are_hidden_wherever_they_stand() {
+    fn redacts_tokens_gossip_keys_and_private_keys() {
         let token = crate::Token::generate();
         let key = format!("{}=", "Ab1+/".repeat(9).split_at(KEY_CHARS).0);
         let pem = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA\n-----END PRIVATE KEY-----";
@@ -199,12 +208,12 @@ mod tests {
     }
 
     #[test]
-    fn token_of_a_new_machine_is_hidden_whole() {
+    fn redacts_entire_join_token() {
         assert_eq!(hide("--join pcj_AbCd-0123_4567-89ab: no"), "--join pcj_<hidden>: no");
     }
 
     #[test]
-    fn what_is_no_secret_is_left_as_it_is() {
+    fn text_without_secrets_is_unchanged() {
         for text in [
             "it is no token (pct_ and 49 letters and digits)",
             "found no private key, expected PEM with BEGIN PRIVATE KEY",

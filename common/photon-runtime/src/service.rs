@@ -30,79 +30,81 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// A service: its whole `main` is [`run::<Self>()`](crate::run()).
 pub trait Service: 'static {
-    /// The bare name: of the binary, in certificates, before environment variables and metrics.
+    /// The service's name, used for its binary, in certificates, and as the prefix of environment variables
+    /// and metrics.
     const NAME: &'static str;
-    /// Directives for the log, each with a comma behind it, that hold where the configuration says nothing else: for
-    /// libraries that log what every caller may bring about.
+    /// Default log filter directives, each followed by a comma. The configuration overrides them. Use them to
+    /// silence libraries that log events which any client can trigger.
     const LOG_UNLESS_TOLD: &'static str = "";
-    /// The configuration, the common sections included; its default is what holds when nothing is set.
+    /// The configuration, including the common sections. Its `Default` supplies the values that are not set.
     type Config: Serialize + DeserializeOwned + Default + HasCommon + Send + 'static;
 
-    /// Checks what the types of the configuration do not say. Pure: nothing is opened.
+    /// Checks constraints that the configuration's types cannot express. It must not do I/O.
     ///
     /// # Errors
-    /// The first value that is not acceptable.
+    /// The first invalid value.
     fn validate(_config: &Self::Config) -> Result<(), ConfigError> {
         Ok(())
     }
 
-    /// Looks at what [`Service::start`] would open, and changes nothing: what `--check-config` asks beyond the files that
-    /// every service has. `own` is the process's certificate.
+    /// Runs the service-specific part of `--check-config`: inspects the resources that [`Service::start`]
+    /// would open, without changing them. `_tls` holds the process's certificate.
     ///
-    /// Returns what is not as it should be and does not keep the process from starting, a sentence each.
+    /// Returns a one-sentence warning for each problem that would not prevent startup.
     ///
     /// # Errors
-    /// What would keep it from starting.
-    fn examine(_config: &Self::Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    /// Any problem that would prevent startup.
+    fn examine(_config: &Self::Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         Ok(Vec::new())
     }
 
-    /// The folder of the process's own where a new process finds the one that runs, and takes over from it. A service that has one
-    /// calls [`Takeover::succeed`] as soon as it is ready for clients. `None`: each process ends before the next one begins, and SIGHUP ends it.
+    /// The private directory in which a new process finds the running one's takeover socket. A service that
+    /// returns a directory must call [`Takeover::succeed`] as soon as it is ready for clients. `None`
+    /// disables takeover: each process must exit before the next starts, and SIGHUP terminates it.
     fn takeover_folder(_config: &Self::Config) -> Option<&Path> {
         None
     }
 
-    /// Does what must be done before the process reads its certificate and binds its ports.
+    /// A hook that runs before the process reads its certificate and binds its ports.
     fn prepare(_config: &Self::Config) -> impl Future<Output = Result<(), StartError>> + Send {
         std::future::ready(Ok(()))
     }
 
-    /// Opens what the service needs, starts its tasks and returns what it serves. The ports are bound already, so
-    /// that a second process on the same ports has failed before it touches any data; calls wait until this returns.
+    /// Opens the service's resources, starts its tasks and returns its servers. The ports are already bound,
+    /// so a duplicate process fails before it touches any data. Incoming calls wait until this returns.
     fn start(
         config: Self::Config,
         context: Context,
     ) -> impl Future<Output = Result<Started, StartError>> + Send;
 }
 
-/// What a service is given at its start. Clones are of the same process.
+/// The runtime facilities that a service receives at startup. Clones share the state.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Context {
-    /// Where it reports what it needs to be ready.
+    /// The process's readiness conditions.
     pub health: Health,
-    /// Where it registers metrics.
+    /// The metrics registry.
     pub metrics: Metrics,
-    /// How many connections its clients have.
+    /// The number of client connections and their limit.
     pub connections: Connections,
-    /// Where it starts tasks.
+    /// Spawns and supervises background tasks.
     pub tasks: Tasks,
-    /// The end of the process, to watch or to ask for.
+    /// A handle to observe or request shutdown.
     pub shutdown: Shutdown,
     /// The certificate of this process; none on plaintext loopback.
     pub tls: Option<Arc<Tls>>,
-    /// The address at which gRPC is served, its real port included.
+    /// The bound address of the gRPC port.
     pub grpc: SocketAddr,
-    /// Whose tokens the tokens file has. It follows the file.
+    /// Authenticates tokens from the tokens file, which is reloaded when it changes.
     pub authenticator: Authenticator,
-    /// What passes from one process to the next.
+    /// Hands sockets and state over from one process to its successor.
     pub takeover: Takeover,
     /// `tls.ca`. The list of nodes is beside it.
     pub(crate) ca_file: Option<PathBuf>,
 }
 
-/// What a service has started.
+/// The servers that [`Service::start`] returns for the runtime to run.
 #[derive(Debug)]
 pub struct Started {
     pub(crate) grpc: GrpcServer,
@@ -111,19 +113,19 @@ pub struct Started {
 }
 
 impl Started {
-    /// The service serves this.
+    /// Serves `grpc` on the control port.
     pub fn new(grpc: GrpcServer) -> Self {
         Self { grpc, open: None, tokens: None }
     }
 
-    /// The service also knows tokens that are not in the tokens file.
+    /// Also accepts tokens from `source`, in addition to the tokens file.
     #[must_use]
     pub fn tokens(mut self, source: Arc<dyn TokenSource>) -> Self {
         self.tokens = Some(source);
         self
     }
 
-    /// The service serves `grpc` on a port of its own as well, to whoever may connect there.
+    /// Also serves `grpc` on an [`OpenPort`], where the runtime does not authenticate calls.
     #[must_use]
     pub fn open(mut self, port: OpenPort, grpc: GrpcServer) -> Self {
         self.open = Some((port, grpc));
@@ -137,23 +139,24 @@ impl From<GrpcServer> for Started {
     }
 }
 
-/// Why a service did not start. Made from any error by `?`; a [`ConfigError`] keeps its exit code, 64.
+/// A startup failure. `?` converts any error into it, and a [`ConfigError`] keeps its exit code, 64.
 ///
-/// It is no `Error` itself, so that `?` can make it from each that is. Displayed, it is the whole chain.
+/// It does not implement `Error`, because that would conflict with the blanket `From`. `Display` shows the
+/// whole chain of causes.
 pub struct StartError(BoxError);
 
 impl StartError {
-    /// An error, or a message of one line.
+    /// Wraps an error or a one-line message.
     pub fn new(error: impl Into<BoxError>) -> Self {
         Self(error.into())
     }
 
-    /// The error itself.
+    /// Returns the wrapped error.
     pub fn into_inner(self) -> BoxError {
         self.0
     }
 
-    /// Whether the configuration is to blame.
+    /// Whether the wrapped error is a [`ConfigError`].
     pub fn is_config(&self) -> bool {
         self.0.is::<ConfigError>()
     }

@@ -1,7 +1,8 @@
-//! The phases of a process's end, in order and one way: asked for, draining, stopping.
+//! The phases of shutdown, which only advance in this order:
 //!
-//! Asked for: nothing has changed yet. Draining: no new calls, those in flight go on, and so must every task that
-//! serves them. Stopping: nothing is in flight any more, tasks end.
+//! - Requested: nothing has changed yet.
+//! - Draining: no new calls are accepted. In-flight calls and the tasks that serve them continue.
+//! - Stopping: no calls are in flight, and tasks exit.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::service::BoxError;
 
-/// A handle on the process's end. Clones are of the same process.
+/// A handle to observe or request the process's shutdown. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub struct Shutdown {
     requested: CancellationToken,
@@ -18,7 +19,7 @@ pub struct Shutdown {
     failure: Arc<OnceLock<TaskFailure>>,
 }
 
-/// Which critical task ended when it should not have, and why.
+/// The unexpected exit of a critical task.
 #[derive(Debug, thiserror::Error)]
 #[error("critical task {task} ended")]
 pub(crate) struct TaskFailure {
@@ -28,27 +29,27 @@ pub(crate) struct TaskFailure {
 }
 
 impl Shutdown {
-    /// Asks the process to drain and end.
+    /// Requests that the process drain and exit.
     pub fn request(&self) {
         self.requested.cancel();
     }
 
-    /// Whether the end was asked for.
+    /// Whether shutdown has been requested.
     pub fn is_requested(&self) -> bool {
         self.requested.is_cancelled()
     }
 
-    /// Waits until the end is asked for.
+    /// Waits until shutdown is requested.
     pub async fn requested(&self) {
         self.requested.cancelled().await;
     }
 
-    /// Cancelled when new calls are no longer taken. Only what waits for new work ends on this.
+    /// Cancelled when the process stops accepting calls. Only loops that accept new work should exit on it.
     pub fn draining(&self) -> CancellationToken {
         self.draining.clone()
     }
 
-    /// Cancelled when nothing is in flight any more. Tasks end on this.
+    /// Cancelled when no calls remain in flight. Background tasks should exit on it.
     pub fn stopping(&self) -> CancellationToken {
         self.stopping.clone()
     }
@@ -63,7 +64,7 @@ impl Shutdown {
         self.stopping.cancel();
     }
 
-    /// Asks for the end because something broke. The first failure is the one reported.
+    /// Requests shutdown because a critical task failed. Only the first failure is reported.
     pub(crate) fn fail(&self, task: &'static str, source: BoxError) {
         // A second failure is a consequence of the first; it was logged where it happened.
         drop(self.failure.set(TaskFailure { task, source }));

@@ -1,4 +1,5 @@
-//! Tells systemd which process is a unit's main one, where systemd listens (sd_notify(3), `NotifyAccess=`).
+//! Notifies systemd of a unit's new main process, if notifications are enabled (sd_notify(3),
+//! `NotifyAccess=`).
 
 use std::{
     env,
@@ -13,18 +14,18 @@ use std::{
     },
 };
 
-/// Tells something new, such as `MAINPID=7`.
+/// Sends a state change such as `MAINPID=7`. Does nothing without `NOTIFY_SOCKET`.
 pub(crate) fn notify(state: &str) {
-    let Some(place) = env::var_os("NOTIFY_SOCKET") else { return };
-    if let Err(error) = send(&place, state) {
+    let Some(socket_name) = env::var_os("NOTIFY_SOCKET") else { return };
+    if let Err(error) = send(&socket_name, state) {
         tracing::warn!(state, %error, "could not notify systemd of the new main process");
     }
 }
 
-fn send(place: &OsStr, state: &str) -> io::Result<()> {
-    let address = match place.as_bytes().strip_prefix(b"@") {
+fn send(socket_name: &OsStr, state: &str) -> io::Result<()> {
+    let address = match socket_name.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name),
-        None => SocketAddr::from_pathname(place),
+        None => SocketAddr::from_pathname(socket_name),
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address?).map(drop)
 }
@@ -36,20 +37,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_arrives_at_either_kind_of_address() {
-        let folder = TempDir::new().unwrap();
-        let path = folder.path().join("notify");
+    fn notifies_path_and_abstract_sockets() {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("notify");
         let name = format!("photon-test-{}", std::process::id());
         let abstract_address = SocketAddr::from_abstract_name(&name).unwrap();
-        for (place, address) in [
+        for (socket_name, address) in [
             (path.clone().into_os_string(), SocketAddr::from_pathname(&path).unwrap()),
             (format!("@{name}").into(), abstract_address),
         ] {
             let systemd = UnixDatagram::bind_addr(&address).unwrap();
-            send(&place, "MAINPID=7").unwrap();
+            send(&socket_name, "MAINPID=7").unwrap();
             let mut state = [0; 16];
-            let bytes = systemd.recv(&mut state).unwrap();
-            assert_eq!(&state[..bytes], b"MAINPID=7");
+            let len = systemd.recv(&mut state).unwrap();
+            assert_eq!(&state[..len], b"MAINPID=7");
         }
     }
 }

@@ -1,17 +1,18 @@
 //! Hitless handover from a running process to its successor.
 //!
-//! A process that is started while another one runs with the same configuration finds that one by a socket in the service's folder
-//! ([`Service::takeover_folder`](crate::Service::takeover_folder)), and gets its listening sockets: not copies of their addresses, but the
-//! sockets, with the connections that wait in them. When it is ready for clients, it says so, and lets them in from then on. The old process
-//! lets nobody in any more, finishes what runs within `server.drain_timeout_ms`, and ends.
+//! A new process finds a running one with the same configuration through a Unix socket in the service's
+//! directory ([`Service::takeover_folder`](crate::Service::takeover_folder)). It receives the file
+//! descriptors of the listening sockets, so queued connections are preserved. Once it is ready, it notifies
+//! the old process and starts to accept clients. The old process stops accepting, finishes in-flight work
+//! within `server.drain_timeout_ms`, and exits.
 //!
 //! # Invariants
-//! - Until the new process is ready, the old one goes on as if there were no other, and all clients are its own. If the new one dies, nothing
-//!   has happened.
-//! - At any time one process at most speaks for both: what it writes under a name that the other one has as well, it writes while it has its
-//!   [`Turn`]. The control API is served by that process alone.
-//! - What the two do not understand of each other leads to an ordinary start, which fails because the ports are taken.
-//! - A service without a folder for this starts, runs and ends as if none of this were there.
+//! - Until the new process is ready, the old one runs normally and serves all clients. A crash of the new
+//!   process has no effect.
+//! - At most one process has control at a time. Only that process serves the control API, and it writes state
+//!   under a name that both share only while it holds a [`Turn`].
+//! - A protocol mismatch falls back to an ordinary start, which fails because the ports are in use.
+//! - A service without a takeover directory is unaffected by this module.
 
 mod channel;
 mod listener;
@@ -38,239 +39,252 @@ use tokio_util::{
 };
 
 use self::channel::Channel;
-pub(crate) use self::next::{hangups, start_next};
+pub(crate) use self::next::{reload_signal, spawn_successors};
 use crate::shutdown::Shutdown;
 
-/// Somebody who prepares for a takeover takes part in this many at a time.
+/// The capacity of each subscriber's queue of preparation requests.
 const PREPARATIONS_MAX: usize = 1;
 
-/// What passes from one process to the next. Clones are of the same process. The default is a process that hands nothing over.
+/// Hands sockets and control over between processes. Clones share the state. The default has takeover
+/// disabled.
 #[derive(Debug, Clone, Default)]
 pub struct Takeover(Option<Arc<Shared>>);
 
-/// To be dropped when everything is ready for the next process.
+/// A guard that the subscriber drops when it has prepared for the successor.
 pub type Preparation = oneshot::Sender<()>;
 
-/// While this is there, no other process of the same configuration speaks for both.
+/// A guard that keeps control with this process. A successor cannot take control until it is dropped.
 #[derive(Debug)]
 pub struct Turn {
     _token: Option<TaskTrackerToken>,
 }
 
-/// Sockets by what they are for.
+/// Sockets grouped by name.
 type Sockets<S> = BTreeMap<String, Vec<S>>;
 
 #[derive(Debug)]
 struct Shared {
-    folder: PathBuf,
-    /// The old process, until it is told to go.
-    before: Mutex<Option<Channel>>,
-    /// What it has handed over, and nobody has taken yet.
-    received: Mutex<Sockets<OwnedFd>>,
-    /// What the next process gets; `None`: this one ends, and nobody is to connect any more.
-    kept: Mutex<Option<Sockets<Arc<OwnedFd>>>>,
-    preparing: Mutex<Vec<mpsc::Sender<Preparation>>>,
-    /// What the old process has said last.
-    noted: Mutex<String>,
-    /// What this process will say last.
+    dir: PathBuf,
+    /// The channel to the old process, until the handover task takes it.
+    predecessor: Mutex<Option<Channel>>,
+    /// Sockets from the old process that the service has not claimed yet.
+    inherited: Mutex<Sockets<OwnedFd>>,
+    /// The sockets to pass to a successor. `None` once this process drains, so that they can close.
+    retained: Mutex<Option<Sockets<Arc<OwnedFd>>>>,
+    subscribers: Mutex<Vec<mpsc::Sender<Preparation>>>,
+    /// The old process's final note.
+    predecessor_note: Mutex<String>,
+    /// The note to send to the successor.
     note: Mutex<String>,
-    /// How long tasks may run on after the next process has taken over.
+    /// How long tasks may keep running after a successor has taken over.
     extended_drain: Mutex<Duration>,
-    /// This process can do what the old one does.
-    serves: CancellationToken,
-    /// The old process knows that, and goes.
-    told: CancellationToken,
-    /// The old process does not speak any more.
-    alone: CancellationToken,
-    /// The old process has ended.
-    gone: CancellationToken,
-    /// The next process serves.
-    followed: CancellationToken,
-    /// The next process speaks.
-    silent: CancellationToken,
+    /// Fires when this process is ready for clients.
+    ready: CancellationToken,
+    /// Fires when the old process has been notified that this one is ready.
+    predecessor_notified: CancellationToken,
+    /// Fires when the old process has released control.
+    control_acquired: CancellationToken,
+    /// Fires when the old process has exited.
+    predecessor_exited: CancellationToken,
+    /// Fires when a successor is serving clients.
+    superseded: CancellationToken,
+    /// Fires when this process releases control to its successor.
+    control_released: CancellationToken,
     turns: TaskTracker,
 }
 
-/// The map holds no invariant that a panic could break half-way.
-fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Locks a mutex and ignores poisoning: these values have no invariants that a panic could break.
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
     value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Takeover {
-    /// Asks the process that runs, if there is one, for its sockets. Without a `folder`, nothing is handed over.
-    pub(crate) async fn begin(folder: Option<&Path>) -> Self {
-        let Some(folder) = folder else { return Self::default() };
-        let before = stages::ask(folder).await;
-        let [told, alone, gone] = [(); 3].map(|()| CancellationToken::new());
-        if before.is_none() {
-            [&told, &alone, &gone].into_iter().for_each(CancellationToken::cancel);
+    /// Requests the sockets of the running process, if there is one. Takeover is disabled if `dir` is `None`.
+    pub(crate) async fn begin(dir: Option<&Path>) -> Self {
+        let Some(dir) = dir else { return Self::default() };
+        let predecessor = stages::request_sockets(dir).await;
+        let predecessor_notified = CancellationToken::new();
+        let control_acquired = CancellationToken::new();
+        let predecessor_exited = CancellationToken::new();
+        if predecessor.is_none() {
+            predecessor_notified.cancel();
+            control_acquired.cancel();
+            predecessor_exited.cancel();
         }
-        let (line, received) = before.unzip();
+        let (channel, inherited) = predecessor.unzip();
         Self(Some(Arc::new(Shared {
-            folder: folder.to_owned(),
-            before: Mutex::new(line),
-            received: Mutex::new(received.unwrap_or_default()),
-            kept: Mutex::new(Some(Sockets::new())),
-            preparing: Mutex::default(),
-            noted: Mutex::default(),
+            dir: dir.to_owned(),
+            predecessor: Mutex::new(channel),
+            inherited: Mutex::new(inherited.unwrap_or_default()),
+            retained: Mutex::new(Some(Sockets::new())),
+            subscribers: Mutex::default(),
+            predecessor_note: Mutex::default(),
             note: Mutex::default(),
             extended_drain: Mutex::default(),
-            serves: CancellationToken::new(),
-            told,
-            alone,
-            gone,
-            followed: CancellationToken::new(),
-            silent: CancellationToken::new(),
+            ready: CancellationToken::new(),
+            predecessor_notified,
+            control_acquired,
+            predecessor_exited,
+            superseded: CancellationToken::new(),
+            control_released: CancellationToken::new(),
             turns: TaskTracker::new(),
         })))
     }
 
-    /// Whether the next process can take over from this one.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Whether this process takes over, and the old one still has the word.
-    pub fn is_under_way(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| !shared.alone.is_cancelled())
+    /// Whether this process is taking over and the old process has not yet released control.
+    pub fn is_in_progress(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| !shared.control_acquired.is_cancelled())
     }
 
-    /// Whether the next process has taken over. What this one has told others of itself then stays for that one.
-    pub fn is_followed(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| shared.followed.is_cancelled())
+    /// Whether a successor has taken over. If so, this process must leave its registrations in place for the
+    /// successor.
+    pub fn is_superseded(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| shared.superseded.is_cancelled())
     }
 
-    /// Lets tasks run for this long after the next process has taken over, if that exceeds `server.drain_timeout_ms`.
+    /// Lets tasks run for this long after the next process has taken over, if that exceeds
+    /// `server.drain_timeout_ms`.
     pub fn extend_drain(&self, timeout: Duration) {
         if let Some(shared) = &self.0 {
-            *locked(&shared.extended_drain) = timeout;
+            *lock(&shared.extended_drain) = timeout;
         }
     }
 
     /// The timeout of [`Takeover::extend_drain`] once the next process has taken over; zero before.
     pub fn extended_drain(&self) -> Duration {
-        let followed = self.0.as_ref().filter(|_| self.is_followed());
-        followed.map(|shared| *locked(&shared.extended_drain)).unwrap_or_default()
+        let superseded = self.0.as_ref().filter(|_| self.is_superseded());
+        superseded.map(|shared| *lock(&shared.extended_drain)).unwrap_or_default()
     }
 
-    /// The sockets that the old process has had under a name. Nobody gets them twice.
+    /// Claims the sockets inherited under `name`. A second call returns none.
     pub fn take(&self, name: &str) -> Vec<OwnedFd> {
-        let taken = self.0.as_ref().and_then(|shared| locked(&shared.received).remove(name));
-        taken.unwrap_or_default()
+        let sockets = self.0.as_ref().and_then(|shared| lock(&shared.inherited).remove(name));
+        sockets.unwrap_or_default()
     }
 
-    /// Whether the old process has had sockets that nobody has taken yet.
+    /// Whether any inherited sockets are still unclaimed.
     pub fn has_more(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| !locked(&shared.received).is_empty())
+        self.0.as_ref().is_some_and(|shared| !lock(&shared.inherited).is_empty())
     }
 
-    /// Keeps sockets open for the next process, until this one ends or they are forgotten.
+    /// Retains duplicates of the sockets for a successor, until this process drains or calls
+    /// [`Takeover::forget`].
     pub fn keep<S: AsFd>(&self, name: &str, sockets: &[S]) {
         let Some(shared) = &self.0 else { return };
         let copies = sockets.iter().map(|socket| socket.as_fd().try_clone_to_owned().map(Arc::new));
         match copies.collect::<io::Result<Vec<_>>>() {
             Ok(copies) => {
-                if let Some(kept) = &mut *locked(&shared.kept) {
-                    kept.insert(name.to_owned(), copies);
+                if let Some(retained) = &mut *lock(&shared.retained) {
+                    retained.insert(name.to_owned(), copies);
                 }
             }
             Err(error) => tracing::warn!(name, %error, "the next process will have to reopen a socket"),
         }
     }
 
-    /// Does not keep the sockets of this name any more.
+    /// Stops retaining the sockets registered under `name`.
     pub fn forget(&self, name: &str) {
         if let Some(shared) = &self.0
-            && let Some(kept) = &mut *locked(&shared.kept)
+            && let Some(retained) = &mut *lock(&shared.retained)
         {
-            kept.remove(name);
+            retained.remove(name);
         }
     }
 
-    /// Gets word whenever another process is about to take over. It begins once each [`Preparation`] is dropped.
+    /// Subscribes to upcoming takeovers. A takeover starts once every subscriber has dropped its
+    /// [`Preparation`].
     pub fn preparations(&self) -> mpsc::Receiver<Preparation> {
         let (sender, receiver) = mpsc::channel(PREPARATIONS_MAX);
         if let Some(shared) = &self.0 {
-            locked(&shared.preparing).push(sender);
+            lock(&shared.subscribers).push(sender);
         }
         receiver
     }
 
-    /// This process is ready for the old one's clients. Returns when that one knows it and goes. Clients are not to be let in before: they
-    /// would be lost if this process died.
+    /// Announces that this process is ready, and waits until the old process has been notified. Do not accept
+    /// clients before this returns: their connections would be lost if this process crashed.
     pub async fn succeed(&self) {
         if let Some(shared) = &self.0 {
-            shared.serves.cancel();
-            shared.told.cancelled().await;
+            shared.ready.cancel();
+            shared.predecessor_notified.cancelled().await;
         }
     }
 
-    /// Says what the next process is to know when it gets the word, in place of what was said before. It is at most some 10 KiB long.
+    /// Sets the note that the successor receives along with control, replacing any earlier one. Keep it
+    /// within about 10 KiB.
     pub fn note(&self, note: String) {
         if let Some(shared) = &self.0 {
-            *locked(&shared.note) = note;
+            *lock(&shared.note) = note;
         }
     }
 
-    /// What the old process has noted; empty before [`Takeover::alone`] returns, and if it has noted nothing.
-    pub fn noted(&self) -> String {
-        self.0.as_ref().map(|shared| locked(&shared.noted).clone()).unwrap_or_default()
+    /// Returns the old process's note. It is empty until [`Takeover::control_acquired`] returns, or if no
+    /// note was set.
+    pub fn predecessor_note(&self) -> String {
+        self.0.as_ref().map(|shared| lock(&shared.predecessor_note).clone()).unwrap_or_default()
     }
 
-    /// Waits until the old process says nothing any more.
-    pub async fn alone(&self) {
+    /// Waits until the old process has released control.
+    pub async fn control_acquired(&self) {
         if let Some(shared) = &self.0 {
-            shared.alone.cancelled().await;
+            shared.control_acquired.cancelled().await;
         }
     }
 
-    /// Waits until this process is to say nothing any more: when it drains or, if another one goes on in its place, when that one has the
-    /// word. For what must not pause in between; all else has a [`Turn`].
-    pub async fn silent(&self, draining: &CancellationToken) {
+    /// Waits until this process drains or, during a takeover, until it releases control to its successor. Use
+    /// it for work that must continue without a gap. Other work should hold a [`Turn`].
+    pub async fn control_released(&self, draining: &CancellationToken) {
         draining.cancelled().await;
-        if let Some(shared) = self.0.as_ref().filter(|shared| shared.followed.is_cancelled()) {
-            shared.silent.cancelled().await;
+        if let Some(shared) = self.0.as_ref().filter(|shared| shared.superseded.is_cancelled()) {
+            shared.control_released.cancelled().await;
         }
     }
 
-    /// Waits until no other process speaks for both. The next one waits until what this returns is dropped.
+    /// Waits until this process has control. A successor cannot take control until the returned guard is
+    /// dropped.
     pub async fn turn(&self) -> Turn {
-        self.alone().await;
+        self.control_acquired().await;
         Turn { _token: self.0.as_ref().map(|shared| shared.turns.token()) }
     }
 
-    /// Waits until the old process has ended, with all that only one process can have open.
+    /// Waits until the old process has exited and so released its exclusive resources.
     pub async fn old_is_gone(&self) {
         if let Some(shared) = &self.0 {
-            shared.gone.cancelled().await;
+            shared.predecessor_exited.cancelled().await;
         }
     }
 
-    /// Waits until the control API is this process's. False: it ends before that, and who waits there is the old process's.
-    pub(crate) async fn opens(&self, draining: &CancellationToken) -> bool {
+    /// Waits until this process may serve the control API. Returns false if it drains first, in which case
+    /// queued connections are left to the old process.
+    pub(crate) async fn wait_for_control(&self, draining: &CancellationToken) -> bool {
         match &self.0 {
-            Some(shared) => draining.run_until_cancelled(shared.alone.cancelled()).await.is_some(),
+            Some(shared) => draining.run_until_cancelled(shared.control_acquired.cancelled()).await.is_some(),
             None => true,
         }
     }
 
-    /// Waits until the port for health and metrics is to close: with the process's tasks, or at once if the next process answers there.
-    pub(crate) async fn closes(self, shutdown: Shutdown) {
+    /// Waits until the admin port should close: when tasks stop, or at the start of the drain if a successor
+    /// serves it.
+    pub(crate) async fn admin_port_closing(self, shutdown: Shutdown) {
         shutdown.draining().cancelled().await;
-        if !self.is_followed() {
+        if !self.is_superseded() {
             shutdown.stopping().cancelled().await;
         }
     }
 
-    /// Listens where the old process did, if that is the same address, or else anew.
+    /// Reuses the inherited socket if its address matches, and otherwise binds a new one.
     pub(crate) async fn listen(&self, name: &str, address: SocketAddr) -> io::Result<TcpListener> {
-        let is_meant = |socket: &StdListener| {
+        let matches_address = |socket: &StdListener| {
             let bound = socket.local_addr().ok();
             bound.is_some_and(|bound| {
                 bound.ip() == address.ip() && [0, bound.port()].contains(&address.port())
             })
         };
-        let listener = match self.take(name).into_iter().map(StdListener::from).find(is_meant) {
+        let listener = match self.take(name).into_iter().map(StdListener::from).find(matches_address) {
             Some(socket) => TcpListener::from_std(socket)?,
             None => TcpListener::bind(address).await?,
         };
@@ -278,10 +292,10 @@ impl Takeover {
         Ok(listener)
     }
 
-    /// Does not keep any sockets any more, so that they close when nobody serves them.
+    /// Drops all retained sockets, so that each closes when its listener does.
     pub(crate) fn release(&self) {
         if let Some(shared) = &self.0 {
-            drop(locked(&shared.kept).take());
+            drop(lock(&shared.retained).take());
         }
     }
 }

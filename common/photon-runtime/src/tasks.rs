@@ -1,7 +1,7 @@
-//! Every task of the process, by name, so that shutdown can join them all and say which did not end.
+//! Tracks the process's tasks by name, so that shutdown can join them and report those that did not stop.
 //!
-//! A panic in a task is logged with the task's name. A *critical* task is one that the process is pointless without:
-//! when it ends while the process should run, by return, error or panic, the process drains and exits with 1.
+//! A panic in a task is logged with the task's name. The process cannot work without a *critical* task: if
+//! one returns, fails or panics before shutdown, the process drains and exits with 1.
 
 use std::{
     any::Any,
@@ -19,7 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{errors::chain, service::BoxError, shutdown::Shutdown};
 
-/// Starts tasks and joins them. Clones are of the same set.
+/// Spawns and joins tasks. Clones share the same set.
 #[derive(Clone)]
 pub struct Tasks {
     shutdown: Shutdown,
@@ -29,16 +29,17 @@ pub struct Tasks {
 
 #[derive(Default)]
 struct Running {
-    next: u64,
+    next_id: u64,
     tasks: BTreeMap<u64, (&'static str, AbortHandle)>,
 }
 
-/// A task that resolves to its error, if any. Boxed, so that tokio's task code is compiled once for all of them.
+/// A task that resolves to its error, if any. Boxed, so that tokio's task code is compiled once for all of
+/// them.
 type BoxedTask = BoxFuture<'static, Option<BoxError>>;
 
-/// What a task may return: nothing, or a result whose error is logged.
+/// The output of a task: `()`, or a `Result` whose error is logged.
 pub trait TaskOutcome {
-    /// The error, if it failed.
+    /// Returns the task's error, if it failed.
     fn failure(self) -> Option<BoxError>;
 }
 
@@ -61,7 +62,7 @@ impl<E: Into<BoxError>> TaskOutcome for Result<(), E> {
 }
 
 impl Tasks {
-    /// An empty set, whose tasks end with `shutdown`.
+    /// Creates an empty set whose tasks stop with `shutdown`.
     pub fn new(shutdown: Shutdown) -> Self {
         Self { shutdown, tracker: TaskTracker::new(), running: Arc::default() }
     }
@@ -76,13 +77,13 @@ impl Tasks {
 
     fn spawn_boxed(&self, name: &'static str, task: BoxedTask) {
         self.track(name, async move {
-            if let Err(error) = outcome(task).await {
+            if let Err(error) = run_catching_panic(task).await {
                 tracing::error!(task = name, error = %chain(error.as_ref()), "task failed");
             }
         });
     }
 
-    /// Starts a task whose end, before the process's, ends the process with exit code 1.
+    /// Starts a critical task. If it exits before shutdown, the process drains and exits with 1.
     pub fn spawn_critical<F>(&self, name: &'static str, task: F)
     where
         F: Future<Output: TaskOutcome> + Send + 'static,
@@ -93,52 +94,52 @@ impl Tasks {
     fn spawn_critical_boxed(&self, name: &'static str, task: BoxedTask) {
         let shutdown = self.shutdown.clone();
         self.track(name, async move {
-            let ended = outcome(task).await;
-            if ended.is_ok() && shutdown.is_requested() {
+            let result = run_catching_panic(task).await;
+            if result.is_ok() && shutdown.is_requested() {
                 return;
             }
-            let error = ended.err().unwrap_or_else(|| "it returned unexpectedly".into());
+            let error = result.err().unwrap_or_else(|| "it returned unexpectedly".into());
             tracing::error!(task = name, error = %chain(error.as_ref()), "critical task ended");
             shutdown.fail(name, error);
         });
     }
 
-    /// Cancelled when tasks are to end.
+    /// Returns the token that is cancelled when tasks must stop.
     pub fn shutdown(&self) -> CancellationToken {
         self.shutdown.stopping()
     }
 
-    /// Joins all tasks; those that have not ended after `timeout` are aborted and named.
+    /// Joins all tasks. Aborts those still running after `timeout`, and returns their names.
     pub(crate) async fn join(&self, timeout: Duration) -> Vec<&'static str> {
         self.tracker.close();
         if tokio::time::timeout(timeout, self.tracker.wait()).await.is_ok() {
             return Vec::new();
         }
-        let late = std::mem::take(&mut self.running().tasks);
-        late.values().for_each(|(_, handle)| handle.abort());
-        late.into_values().map(|(name, _)| name).collect()
+        let unfinished = std::mem::take(&mut self.running().tasks);
+        unfinished.values().for_each(|(_, handle)| handle.abort());
+        unfinished.into_values().map(|(name, _)| name).collect()
     }
 
     fn track(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        // Held over the spawn, so that a task which ends at once finds its entry to remove.
+        // Hold the lock across the spawn, so that a task that finishes immediately finds its entry to remove.
         let mut running = self.running();
-        let id = running.next;
-        running.next += 1;
+        let id = running.next_id;
+        running.next_id += 1;
         let entries = Arc::clone(&self.running);
         let handle = self.tracker.spawn(async move {
             task.await;
-            locked(&entries).tasks.remove(&id);
+            lock(&entries).tasks.remove(&id);
         });
         running.tasks.insert(id, (name, handle.abort_handle()));
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
-        locked(&self.running)
+        lock(&self.running)
     }
 }
 
-/// The map holds no invariant that a panic could break half-way.
-fn locked(running: &Mutex<Running>) -> MutexGuard<'_, Running> {
+/// Locks the map and ignores poisoning: it has no invariant that a panic could break.
+fn lock(running: &Mutex<Running>) -> MutexGuard<'_, Running> {
     running.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -146,7 +147,7 @@ fn boxed(task: impl Future<Output: TaskOutcome> + Send + 'static) -> BoxedTask {
     Box::pin(async move { task.await.failure() })
 }
 
-async fn outcome(task: BoxedTask) -> Result<(), BoxError> {
+async fn run_catching_panic(task: BoxedTask) -> Result<(), BoxError> {
     match AssertUnwindSafe(task).catch_unwind().await {
         Ok(failure) => failure.map_or(Ok(()), Err),
         Err(panic) => Err(format!("it panicked: {}", panic_message(panic.as_ref())).into()),
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn join_names_tasks_that_do_not_end_in_time_and_drops_them() {
+    async fn join_aborts_and_reports_unfinished_tasks() {
         let (tasks, shutdown) = tasks();
         tasks.spawn("deaf", std::future::pending::<()>());
         shutdown.stop();
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn panic_in_a_task_leaves_the_process_alone() {
+    async fn ordinary_task_panic_does_not_request_shutdown() {
         let (tasks, shutdown) = tasks();
         tasks.spawn("faulty", panicking());
         assert_eq!(tasks.join(Duration::from_secs(60)).await, [""; 0]);
@@ -205,15 +206,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn end_of_a_critical_task_asks_for_the_end_and_is_its_reason() {
-        let failing =
+    async fn critical_task_exit_requests_shutdown_with_reason() {
+        let spawn_failing =
             |tasks: &Tasks| tasks.spawn_critical("disk", async { Err::<(), BoxError>("gone".into()) });
-        let panicked = |tasks: &Tasks| tasks.spawn_critical("disk", panicking());
-        let returning = |tasks: &Tasks| tasks.spawn_critical("disk", async {});
+        let spawn_panicking = |tasks: &Tasks| tasks.spawn_critical("disk", panicking());
+        let spawn_returning = |tasks: &Tasks| tasks.spawn_critical("disk", async {});
         for (start, reason) in [
-            (&failing as &dyn Fn(&Tasks), "critical task disk ended: gone"),
-            (&panicked, "critical task disk ended: it panicked: on purpose"),
-            (&returning, "critical task disk ended: it returned unexpectedly"),
+            (&spawn_failing as &dyn Fn(&Tasks), "critical task disk ended: gone"),
+            (&spawn_panicking, "critical task disk ended: it panicked: on purpose"),
+            (&spawn_returning, "critical task disk ended: it returned unexpectedly"),
         ] {
             let (tasks, shutdown) = tasks();
             start(&tasks);
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn critical_task_may_end_when_the_end_was_asked_for() {
+    async fn critical_task_may_exit_during_shutdown() {
         let (tasks, shutdown) = tasks();
         shutdown.request();
         tasks.spawn_critical("server", async {});

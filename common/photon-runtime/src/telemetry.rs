@@ -1,4 +1,5 @@
-//! Logs: for people on a terminal, one JSON object a line elsewhere, always on stderr, and never with a secret.
+//! Logging to stderr with secrets redacted: human-readable on a terminal, and otherwise one JSON object per
+//! line.
 //!
 //! Set up once by [`run`](crate::run()); libraries and tests only emit events.
 
@@ -9,41 +10,43 @@ use tracing_subscriber::{EnvFilter, util::SubscriberInitExt as _};
 
 use crate::{
     config::{ConfigError, LogConfig, LogFormat},
-    secret::Discreet,
+    secret::RedactingWriter,
 };
 
-/// Starts logging, and logs panics as events instead of printing them. `unless_told` are directives that hold where the
-/// configured filter says nothing else.
+/// Starts logging, and logs panics as events instead of printing them. The configured filter overrides
+/// `default_directives`.
 ///
 /// # Errors
 /// When the filter cannot be parsed.
-pub fn init(config: &LogConfig, unless_told: &str) -> Result<(), ConfigError> {
-    let filter = parse_filter(&format!("{unless_told}{}", config.filter))?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| Lines(Discreet(stderr())));
-    let human = match config.format {
+pub fn init(config: &LogConfig, default_directives: &str) -> Result<(), ConfigError> {
+    let filter = parse_filter(&format!("{default_directives}{}", config.filter))?;
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(|| LogWriter(RedactingWriter(stderr())));
+    let is_human = match config.format {
         LogFormat::Auto => stderr().is_terminal(),
         LogFormat::Human => true,
         LogFormat::Json => false,
     };
-    let started = match human {
+    let result = match is_human {
         true => builder.with_ansi(stderr().is_terminal()).finish().try_init(),
         false => builder.json().flatten_event(true).finish().try_init(),
     };
-    // A process that has a subscriber already, as a test may, keeps it.
-    if let Err(error) = started {
+    // Keep an existing subscriber, such as one that a test installed.
+    if let Err(error) = result {
         tracing::debug!(%error, "logging was set up before");
     }
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panicked")));
     Ok(())
 }
 
-/// Where lines of a log go, each as a whole.
-struct Lines(Discreet);
+/// Writes log lines without source locations. Each write must be one complete line.
+struct LogWriter(RedactingWriter);
 
-impl Write for Lines {
+impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match without_sources(line) {
-            Some(shorter) => self.0.write_all(&shorter)?,
+        match strip_source_location(line) {
+            Some(stripped) => self.0.write_all(&stripped)?,
             None => self.0.write_all(line)?,
         }
         Ok(line.len())
@@ -54,9 +57,9 @@ impl Write for Lines {
     }
 }
 
-/// A JSON line without what the `log` crate adds: where the sources of a library were on the machine that built the program.
-/// `None`: nothing of that is in it.
-fn without_sources(line: &[u8]) -> Option<Vec<u8>> {
+/// Removes the `log.*` fields from a JSON line. They come from the `log` crate and contain source paths of
+/// the build host. Returns `None` if the line has no such fields.
+fn strip_source_location(line: &[u8]) -> Option<Vec<u8>> {
     const MARK: &[u8] = br#""log.file":"#;
     line.windows(MARK.len()).find(|part| *part == MARK)?;
     let mut event: Map<String, Value> = serde_json::from_slice(line).ok()?;
@@ -82,11 +85,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_does_not_tell_where_the_program_was_built() {
+    fn strips_build_paths_from_json_lines() {
         let line =
             br#"{"level":"INFO","message":"recovered","log.file":"/root/x.rs","log.line":7,"target":"log"}"#;
-        let shorter = without_sources(line).unwrap();
-        assert_eq!(shorter, b"{\"level\":\"INFO\",\"message\":\"recovered\",\"target\":\"log\"}\n");
-        assert_eq!(without_sources(br#"{"message":"recovered"}"#), None);
+        let stripped = strip_source_location(line).unwrap();
+        assert_eq!(stripped, b"{\"level\":\"INFO\",\"message\":\"recovered\",\"target\":\"log\"}\n");
+        assert_eq!(strip_source_location(br#"{"message":"recovered"}"#), None);
     }
 }

@@ -1,11 +1,11 @@
-//! Files that people write and copy between machines.
+//! Reads text files that users edit and copy between hosts.
 
 use std::{fs, io, path::Path};
 
-/// Reads a file as text. An editor of another system may have saved it in an encoding of that one.
+/// Reads a UTF-8 file, with a helpful error if an editor saved it in another encoding.
 ///
 /// # Errors
-/// What the system says, or that the file is not UTF-8.
+/// If the file cannot be read or is not UTF-8.
 pub fn read_text(path: &Path) -> io::Result<String> {
     fs::read_to_string(path).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => io::Error::new(error.kind(), "it is not UTF-8; save it as UTF-8"),
@@ -18,9 +18,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_in_another_encoding_is_refused_with_what_to_do() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("flaredb.toml");
+    fn non_utf8_file_fails_with_hint() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("flaredb.toml");
         fs::write(&file, b"# caf\xe9\n").unwrap();
         assert_eq!(read_text(&file).unwrap_err().to_string(), "it is not UTF-8; save it as UTF-8");
         fs::write(&file, "# café\n").unwrap();

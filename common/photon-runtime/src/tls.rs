@@ -1,9 +1,11 @@
-//! The certificate of this process: checked whole before anything is bound, and again before a renewed one is shown.
+//! The process's certificate. It is validated before any port is bound, and again on each renewal.
 //!
-//! Checked here because a peer would only say "bad certificate" later: that the key fits, that the CA in the config
-//! has signed it, that it has not expired, and that it is *this* service's certificate and not its neighbour's.
-//! TLS 1.3 only, with ring; a client's certificate is optional (people use tokens) and verified when given. Only a port
-//! for a foreign protocol may speak 1.2 as well ([`TlsVersion`]): its clients may be older than this cloud.
+//! A peer would only report "bad certificate", so the process itself checks that the key matches, that the
+//! configured CA signed the certificate, that it has not expired, and that it belongs to this service.
+//!
+//! Ports use TLS 1.3 with ring. Client certificates are optional, because users have tokens, and are verified
+//! if present. Only ports for third-party protocols may also accept TLS 1.2 ([`TlsVersion`]), for older
+//! clients.
 
 mod renewal;
 
@@ -23,7 +25,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _};
 
-pub(crate) use self::renewal::until_renewed;
+pub(crate) use self::renewal::wait_for_renewal;
 use crate::{
     client::ClientTls,
     config::{AuthConfig, ConfigError, TlsConfig},
@@ -35,50 +37,50 @@ use crate::{
 /// The certificate, key and CA of this process.
 pub struct Tls {
     identity: Identity,
-    /// The texts that the process began with. Clients that are given them show the newest certificate.
-    first: ClientTls,
-    shown: Arc<Certificate>,
+    /// The PEM files as loaded at startup. Clients built from them present the latest renewed certificate.
+    initial: ClientTls,
+    certificate: Arc<Certificate>,
     handshake: Handshake,
     server: Arc<ServerConfig>,
-    /// How open ports know who has a certificate.
-    members: Arc<dyn ClientCertVerifier>,
+    /// A verifier that requires a client certificate, for open ports with mutual TLS.
+    mutual_verifier: Arc<dyn ClientCertVerifier>,
     renews_by_itself: bool,
 }
 
-/// The certificate of this process, with the CA's behind it.
+/// Resolves to the process's certificate chain with the CA certificate appended.
 #[derive(Debug)]
-struct WithAuthority(Arc<Certificate>, Vec<CertificateDer<'static>>);
+struct ChainWithCa(Arc<Certificate>, Vec<CertificateDer<'static>>);
 
-impl ResolvesServerCert for WithAuthority {
+impl ResolvesServerCert for ChainWithCa {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let mut shown = CertifiedKey::clone(&self.0.current());
-        shown.cert.extend(self.1.iter().cloned());
-        Some(Arc::new(shown))
+        let mut certificate = CertifiedKey::clone(&self.0.current());
+        certificate.cert.extend(self.1.iter().cloned());
+        Some(Arc::new(certificate))
     }
 }
 
-/// A file that the config names, read.
+/// The contents of a PEM file, with its configuration key and path for error messages.
 struct PemFile<'a> {
     key: &'static str,
     path: &'a Path,
     bytes: Vec<u8>,
 }
 
-static NEWEST: [&SupportedProtocolVersion; 1] = [&TLS13];
-static OLDER: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
+static TLS13_ONLY: [&SupportedProtocolVersion; 1] = [&TLS13];
+static TLS12_AND_TLS13: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
 
-/// What a client must show to connect.
+/// Whether a client must present a certificate.
 #[derive(Clone, Copy)]
-enum ClientsNeed {
-    Nothing,
-    Certificate,
+enum ClientAuth {
+    Optional,
+    Required,
 }
 
 impl Tls {
-    /// Loads and checks what `[tls]` names; nothing without it.
+    /// Loads and validates the files in `[tls]`. Returns `None` if TLS is not configured.
     ///
     /// # Errors
-    /// The file that is wrong, and what is wrong with it.
+    /// If a file is unreadable or invalid. The error names the file and the problem.
     pub fn load(tls: &TlsConfig, auth: &AuthConfig, service: &str) -> Result<Option<Self>, ConfigError> {
         let (Some(cert), Some(key), Some(ca)) = (&tls.cert, &tls.key, &tls.ca) else {
             return Ok(None);
@@ -90,92 +92,108 @@ impl Tls {
         let identity = cert.identity(&chain, &auth.cluster, service)?;
         let verifier = ca.verifier()?;
         cert.check_signature(&chain, verifier.as_ref())?;
-        let members = ca.verifier_of(ClientsNeed::Certificate)?;
+        let mutual_verifier = ca.verifier_for(ClientAuth::Required)?;
         key.private_key()?;
-        let shown = Certificate::renewable(&cert.bytes, &key.bytes).map_err(|error| key.unfit(&error))?;
-        let server = server_config(verifier, Arc::clone(&shown) as _, TlsVersion::V1_3);
-        let server = server.map_err(|error| key.unfit(&error.into()))?;
+        let certificate =
+            Certificate::renewable(&cert.bytes, &key.bytes).map_err(|error| key.key_error(&error))?;
+        let server = server_config(verifier, Arc::clone(&certificate) as _, TlsVersion::V1_3);
+        let server = server.map_err(|error| key.key_error(&error.into()))?;
         let identity_pem = Some((cert.bytes, key.bytes.clone()));
-        let first = ClientTls { ca_pem: Some(ca.bytes), identity_pem, token: None };
-        let handshake = Handshake::new(&first.dialed(), None).map_err(|error| key.unfit(&error))?;
+        let initial = ClientTls { ca_pem: Some(ca.bytes), identity_pem, token: None };
+        let handshake =
+            Handshake::new(&initial.to_dial_tls(), None).map_err(|error| key.key_error(&error))?;
         let renews_by_itself = auth.machines_file.is_some();
-        Ok(Some(Self { identity, first, shown, handshake, server, members, renews_by_itself }))
+        Ok(Some(Self {
+            identity,
+            initial,
+            certificate,
+            handshake,
+            server,
+            mutual_verifier,
+            renews_by_itself,
+        }))
     }
 
-    /// Who this process is.
+    /// The identity in the process's certificate.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Whether the certificate is good for a host's name or address; others refuse to call the process by any other.
+    /// Whether the certificate is valid for a host name or IP address. Peers can connect only by such names.
     pub fn is_for(&self, host: &str) -> bool {
         let name = ServerName::try_from(host.trim_matches(['[', ']'])).ok();
-        let shown = self.shown.current();
-        let own = shown.cert.first().and_then(|own| ParsedCertificate::try_from(own).ok());
-        name.zip(own).is_some_and(|(name, own)| verify_server_name(&own, &name).is_ok())
+        let certificate = self.certificate.current();
+        let leaf = certificate.cert.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+        name.zip(leaf).is_some_and(|(name, leaf)| verify_server_name(&leaf, &name).is_ok())
     }
 
     /// When the certificate expires, in seconds since 1970.
     pub fn expires_s(&self) -> Option<u64> {
-        Some(Certified::of_der(self.shown.current().cert.first()?).ok()?.expires_unix_s)
+        let certificate = self.certificate.current();
+        let leaf = Certified::from_der(certificate.cert.first()?).ok()?;
+        Some(leaf.expires_unix_s)
     }
 
-    /// Whether the cloud renews the certificate, and no person has to.
+    /// Whether the cloud renews the certificate automatically.
     pub fn renews_by_itself(&self) -> bool {
         self.renews_by_itself
     }
 
     /// The CA's certificate.
     pub fn ca_pem(&self) -> &[u8] {
-        self.first.ca_pem().unwrap_or_default()
+        self.initial.ca_pem().unwrap_or_default()
     }
 
-    /// The certificate chain that this process began with.
+    /// The certificate chain that was loaded at startup.
     pub fn cert_pem(&self) -> &[u8] {
-        self.first.identity_pem().unwrap_or_default().0
+        self.initial.identity_pem().unwrap_or_default().0
     }
 
-    /// The private key of that certificate.
+    /// The private key that was loaded at startup.
     pub fn key_pem(&self) -> &[u8] {
-        self.first.identity_pem().unwrap_or_default().1
+        self.initial.identity_pem().unwrap_or_default().1
     }
 
-    /// What this process needs to call others as itself.
+    /// The credentials with which this process calls other services.
     pub fn client(&self) -> ClientTls {
-        self.first.clone()
+        self.initial.clone()
     }
 
-    /// How it begins connections to others.
+    /// The TLS settings for outgoing connections.
     pub fn handshake(&self) -> &Handshake {
         &self.handshake
     }
 
-    /// For whoever comes, with or without a certificate, at which nobody looks.
-    pub(crate) fn anybodys(&self, least: TlsVersion) -> Result<Arc<ServerConfig>, rustls::Error> {
-        self.open(WebPkiClientVerifier::no_client_auth(), least)
+    /// Returns a server configuration that does not request client certificates.
+    pub(crate) fn server_only_config(
+        &self,
+        min_version: TlsVersion,
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
+        self.open_port_config(WebPkiClientVerifier::no_client_auth(), min_version)
     }
 
-    /// For nobody but those who have a certificate.
-    pub(crate) fn members(&self, least: TlsVersion) -> Result<Arc<ServerConfig>, rustls::Error> {
-        self.open(Arc::clone(&self.members), least)
+    /// Returns a server configuration that requires a client certificate.
+    pub(crate) fn mutual_config(&self, min_version: TlsVersion) -> Result<Arc<ServerConfig>, rustls::Error> {
+        self.open_port_config(Arc::clone(&self.mutual_verifier), min_version)
     }
 
-    /// For whoever comes, with the CA's certificate behind that of this process.
-    pub(crate) fn with_authority(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
-        let authority = CertificateDer::pem_slice_iter(self.ca_pem()).flatten().collect();
-        let shown = Arc::new(WithAuthority(Arc::clone(&self.shown), authority));
-        server_config(WebPkiClientVerifier::no_client_auth(), shown, TlsVersion::V1_3)
+    /// Returns a server configuration that sends the CA certificate in its chain and does not request client
+    /// certificates.
+    pub(crate) fn config_with_ca(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let ca_certificates = CertificateDer::pem_slice_iter(self.ca_pem()).flatten().collect();
+        let resolver = Arc::new(ChainWithCa(Arc::clone(&self.certificate), ca_certificates));
+        server_config(WebPkiClientVerifier::no_client_auth(), resolver, TlsVersion::V1_3)
     }
 
-    fn open(
+    fn open_port_config(
         &self,
         verifier: Arc<dyn ClientCertVerifier>,
-        least: TlsVersion,
+        min_version: TlsVersion,
     ) -> Result<Arc<ServerConfig>, rustls::Error> {
-        server_config(verifier, Arc::clone(&self.shown) as _, least)
+        server_config(verifier, Arc::clone(&self.certificate) as _, min_version)
     }
 
-    pub(crate) fn server(&self) -> Arc<ServerConfig> {
+    pub(crate) fn control_port_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }
 }
@@ -186,7 +204,7 @@ impl<'a> PemFile<'a> {
         Ok(Self { key, path, bytes })
     }
 
-    fn wrong(&self, problem: impl Into<String>) -> ConfigError {
+    fn error(&self, problem: impl Into<String>) -> ConfigError {
         ConfigError::file(self.key, self.path, problem, None)
     }
 
@@ -194,22 +212,22 @@ impl<'a> PemFile<'a> {
         let certificates = CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>();
         match certificates {
             Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-            _ => Err(self.wrong("found no certificate, expected PEM with BEGIN CERTIFICATE")),
+            _ => Err(self.error("found no certificate, expected PEM with BEGIN CERTIFICATE")),
         }
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, ConfigError> {
         PrivateKeyDer::from_pem_slice(&self.bytes)
-            .map_err(|_detail| self.wrong("found no private key, expected PEM with BEGIN PRIVATE KEY"))
+            .map_err(|_detail| self.error("found no private key, expected PEM with BEGIN PRIVATE KEY"))
     }
 
-    /// Of a key: why nothing can be served with it.
-    fn unfit(&self, error: &CredentialsError) -> ConfigError {
+    /// Explains why this private key cannot be used with the certificate.
+    fn key_error(&self, error: &CredentialsError) -> ConfigError {
         match error {
             CredentialsError::Tls(rustls::Error::InconsistentKeys(_)) => {
-                self.wrong("it is not the key of the certificate in tls.cert")
+                self.error("it is not the key of the certificate in tls.cert")
             }
-            other => self.wrong(format!("it cannot be used with tls.cert: {other}")),
+            other => self.error(format!("it cannot be used with tls.cert: {other}")),
         }
     }
 
@@ -219,36 +237,37 @@ impl<'a> PemFile<'a> {
         cluster: &str,
         service: &str,
     ) -> Result<Identity, ConfigError> {
-        let identity =
-            chain.first().map_or_else(|| Identity::of_certificate(&[]), |own| Identity::of_certificate(own));
+        let identity = chain
+            .first()
+            .map_or_else(|| Identity::of_certificate(&[]), |leaf| Identity::of_certificate(leaf));
         let identity = identity
             .and_then(|identity| identity.in_cluster(cluster))
-            .map_err(|error| self.wrong(error.to_string()))?;
+            .map_err(|error| self.error(error.to_string()))?;
         match identity.service == service {
             true => Ok(identity),
             false => {
-                Err(self.wrong(format!("it is {identity}, expected a certificate of service {service}")))
+                Err(self.error(format!("it is {identity}, expected a certificate of service {service}")))
             }
         }
     }
 
     fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, ConfigError> {
-        self.verifier_of(ClientsNeed::Nothing)
+        self.verifier_for(ClientAuth::Optional)
     }
 
-    fn verifier_of(&self, clients: ClientsNeed) -> Result<Arc<dyn ClientCertVerifier>, ConfigError> {
+    fn verifier_for(&self, client_auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, ConfigError> {
         let mut roots = RootCertStore::empty();
         for certificate in self.certificates()? {
             roots
                 .add(certificate)
-                .map_err(|error| self.wrong(format!("it cannot be used as a CA: {error}")))?;
+                .map_err(|error| self.error(format!("it cannot be used as a CA: {error}")))?;
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = match clients {
-            ClientsNeed::Nothing => verifier.allow_unauthenticated(),
-            ClientsNeed::Certificate => verifier,
+        let verifier = match client_auth {
+            ClientAuth::Optional => verifier.allow_unauthenticated(),
+            ClientAuth::Required => verifier,
         };
-        verifier.build().map_err(|error| self.wrong(format!("it cannot be used as a CA: {error}")))
+        verifier.build().map_err(|error| self.error(format!("it cannot be used as a CA: {error}")))
     }
 
     fn check_signature(
@@ -256,9 +275,9 @@ impl<'a> PemFile<'a> {
         chain: &[CertificateDer<'_>],
         verifier: &dyn ClientCertVerifier,
     ) -> Result<(), ConfigError> {
-        let Some((own, intermediates)) = chain.split_first() else { return Ok(()) };
-        let verified = verifier.verify_client_cert(own, intermediates, UnixTime::now());
-        verified.map(drop).map_err(|error| self.wrong(signature_problem(&error)))
+        let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
+        let result = verifier.verify_client_cert(leaf, intermediates, UnixTime::now());
+        result.map(drop).map_err(|error| self.error(signature_problem(&error)))
     }
 }
 
@@ -276,19 +295,20 @@ fn signature_problem(error: &rustls::Error) -> String {
 
 fn server_config(
     verifier: Arc<dyn ClientCertVerifier>,
-    shown: Arc<dyn ResolvesServerCert>,
-    least: TlsVersion,
+    resolver: Arc<dyn ResolvesServerCert>,
+    min_version: TlsVersion,
 ) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let versions: &[&SupportedProtocolVersion] = match least {
-        TlsVersion::V1_2 => &OLDER,
-        TlsVersion::V1_3 => &NEWEST,
+    let versions: &[&SupportedProtocolVersion] = match min_version {
+        TlsVersion::V1_2 => &TLS12_AND_TLS13,
+        TlsVersion::V1_3 => &TLS13_ONLY,
     };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(versions)?
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(shown);
+        .with_cert_resolver(resolver);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // A resumed session would carry a client certificate past its expiry; connections live long enough to handshake.
+    // Disable resumption, which would let a client certificate outlive its expiry. Connections are
+    // long-lived, so full handshakes are affordable.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
@@ -311,7 +331,7 @@ mod tests {
     use super::*;
     use crate::pki::{self, Leaf, Validity};
 
-    fn own(folder: &Path) -> Tls {
+    fn load_test_tls(dir: &Path) -> Tls {
         let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let leaf = Leaf {
             identity: Identity::new("photon", "probe", "1").unwrap(),
@@ -319,19 +339,20 @@ mod tests {
             addresses: Vec::new(),
             validity: Validity::days(1).unwrap(),
         };
-        let own = pki::issue(&ca, &leaf).unwrap();
+        let issued = pki::issue(&ca, &leaf).unwrap();
         let file = |name: &str, text: &str| {
-            fs::write(folder.join(name), text).unwrap();
-            Some(folder.join(name))
+            fs::write(dir.join(name), text).unwrap();
+            Some(dir.join(name))
         };
-        let (cert, key) = (file("own.crt", &own.cert_pem), file("own.key", &own.key_pem));
+        let cert = file("own.crt", &issued.cert_pem);
+        let key = file("own.key", &issued.key_pem);
         let files = TlsConfig { cert, key, ca: file("ca.crt", &ca.cert_pem) };
         Tls::load(&files, &AuthConfig::default(), "probe").unwrap().unwrap()
     }
 
-    fn client(own: &Tls, version: &'static SupportedProtocolVersion) -> ClientConfig {
+    fn client(tls: &Tls, version: &'static SupportedProtocolVersion) -> ClientConfig {
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(own.ca_pem()).unwrap()).unwrap();
+        roots.add(CertificateDer::from_pem_slice(tls.ca_pem()).unwrap()).unwrap();
         ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[version])
             .unwrap()
@@ -339,21 +360,21 @@ mod tests {
             .with_no_client_auth()
     }
 
-    /// The client's side of a connection, if the server takes it.
-    fn connected(client: ClientConfig, server: Arc<ServerConfig>) -> Option<ClientConnection> {
+    /// Runs a handshake in memory. Returns the client's connection, or `None` if the server rejects it.
+    fn handshake(client: ClientConfig, server: Arc<ServerConfig>) -> Option<ClientConnection> {
         let mut client = ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap()).unwrap();
         let mut server = ServerConnection::new(server).unwrap();
         while client.is_handshaking() || server.is_handshaking() {
-            let mut sent = Vec::new();
-            client.write_tls(&mut sent).unwrap();
-            if !sent.is_empty() {
-                server.read_tls(&mut &sent[..]).unwrap();
+            let mut records = Vec::new();
+            client.write_tls(&mut records).unwrap();
+            if !records.is_empty() {
+                server.read_tls(&mut &records[..]).unwrap();
             }
             server.process_new_packets().ok()?;
-            sent.clear();
-            server.write_tls(&mut sent).unwrap();
-            if !sent.is_empty() {
-                client.read_tls(&mut &sent[..]).unwrap();
+            records.clear();
+            server.write_tls(&mut records).unwrap();
+            if !records.is_empty() {
+                client.read_tls(&mut &records[..]).unwrap();
             }
             client.process_new_packets().unwrap();
         }
@@ -361,32 +382,32 @@ mod tests {
     }
 
     #[test]
-    fn certificate_is_for_the_names_that_it_has() {
-        let folder = tempfile::tempdir().unwrap();
-        let own = own(folder.path());
+    fn certificate_matches_only_its_names() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = load_test_tls(dir.path());
         assert_eq!(
-            ["localhost", "db1", "127.0.0.1", ""].map(|host| own.is_for(host)),
+            ["localhost", "db1", "127.0.0.1", ""].map(|host| tls.is_for(host)),
             [true, false, false, false]
         );
     }
 
     #[test]
-    fn older_clients_are_taken_by_open_ports_alone_and_only_where_they_may() {
-        let folder = tempfile::tempdir().unwrap();
-        let own = own(folder.path());
-        let takes_older = |server| connected(client(&own, &TLS12), server).is_some();
-        assert!(takes_older(own.anybodys(TlsVersion::V1_2).unwrap()));
-        assert!(!takes_older(own.anybodys(TlsVersion::V1_3).unwrap()));
-        assert!(!takes_older(own.server()));
+    fn tls12_is_accepted_only_by_open_ports_that_allow_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = load_test_tls(dir.path());
+        let accepts_tls12 = |server| handshake(client(&tls, &TLS12), server).is_some();
+        assert!(accepts_tls12(tls.server_only_config(TlsVersion::V1_2).unwrap()));
+        assert!(!accepts_tls12(tls.server_only_config(TlsVersion::V1_3).unwrap()));
+        assert!(!accepts_tls12(tls.control_port_config()));
     }
 
     #[test]
-    fn client_that_offers_http_1_1_alone_gets_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let own = own(folder.path());
-        let mut client = client(&own, &TLS13);
+    fn alpn_negotiates_http1_for_http1_only_client() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = load_test_tls(dir.path());
+        let mut client = client(&tls, &TLS13);
         client.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let client = connected(client, own.server()).unwrap();
+        let client = handshake(client, tls.control_port_config()).unwrap();
         assert_eq!(client.alpn_protocol(), Some(&b"http/1.1"[..]));
     }
 }

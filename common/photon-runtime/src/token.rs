@@ -1,7 +1,7 @@
-//! Bearer tokens of people: `pct_`, 32 random bytes in base 62, and a checksum.
+//! Users' bearer tokens: `pct_`, 32 random bytes in base 62, and a checksum.
 //!
-//! The prefix lets a secret scanner find a leaked one; the checksum tells a mistyped token from a revoked one before
-//! it is sent anywhere. Servers hold only the SHA-256: a random 256-bit secret needs no slow hash.
+//! The prefix lets secret scanners find leaked tokens. The checksum distinguishes a mistyped token from a
+//! revoked one before it is sent. Servers store only the SHA-256: a random 256-bit secret needs no slow hash.
 
 use std::{fmt, str::FromStr};
 
@@ -18,7 +18,7 @@ const CHECKSUM_CHARS: usize = 6;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);
 
-/// A text is not one of our tokens, so sending it would only leak it.
+/// The text is not a valid token. It should not be sent, because it may be some other secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it is not a token (pct_ and {} letters and digits), or it is mistyped", SECRET_CHARS + CHECKSUM_CHARS)]
 pub struct MalformedToken;
@@ -26,20 +26,20 @@ pub struct MalformedToken;
 impl Token {
     /// A new random token.
     pub fn generate() -> Self {
-        Self::of_secret(rand::random())
+        Self::from_secret(rand::random())
     }
 
-    /// The token itself, as it goes after `Bearer `.
+    /// The plaintext token, as sent after `Bearer `.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// What a server's tokens file holds: SHA-256 in hex.
+    /// The token's SHA-256 in hexadecimal, as stored in a server's tokens file.
     pub fn sha256_hex(&self) -> String {
         digest_hex(&self.0)
     }
 
-    fn of_secret(secret: [u8; 32]) -> Self {
+    fn from_secret(secret: [u8; 32]) -> Self {
         let secret = base62(&secret, SECRET_CHARS);
         let checksum = checksum(&secret);
         Self(format!("{PREFIX}{secret}{checksum}"))
@@ -49,7 +49,7 @@ impl Token {
 impl FromStr for Token {
     type Err = MalformedToken;
 
-    /// Reads a token, white space around it ignored, as files end in a newline.
+    /// Parses a token. Surrounding whitespace, such as a file's final newline, is ignored.
     fn from_str(text: &str) -> Result<Self, MalformedToken> {
         let text = text.trim();
         let (secret, sum) = text
@@ -74,7 +74,7 @@ pub(crate) fn digest(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
-/// The same in hexadecimal digits.
+/// Returns [`digest`] in hexadecimal.
 pub(crate) fn digest_hex(token: &str) -> String {
     digest(token).iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -83,7 +83,7 @@ fn checksum(secret: &str) -> String {
     base62(&crc32fast::hash(secret.as_bytes()).to_be_bytes(), CHECKSUM_CHARS)
 }
 
-/// A big-endian number in base 62, with leading zeros to `chars` characters.
+/// Encodes a big-endian number in base 62, zero-padded to `chars` characters.
 fn base62(number: &[u8], chars: usize) -> String {
     let mut number = number.to_vec();
     let mut digits = vec![ALPHABET[0]; chars];
@@ -112,14 +112,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_is_as_scanners_know_it() {
-        let token = Token::of_secret([0; 32]);
+    fn token_has_stable_format_and_redacted_debug() {
+        let token = Token::from_secret([0; 32]);
         assert_eq!(
             token.expose(),
             format!("pct_{}3nHD1K", "0".repeat(43)).replace("3nHD1K", &checksum(&"0".repeat(43)))
         );
         assert_eq!(token.expose().len(), 53);
-        assert_eq!(Token::of_secret([255; 32]).expose().len(), 53);
+        assert_eq!(Token::from_secret([255; 32]).expose().len(), 53);
         assert_eq!(format!("{token:?}"), "Token(pct_<hidden>)");
     }
 
@@ -136,8 +136,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn token_is_read_back_and_one_wrong_letter_is_noticed(secret: [u8; 32], at in 4_usize..53, with in 0_usize..62) {
-            let token = Token::of_secret(secret);
+        fn token_round_trips_and_detects_single_typo(secret: [u8; 32], at in 4_usize..53, with in 0_usize..62) {
+            let token = Token::from_secret(secret);
             prop_assert_eq!(format!(" {}\n", token.expose()).parse(), Ok(token.clone()));
             let mut typed = token.expose().to_owned().into_bytes();
             typed[at] = ALPHABET[with];
@@ -146,7 +146,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text: String) {
+        fn arbitrary_text_is_rejected(text: String) {
             prop_assert!(text.parse::<Token>().is_err());
         }
     }

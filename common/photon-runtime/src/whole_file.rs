@@ -1,7 +1,7 @@
-//! A file that appears whole, on disk and under its name, or not at all.
+//! Atomic and durable file creation.
 //!
-//! Until then it has no name, so whatever ends the process leaves nothing behind. Some file systems know no files without a
-//! name; there it has one of its own, and is removed when the value goes away.
+//! The file is anonymous (`O_TMPFILE`) until it is finished, so a crash leaves nothing behind. On file
+//! systems without anonymous files, it has a temporary name and is removed on drop.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -12,44 +12,44 @@ use std::{
 
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag};
 
-/// Only its owner reads it: a backup holds all there is.
+/// Only the owner may read the file, because a backup contains all data.
 const MODE: u32 = 0o600;
 
-/// A file that is being written.
+/// A file that appears at its target path only when [`WholeFile::finish`] is called.
 #[derive(Debug)]
 pub struct WholeFile {
     file: File,
     target: PathBuf,
-    /// The name that it has meanwhile, if it needs one.
-    unfinished: Option<PathBuf>,
+    /// The file's temporary path, or `None` if it is anonymous.
+    temp_path: Option<PathBuf>,
 }
 
 impl WholeFile {
-    /// Begins a file that will be `target`.
+    /// Creates a temporary file that will replace `target`.
     ///
     /// # Errors
-    /// When its folder takes no file.
+    /// If no file can be created in the target's directory.
     pub fn create(target: &Path) -> io::Result<Self> {
-        let nameless = OpenOptions::new()
+        let anonymous = OpenOptions::new()
             .read(true)
             .write(true)
             .mode(MODE)
             .custom_flags(OFlag::O_TMPFILE.bits())
-            .open(folder(target));
-        if let Ok(file) = nameless {
-            return Ok(Self { file, target: target.to_owned(), unfinished: None });
+            .open(parent_dir(target));
+        if let Ok(file) = anonymous {
+            return Ok(Self { file, target: target.to_owned(), temp_path: None });
         }
         Self::create_named(target)
     }
 
     fn create_named(target: &Path) -> io::Result<Self> {
-        let name = unfinished(target);
-        remove(&name)?;
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(MODE).open(&name)?;
-        Ok(Self { file, target: target.to_owned(), unfinished: Some(name) })
+        let path = temp_path(target);
+        remove_if_exists(&path)?;
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(MODE).open(&path)?;
+        Ok(Self { file, target: target.to_owned(), temp_path: Some(path) })
     }
 
-    /// Where to write, and to read what was written.
+    /// Returns a handle for writing and reading the file.
     ///
     /// # Errors
     /// When the process has too many files open.
@@ -57,57 +57,59 @@ impl WholeFile {
         self.file.try_clone()
     }
 
-    /// Gives it its name, in place of what has had that. When this returns, both outlive a power cut.
+    /// Atomically replaces the target. On success, both the contents and the name are durable.
     ///
     /// # Errors
-    /// What the system says; then the old file is still there.
+    /// If syncing, linking or renaming fails. The old file stays in place unless only the final directory
+    /// sync failed.
     pub fn finish(mut self) -> io::Result<()> {
         self.file.sync_all()?;
-        let name = match self.unfinished.take() {
-            Some(name) => name,
+        let path = match self.temp_path.take() {
+            Some(path) => path,
             None => self.link()?,
         };
-        let renamed = fs::rename(&name, &self.target);
-        if renamed.is_err() {
-            self.unfinished = Some(name);
+        let result = fs::rename(&path, &self.target);
+        if result.is_err() {
+            self.temp_path = Some(path);
         }
-        renamed?;
-        File::open(folder(&self.target))?.sync_all()
+        result?;
+        File::open(parent_dir(&self.target))?.sync_all()
     }
 
-    /// A name can only be given where there is none yet, and taken over in one step afterwards.
+    /// Links the anonymous file under a temporary name for a later rename, because `linkat` cannot replace an
+    /// existing file.
     fn link(&self) -> io::Result<PathBuf> {
-        let name = unfinished(&self.target);
-        remove(&name)?;
-        let nameless = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let path = temp_path(&self.target);
+        remove_if_exists(&path)?;
+        let fd_path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
         let flags = AtFlags::AT_SYMLINK_FOLLOW;
-        nix::unistd::linkat(AT_FDCWD, nameless.as_str(), AT_FDCWD, &name, flags)?;
-        Ok(name)
+        nix::unistd::linkat(AT_FDCWD, fd_path.as_str(), AT_FDCWD, &path, flags)?;
+        Ok(path)
     }
 }
 
 impl Drop for WholeFile {
     fn drop(&mut self) {
-        if let Some(name) = &self.unfinished {
-            // That it could not be removed as well is the smaller news.
-            let _left = fs::remove_file(name);
+        if let Some(path) = &self.temp_path {
+            // Best effort: the error that abandoned the file matters more than a failed cleanup.
+            let _result = fs::remove_file(path);
         }
     }
 }
 
-fn folder(file: &Path) -> &Path {
-    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
+fn parent_dir(file: &Path) -> &Path {
+    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-fn unfinished(target: &Path) -> PathBuf {
-    let mut name = target.file_name().unwrap_or_default().to_owned();
-    name.push(".unfinished");
-    target.with_file_name(name)
+fn temp_path(target: &Path) -> PathBuf {
+    let mut file_name = target.file_name().unwrap_or_default().to_owned();
+    file_name.push(".unfinished");
+    target.with_file_name(file_name)
 }
 
-/// Removes what an earlier attempt has left, if it has.
-fn remove(name: &Path) -> io::Result<()> {
-    match fs::remove_file(name) {
+/// Removes a file left by an earlier attempt, if any.
+fn remove_if_exists(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -119,25 +121,25 @@ mod tests {
 
     use super::*;
 
-    fn names(folder: &Path) -> Vec<String> {
-        let entries = fs::read_dir(folder).unwrap();
+    fn names(dir: &Path) -> Vec<String> {
+        let entries = fs::read_dir(dir).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
 
     #[test]
-    fn file_appears_whole_for_its_owner_alone_or_leaves_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let target = folder.path().join("all.snapshot");
+    fn finish_replaces_target_and_drop_leaves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("all.snapshot");
         fs::write(&target, "the last one").unwrap();
         for create in [WholeFile::create, WholeFile::create_named] {
-            let given_up = create(&target).unwrap();
-            given_up.file().unwrap().write_all(b"half").unwrap();
-            drop(given_up);
-            assert_eq!(names(folder.path()), ["all.snapshot"]);
+            let abandoned = create(&target).unwrap();
+            abandoned.file().unwrap().write_all(b"half").unwrap();
+            drop(abandoned);
+            assert_eq!(names(dir.path()), ["all.snapshot"]);
             let file = create(&target).unwrap();
             file.file().unwrap().write_all(b"whole").unwrap();
             file.finish().unwrap();
-            assert_eq!(names(folder.path()), ["all.snapshot"]);
+            assert_eq!(names(dir.path()), ["all.snapshot"]);
             assert_eq!(fs::read(&target).unwrap(), b"whole");
             assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);
         }

@@ -1,21 +1,22 @@
-//! Tokens that are in no file of this machine: the service knows them from records that the whole cloud shares.
+//! The lookup of tokens that are stored in the cloud's shared records rather than in this node's tokens file.
 
 use std::fmt;
 
 use crate::principal::Principal;
 
-/// Where it is found out whose a token is that the tokens file does not have. A service hands it over when it has started
+/// Resolves tokens that are not in the tokens file. A service provides it at startup
 /// ([`Started::tokens`](crate::Started::tokens)).
 pub trait TokenSource: fmt::Debug + Send + Sync {
-    /// Whose token has this hash, as [`Token::sha256_hex`](crate::Token::sha256_hex) writes it; `None`: nobody's. Asked with each
-    /// call, so it answers from memory.
+    /// Returns the principal for a hash from [`Token::sha256_hex`](crate::Token::sha256_hex), or `None` if
+    /// the token is unknown. Called for every request, so it must use in-memory data.
     ///
     /// # Errors
-    /// [`TokensUnread`]
+    /// [`TokensUnread`] if the tokens are not loaded yet.
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread>;
 }
 
-/// Nobody knows yet which tokens there are: the process has just started, or the database is away since then.
+/// The tokens are not loaded yet: the process has just started, or the database has been unavailable since
+/// startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the tokens of this cloud were not read yet; try again")]
 pub struct TokensUnread;

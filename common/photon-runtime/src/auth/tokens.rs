@@ -1,7 +1,7 @@
-//! The tokens file: hashes of the tokens that count, with the name and role of each.
+//! The tokens file: the hash, name and role of each valid token.
 //!
-//! It holds no secret that could be used; whoever reads it cannot call. Every entry is compared, in constant time,
-//! whether or not an earlier one matched.
+//! The file holds no usable secret, so reading it does not grant access. A lookup compares every entry in
+//! constant time, even after a match.
 
 use std::{collections::BTreeSet, path::Path, str::FromStr, sync::Arc};
 
@@ -17,12 +17,12 @@ use crate::{
 
 const KEY: &str = "auth.tokens_file";
 
-/// The tokens that count.
+/// The valid tokens from the file.
 #[derive(Debug, Default)]
-pub(super) struct Tokens(Vec<Known>);
+pub(super) struct Tokens(Vec<HashedToken>);
 
 #[derive(Debug)]
-struct Known {
+struct HashedToken {
     digest: [u8; 32],
     principal: Arc<Principal>,
 }
@@ -48,71 +48,72 @@ impl Tokens {
         text.parse().map_err(|problem: String| ConfigError::file(KEY, path, problem.trim_end(), None))
     }
 
-    /// Whose token this is.
+    /// Returns the token's principal.
     pub(super) fn find(&self, token: &str) -> Option<Arc<Principal>> {
         let digest = digest(token);
-        let mut found = u64::MAX;
-        for (index, known) in (0_u64..).zip(&self.0) {
-            let equal: Choice = known.digest.ct_eq(&digest);
-            found.conditional_assign(&index, equal);
+        let mut match_index = u64::MAX;
+        for (index, entry) in (0_u64..).zip(&self.0) {
+            let equal: Choice = entry.digest.ct_eq(&digest);
+            match_index.conditional_assign(&index, equal);
         }
-        let known = self.0.get(usize::try_from(found).ok()?)?;
-        Some(Arc::clone(&known.principal))
+        let entry = self.0.get(usize::try_from(match_index).ok()?)?;
+        Some(Arc::clone(&entry.principal))
     }
 }
 
-/// The text of a tokens file with one more token in it; what was there stays as it is.
+/// Appends a token to the text of a tokens file, leaving the existing text unchanged.
 ///
 /// # Errors
-/// When the text is no tokens file, or has a token of that name already.
+/// If the text is not a valid tokens file, or already has a token with that name.
 pub fn add_token(text: &str, name: &str, token: &Token, role: Role) -> Result<String, TokensError> {
-    let entry = toml::Value::from(name);
+    let quoted_name = toml::Value::from(name);
     let role = match role {
         Role::Admin => "admin",
         Role::Viewer => "viewer",
     };
     let gap = if text.is_empty() || text.ends_with("\n\n") { "" } else { "\n" };
     let sha256 = token.sha256_hex();
-    let longer = format!("{text}{gap}[[token]]\nname = {entry}\nsha256 = \"{sha256}\"\nrole = \"{role}\"\n");
-    match longer.parse::<Tokens>() {
-        Ok(_) => Ok(longer),
+    let updated =
+        format!("{text}{gap}[[token]]\nname = {quoted_name}\nsha256 = \"{sha256}\"\nrole = \"{role}\"\n");
+    match updated.parse::<Tokens>() {
+        Ok(_) => Ok(updated),
         Err(problem) => Err(TokensError(problem.trim_end().to_owned())),
     }
 }
 
-/// The text of a tokens file without the token of that name; what else was there stays as it is, but for comments between
-/// its lines.
+/// Removes the named token from the text of a tokens file, including comments within its entry. The remaining
+/// text is unchanged.
 ///
 /// # Errors
-/// When the text is no tokens file, or has no token of that name.
+/// If the text is not a valid tokens file, or has no token with that name.
 pub fn remove_token(text: &str, name: &str) -> Result<String, TokensError> {
-    let wrong = |problem: String| TokensError(problem.trim_end().to_owned());
-    text.parse::<Tokens>().map_err(wrong)?;
-    let mut kept = String::with_capacity(text.len());
+    let to_error = |problem: String| TokensError(problem.trim_end().to_owned());
+    text.parse::<Tokens>().map_err(to_error)?;
+    let mut remaining = String::with_capacity(text.len());
     let mut found = false;
     for entry in entries(text) {
-        let is_meant =
+        let is_target =
             entry.parse::<File>().is_ok_and(|file| file.token.iter().any(|token| token.name == name));
-        found |= is_meant;
-        if !is_meant {
-            kept.push_str(entry);
+        found |= is_target;
+        if !is_target {
+            remaining.push_str(entry);
         }
     }
     match found {
-        true => Ok(kept),
+        true => Ok(remaining),
         false => Err(TokensError(format!("no token is named {name:?}"))),
     }
 }
 
-/// What is before the first `[[token]]`, and then each with all that is behind it.
+/// Splits the text before each `[[token]]` header. The first slice is the text before the first header.
 fn entries(text: &str) -> Vec<&str> {
-    let starts = text.match_indices("[[token]]").map(|(at, _)| at);
-    let starts: Vec<_> = starts.filter(|at| *at == 0 || text[..*at].ends_with('\n')).collect();
+    let starts = text.match_indices("[[token]]").map(|(offset, _)| offset);
+    let starts: Vec<_> = starts.filter(|offset| *offset == 0 || text[..*offset].ends_with('\n')).collect();
     let ends = starts.iter().copied().chain([text.len()]);
     [0].into_iter().chain(starts.iter().copied()).zip(ends).map(|(from, to)| &text[from..to]).collect()
 }
 
-/// A text is no tokens file.
+/// An error from parsing or editing a tokens file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TokensError(String);
@@ -139,27 +140,30 @@ impl FromStr for Tokens {
             if !names.insert(entry.name.clone()) {
                 return Err(format!("two tokens are named {:?}, expected a name for each", entry.name));
             }
-            tokens.push(entry.known()?);
+            tokens.push(entry.into_hashed_token()?);
         }
         Ok(Self(tokens))
     }
 }
 
 impl Entry {
-    fn known(self) -> Result<Known, String> {
-        let digest = hex(&self.sha256)
+    fn into_hashed_token(self) -> Result<HashedToken, String> {
+        let digest = parse_hex_digest(&self.sha256)
             .ok_or_else(|| format!("sha256 of token {:?} is not 64 hexadecimal digits", self.name))?;
-        Ok(Known { digest, principal: Arc::new(Principal::Operator { name: self.name, role: self.role }) })
+        Ok(HashedToken {
+            digest,
+            principal: Arc::new(Principal::Operator { name: self.name, role: self.role }),
+        })
     }
 }
 
-fn hex(text: &str) -> Option<[u8; 32]> {
+fn parse_hex_digest(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];
     if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
     }
-    for (byte, at) in bytes.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
+    for (byte, offset) in bytes.iter_mut().zip((0..64).step_by(2)) {
+        *byte = u8::from_str_radix(text.get(offset..offset + 2)?, 16).ok()?;
     }
     Some(bytes)
 }
@@ -173,8 +177,9 @@ mod tests {
     }
 
     #[test]
-    fn each_token_finds_its_owner_and_others_find_nobody() {
-        let (first, second) = (Token::generate(), Token::generate());
+    fn find_matches_only_listed_tokens() {
+        let first = Token::generate();
+        let second = Token::generate();
         let text = entry("ada", &first, "admin") + &entry("bob", &second, "viewer");
         let tokens: Tokens = text.parse().unwrap();
         let name = |token: &Token| tokens.find(token.expose()).map(|principal| principal.to_string());
@@ -185,33 +190,35 @@ mod tests {
     }
 
     #[test]
-    fn added_token_counts_and_its_name_is_not_taken_twice() {
-        let (first, second) = (Token::generate(), Token::generate());
-        let one = add_token("# people", "ada \"x\"", &first, Role::Admin).unwrap();
-        let two = add_token(&one, "bob", &second, Role::Viewer).unwrap();
-        let tokens: Tokens = two.parse().unwrap();
+    fn add_token_appends_and_rejects_duplicate_name() {
+        let first = Token::generate();
+        let second = Token::generate();
+        let one_token = add_token("# people", "ada \"x\"", &first, Role::Admin).unwrap();
+        let two_tokens = add_token(&one_token, "bob", &second, Role::Viewer).unwrap();
+        let tokens: Tokens = two_tokens.parse().unwrap();
         assert_eq!(tokens.find(first.expose()).unwrap().to_string(), "admin ada \"x\"");
         assert_eq!(tokens.find(second.expose()).unwrap().to_string(), "viewer bob");
-        assert!(two.starts_with("# people\n"));
-        assert!(add_token(&two, "bob", &first, Role::Admin).unwrap_err().to_string().contains("bob"));
+        assert!(two_tokens.starts_with("# people\n"));
+        assert!(add_token(&two_tokens, "bob", &first, Role::Admin).unwrap_err().to_string().contains("bob"));
         assert!(add_token("rubbish", "bob", &first, Role::Admin).is_err());
     }
 
     #[test]
-    fn removed_token_is_gone_and_the_others_stay() {
-        let (first, second) = (Token::generate(), Token::generate());
+    fn remove_token_keeps_other_entries() {
+        let first = Token::generate();
+        let second = Token::generate();
         let text =
             format!("# people\n{}\n{}", entry("ada", &first, "admin"), entry("bob", &second, "viewer"));
-        let without = remove_token(&text, "ada").unwrap();
-        let tokens: Tokens = without.parse().unwrap();
-        assert!(without.starts_with("# people\n") && tokens.find(first.expose()).is_none());
+        let updated = remove_token(&text, "ada").unwrap();
+        let tokens: Tokens = updated.parse().unwrap();
+        assert!(updated.starts_with("# people\n") && tokens.find(first.expose()).is_none());
         assert_eq!(tokens.find(second.expose()).unwrap().to_string(), "viewer bob");
-        assert!(remove_token(&without, "ada").unwrap_err().to_string().contains("ada"));
-        assert_eq!(remove_token(&without, "bob").unwrap(), "# people\n");
+        assert!(remove_token(&updated, "ada").unwrap_err().to_string().contains("ada"));
+        assert_eq!(remove_token(&updated, "bob").unwrap(), "# people\n");
     }
 
     #[test]
-    fn file_of_one_token_is_refused_without_showing_it() {
+    fn raw_token_file_is_rejected_without_leaking_token() {
         let token = Token::generate();
         let problem = format!("{}\n", token.expose()).parse::<Tokens>().unwrap_err();
         assert!(problem.contains("tokens.toml") && !problem.contains(token.expose()), "{problem}");

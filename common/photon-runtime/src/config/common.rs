@@ -1,13 +1,13 @@
-//! The sections that every service's configuration has.
+//! The configuration sections common to all services.
 //!
-//! Each field has a default that is safe: loopback, bounded, authenticated. No service adds a switch that turns
-//! authentication off.
+//! The defaults are safe: loopback only, bounded and authenticated. No service has a switch that disables
+//! authentication.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The common sections of a service's configuration, wherever the service keeps them.
+/// References to the common sections within a service's configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct CommonRef<'a> {
     /// `[server]`
@@ -26,25 +26,26 @@ pub trait HasCommon {
     fn common(&self) -> CommonRef<'_>;
 }
 
-/// `[server]`: where to listen, and the bounds of a call.
+/// `[server]`: listen addresses and request limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
-    /// Address of the gRPC port. Port 0 takes a free one, which the log names.
+    /// Address of the gRPC port. Port 0 selects a free port, which is logged.
     #[serde(deserialize_with = "address")]
     pub listen: SocketAddr,
     /// Address of the plain-HTTP port for `/metrics`, `/livez` and `/readyz`; loopback only.
     #[serde(deserialize_with = "address")]
     pub admin_listen: SocketAddr,
-    /// Longest time that a call may take, whatever deadline the caller asks for. Streams are exempt.
+    /// Maximum duration of a call, regardless of the caller's deadline. Streams are exempt.
     pub request_timeout_ms: u64,
-    /// Largest message that is read.
+    /// Maximum size of a received message.
     pub message_bytes_max: u32,
-    /// Calls in flight at once, streams not counted; more are refused with RESOURCE_EXHAUSTED.
+    /// Maximum concurrent calls, not counting streams. Further calls are rejected with RESOURCE_EXHAUSTED.
     pub requests_max: u32,
-    /// Open connections at once; a further one replaces one of the busiest client, or is closed.
+    /// Maximum open connections. At the limit, a new connection evicts one of the busiest client's
+    /// connections, or is closed.
     pub connections_max: u32,
-    /// Longest time from the signal to stop until the process ends.
+    /// Maximum time from the stop signal until the process exits.
     pub drain_timeout_ms: u64,
 }
 
@@ -54,44 +55,45 @@ pub struct ServerConfig {
 pub struct TlsConfig {
     /// Certificate chain (PEM), with the identity `spiffe://<cluster>/<service>/<node>`.
     pub cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// The certificate's private key (PEM).
     pub key: Option<PathBuf>,
-    /// The cloud's CA (PEM): who may call with a certificate, and whom this process believes.
+    /// The cloud's CA (PEM), used to verify both client and server certificates.
     pub ca: Option<PathBuf>,
 }
 
-/// `[auth]`: whose certificates and tokens count.
+/// `[auth]`: the accepted certificates and tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthConfig {
-    /// Name of the cloud; certificates of another one are nobody's.
+    /// Name of the cloud. Certificates of other clouds are rejected.
     pub cluster: String,
-    /// TOML file of the people's tokens: `[[token]]` with `name`, `sha256` (hex) and `role`.
+    /// TOML file of user tokens: `[[token]]` with `name`, `sha256` (hex) and `role`.
     pub tokens_file: Option<PathBuf>,
-    /// TOML file of the cloud's machines, which `photon up` keeps. With it, a caller's certificate counts only while the file names its key.
+    /// TOML file of the cloud's nodes, maintained by `photon up`. If set, a client certificate is accepted
+    /// only while the file lists its key.
     pub machines_file: Option<PathBuf>,
 }
 
-/// `[log]`: what is logged, and how.
+/// `[log]`: the log filter and format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogConfig {
-    /// How lines look.
+    /// The format of log lines.
     pub format: LogFormat,
-    /// What is logged: directives as of `tracing-subscriber`'s `EnvFilter`, such as `info,flaredb=debug`.
+    /// Filter directives in the syntax of `tracing-subscriber`'s `EnvFilter`, such as `info,flaredb=debug`.
     pub filter: String,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// Human on a terminal, JSON elsewhere.
+    /// Human-readable on a terminal, JSON otherwise.
     #[default]
     Auto,
-    /// For people.
+    /// Human-readable text.
     Human,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -110,12 +112,12 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
-    /// `request_timeout_ms`
+    /// Returns `request_timeout_ms` as a duration.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.request_timeout_ms)
     }
 
-    /// `drain_timeout_ms`
+    /// Returns `drain_timeout_ms` as a duration.
     pub fn drain_timeout(&self) -> Duration {
         Duration::from_millis(self.drain_timeout_ms)
     }

@@ -12,7 +12,7 @@ use crate::service::BoxError;
 pub enum Origin {
     /// A config file.
     File(PathBuf),
-    /// An environment variable, by its real name.
+    /// An environment variable, with its exact name.
     Variable(String),
     /// A `--set` flag.
     Flag,
@@ -28,63 +28,63 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Why a configuration is refused. Ends the process with exit code 64 before anything is bound or opened.
+/// An invalid configuration. The process exits with code 64 before anything is bound or opened.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The config file, or a file that the config names, cannot be read.
     #[error("{}cannot read {}", prefix(key.as_deref()), file.display())]
     Unreadable {
-        /// The key that names the file; none for the config file itself.
+        /// The key that refers to the file, or `None` for the config file itself.
         key: Option<String>,
         /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The config file is no TOML or JSON.
+    /// The config file is not valid TOML or JSON.
     #[error("{}: {}", file.display(), message.trim_end())]
     Syntax {
         /// The file.
         file: PathBuf,
-        /// Where and what, by the parser.
+        /// The parser's description of the error and its position.
         message: String,
     },
-    /// A `--set` that is no `key=value`.
+    /// A `--set` argument is not of the form `key=value`.
     #[error("--set{}: expected KEY=VALUE, such as server.listen=127.0.0.1:7000", after_space(_0))]
     Setting(String),
-    /// There is no such key.
+    /// The key is unknown.
     #[error("{}unknown key {key}; {suggestion}", prefix(origin.as_ref()))]
     UnknownKey {
-        /// Where it was set.
+        /// Where the key was set.
         origin: Option<Origin>,
-        /// The key, with dots.
+        /// The key's dotted path.
         key: String,
-        /// `did you mean …?`, or the keys that are known there.
+        /// `did you mean …?`, or a list of the section's valid keys.
         suggestion: String,
     },
-    /// A value that is not acceptable.
+    /// A value is invalid.
     #[error("{}{key}: found {found}, expected {accepted}", prefix(origin.as_ref()))]
     Invalid {
-        /// Where it was set; none when it is a default or absent.
+        /// Where the value was set, or `None` if it is a default or absent.
         origin: Option<Origin>,
-        /// The key, with dots.
+        /// The key's dotted path.
         key: String,
-        /// What was found.
+        /// The invalid value.
         found: String,
-        /// What would be accepted.
+        /// A description of the accepted values.
         accepted: String,
     },
-    /// A file that the config names has not what it should.
+    /// A file that the config refers to has invalid contents.
     #[error("{key}: {}: {problem}", file.display())]
     File {
         /// The key that names the file.
         key: String,
         /// The file.
         file: PathBuf,
-        /// What is wrong with it, and what was expected.
+        /// A description of the problem and of the expected contents.
         problem: String,
-        /// What the parser said.
+        /// The underlying parse error.
         #[source]
         source: Option<BoxError>,
     },
@@ -99,12 +99,12 @@ fn after_space(text: &str) -> String {
 }
 
 impl ConfigError {
-    /// A value that the types allow and the service does not; [`load`](super::load) adds where it was set.
+    /// Creates the error for a well-typed value that fails validation. [`load`](super::load) adds its origin.
     pub fn invalid(key: impl Into<String>, found: impl Into<String>, accepted: impl Into<String>) -> Self {
         Self::Invalid { origin: None, key: key.into(), found: found.into(), accepted: accepted.into() }
     }
 
-    /// A file named by `key` that is not what it should be.
+    /// Creates the error for invalid contents in the file that `key` refers to.
     pub fn file(
         key: impl Into<String>,
         file: &Path,
@@ -114,13 +114,13 @@ impl ConfigError {
         Self::File { key: key.into(), file: file.to_owned(), problem: problem.into(), source }
     }
 
-    /// A file named by `key` that cannot be read.
+    /// Creates the error for a failure to read the file that `key` refers to.
     pub fn unreadable(key: impl Into<String>, file: &Path, source: io::Error) -> Self {
         Self::Unreadable { key: Some(key.into()), file: file.to_owned(), source }
     }
 
-    /// Fills in where an invalid value was set, unless that is known already.
-    pub(super) fn located(self, find: impl FnOnce(&str) -> Option<Origin>) -> Self {
+    /// Fills in the origin of an invalid value, unless it is already set.
+    pub(super) fn with_origin(self, find: impl FnOnce(&str) -> Option<Origin>) -> Self {
         match self {
             Self::Invalid { origin: None, key, found, accepted } => {
                 Self::Invalid { origin: find(&key), key, found, accepted }

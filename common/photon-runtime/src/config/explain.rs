@@ -1,18 +1,19 @@
-//! Turns figment's error into one that names the real variable, the found value and the nearest key. Pure.
+//! Converts figment's errors into ones that name the exact variable, the invalid value and the closest valid
+//! key. No I/O.
 
 use figment::{
     error::{Actual, Error, Kind},
     value::Value,
 };
 
-use super::{ConfigError, Origin, layer::variable_for, syntax::hexadecimal};
+use super::{ConfigError, Origin, layer::variable_for, syntax::parse_hex_id};
 use crate::{operator::nearest, secret};
 
-/// Explains an error of extraction; `found` is the value at the error's path, if there is one.
+/// Converts a deserialization error. `found` is the value at the error's path, if any.
 pub(super) fn explain(error: Error, origin: Option<Origin>, found: Option<Value>) -> ConfigError {
     let key = error.path.join(".");
     let found = found.and_then(|value| match value {
-        // Some of what is in it may be secret.
+        // Do not print a table, because it may contain secrets.
         Value::Dict(..) => Some("a table".to_owned()),
         value => serde_json::to_string(&value).ok(),
     });
@@ -21,15 +22,17 @@ pub(super) fn explain(error: Error, origin: Option<Origin>, found: Option<Value>
             let found = secret::HIDDEN.to_owned();
             return ConfigError::Invalid { origin, key, found, accepted: expected };
         }
-        Kind::UnknownField(field, known) => return unknown(origin, &error.path, &field, known),
+        Kind::UnknownField(field, valid_names) => {
+            return unknown_key_error(origin, &error.path, &field, valid_names);
+        }
         Kind::InvalidType(actual, expected) | Kind::InvalidValue(actual, expected) => {
             (actual.to_string(), accepted_for(&actual, &expected))
         }
-        Kind::UnknownVariant(actual, known) => {
-            (format!("{actual:?}"), format!("one of {}", known.join(", ")))
+        Kind::UnknownVariant(actual, valid_names) => {
+            (format!("{actual:?}"), format!("one of {}", valid_names.join(", ")))
         }
         Kind::InvalidLength(actual, expected) => (format!("{actual} values"), expected),
-        Kind::MissingField(field) => return missing(origin, &key, &field),
+        Kind::MissingField(field) => return missing_key_error(origin, &key, &field),
         Kind::Message(message) => ("something else".to_owned(), message),
         other => {
             ("a value of another kind".to_owned(), format!("one that does not cause: {}", Error::from(other)))
@@ -38,7 +41,7 @@ pub(super) fn explain(error: Error, origin: Option<Origin>, found: Option<Value>
     ConfigError::Invalid { origin, key, found: found.unwrap_or(actual), accepted }
 }
 
-fn missing(origin: Option<Origin>, key: &str, field: &str) -> ConfigError {
+fn missing_key_error(origin: Option<Origin>, key: &str, field: &str) -> ConfigError {
     let key = if key.is_empty() { field.to_owned() } else { format!("{key}.{field}") };
     ConfigError::Invalid {
         origin,
@@ -48,25 +51,31 @@ fn missing(origin: Option<Origin>, key: &str, field: &str) -> ConfigError {
     }
 }
 
-fn unknown(origin: Option<Origin>, path: &[String], field: &str, known: &[&str]) -> ConfigError {
+fn unknown_key_error(
+    origin: Option<Origin>,
+    path: &[String],
+    field: &str,
+    valid_names: &[&str],
+) -> ConfigError {
     let section = path.split_last().map(|(_, section)| section.join(".")).unwrap_or_default();
-    let full = |name: &str| if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") };
-    let suggestion = match (nearest(field, known.iter().copied()), &origin) {
-        (Some(near), Some(Origin::Variable(name))) => {
-            format!("did you mean {}?", variable_for(name, &full(near)))
+    let full_key =
+        |name: &str| if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") };
+    let suggestion = match (nearest(field, valid_names.iter().copied()), &origin) {
+        (Some(closest), Some(Origin::Variable(name))) => {
+            format!("did you mean {}?", variable_for(name, &full_key(closest)))
         }
-        (Some(near), _) => format!("did you mean {}?", full(near)),
-        (None, _) => format!("known here are {}", known.join(", ")),
+        (Some(closest), _) => format!("did you mean {}?", full_key(closest)),
+        (None, _) => format!("known here are {}", valid_names.join(", ")),
     };
-    ConfigError::UnknownKey { origin, key: full(field), suggestion }
+    ConfigError::UnknownKey { origin, key: full_key(field), suggestion }
 }
 
-/// What would do in place of what was found.
+/// Describes the accepted values, with a conversion hint if a number was given in hexadecimal.
 fn accepted_for(actual: &Actual, expected: &str) -> String {
-    let accepted = kind_for_people(expected);
+    let accepted = describe_type(expected);
     match actual {
-        // An id as etcdctl prints it.
-        Actual::Str(text) if accepted.starts_with("a whole number") => match hexadecimal(text) {
+        // etcdctl prints member ids in hexadecimal.
+        Actual::Str(text) if accepted.starts_with("a whole number") => match parse_hex_id(text) {
             Some(number) => format!("{accepted}; in decimal digits, it is {number}"),
             None => accepted,
         },
@@ -74,8 +83,8 @@ fn accepted_for(actual: &Actual, expected: &str) -> String {
     }
 }
 
-/// serde's names of types as a person would say them.
-fn kind_for_people(expected: &str) -> String {
+/// Translates serde's type names into descriptions for users.
+fn describe_type(expected: &str) -> String {
     match expected {
         "u8" => "a whole number from 0 to 255".to_owned(),
         "u16" => format!("a whole number from 0 to {}", u16::MAX),
@@ -96,11 +105,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn misspelling_finds_its_key_and_nonsense_finds_none() {
-        let known = ["listen", "admin_listen", "request_timeout_ms"];
-        assert_eq!(nearest("listn", known), Some("listen"));
-        assert_eq!(nearest("request_timeout", known), Some("request_timeout_ms"));
-        assert_eq!(nearest("colour", known), None);
+    fn suggestion_is_given_only_for_similar_keys() {
+        let valid_names = ["listen", "admin_listen", "request_timeout_ms"];
+        assert_eq!(nearest("listn", valid_names), Some("listen"));
+        assert_eq!(nearest("request_timeout", valid_names), Some("request_timeout_ms"));
+        assert_eq!(nearest("colour", valid_names), None);
         assert_eq!(nearest("x", []), None);
     }
 }

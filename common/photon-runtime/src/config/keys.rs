@@ -7,8 +7,8 @@ use figment::{
 };
 use serde::Serialize;
 
-/// The keys of all settings of a configuration, such as `server.listen`. Sections that a default leaves out are not among
-/// them.
+/// Returns the keys of all settings, such as `server.listen`, except those in sections that are absent by
+/// default.
 pub fn keys<C: Serialize + Default>() -> Vec<String> {
     let Ok(defaults) = Serialized::defaults(C::default()).data() else { return Vec::new() };
     let mut keys = Vec::new();

@@ -1,6 +1,6 @@
-//! One layer of configuration: a file, a variable or a flag, with its origin kept for messages.
+//! One layer of configuration: a file, a variable or a flag, with its origin for error messages.
 //!
-//! Each variable and each flag is a layer of its own, so that figment's provenance is exact to the variable.
+//! Each variable and each flag is a separate layer, so that figment can trace a value to the exact variable.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::read_text;
 
-/// Values of one origin.
+/// The values from one origin.
 #[derive(Debug)]
 pub(super) struct Layer {
     origin: Origin,
@@ -24,7 +24,7 @@ pub(super) struct Layer {
 }
 
 impl Layer {
-    /// Reads a config file: JSON when its name says so, else TOML.
+    /// Reads a config file as JSON if its extension is `.json`, otherwise as TOML.
     pub(super) fn file(path: &Path) -> Result<Self, ConfigError> {
         let file = path.to_owned();
         match read_text(path).map(|text| parse(path, &text)) {
@@ -34,19 +34,20 @@ impl Layer {
         }
     }
 
-    /// The layer of `FLAREDB__SERVER__LISTEN=…`; none for a variable that is not the service's.
+    /// Parses a variable such as `FLAREDB__SERVER__LISTEN=…`. Returns `None` if it lacks the service's
+    /// prefix.
     pub(super) fn variable(service: &str, name: &str, value: &str) -> Option<Self> {
         let key = name.strip_prefix(&variable_prefix(service))?.to_ascii_lowercase().replace("__", ".");
-        Some(Self { origin: Origin::Variable(name.to_owned()), values: single(&key, value) })
+        Some(Self { origin: Origin::Variable(name.to_owned()), values: single_key_dict(&key, value) })
     }
 
-    /// The layer of `--set server.listen=…`.
+    /// Parses the argument of `--set server.listen=…`.
     pub(super) fn setting(setting: &str) -> Result<Self, ConfigError> {
         match setting.split_once('=') {
             Some((key, value)) if key.split('.').all(|part| !part.is_empty()) => {
-                Ok(Self { origin: Origin::Flag, values: single(key, value) })
+                Ok(Self { origin: Origin::Flag, values: single_key_dict(key, value) })
             }
-            // A text without a dot is no key, and may be a secret.
+            // Do not echo text without a dot: it is not a key, and may be a secret.
             _ => Err(ConfigError::Setting(if setting.contains('.') {
                 setting.to_owned()
             } else {
@@ -59,18 +60,19 @@ impl Layer {
         &self.origin
     }
 
-    /// The layer as figment takes it, named by its index so that [`Origin`] can be found again.
+    /// Returns a figment provider named after the layer's index, from which a value's [`Origin`] is
+    /// recovered.
     pub(super) fn provider(&self, index: usize) -> impl Provider {
-        Numbered { index, values: self.values.clone() }
+        IndexedProvider { index, values: self.values.clone() }
     }
 }
 
-/// What the variables of a service start with.
+/// Returns the prefix of a service's environment variables.
 pub(super) fn variable_prefix(service: &str) -> String {
     format!("{}__", service.to_ascii_uppercase().replace('-', "_"))
 }
 
-/// The variable that sets `key`, given one of the same service that sets another.
+/// Returns the name of the variable that sets `key`, taking the service prefix from the variable `sibling`.
 pub(super) fn variable_for(sibling: &str, key: &str) -> String {
     let service = sibling.split("__").next().unwrap_or_default();
     format!("{service}__{}", key.to_ascii_uppercase().replace('.', "__"))
@@ -83,8 +85,8 @@ fn parse(path: &Path, text: &str) -> Result<Dict, String> {
     toml::from_str(text).map_err(|error| toml_problem(text, &error))
 }
 
-fn single(key: &str, value: &str) -> Dict {
-    // Never fails: what is no number, bool, array or table is a string.
+fn single_key_dict(key: &str, value: &str) -> Dict {
+    // Never fails: anything that is not a number, bool, array or table is parsed as a string.
     let value = value.parse().unwrap_or_else(|never: std::convert::Infallible| match never {});
     match nest(key, value) {
         Value::Dict(_, values) => values,
@@ -92,12 +94,12 @@ fn single(key: &str, value: &str) -> Dict {
     }
 }
 
-struct Numbered {
+struct IndexedProvider {
     index: usize,
     values: Dict,
 }
 
-impl Provider for Numbered {
+impl Provider for IndexedProvider {
     fn metadata(&self) -> Metadata {
         Metadata::named(self.index.to_string())
     }

@@ -10,11 +10,11 @@ use nix::unistd::{AccessFlags, access};
 
 use crate::{process::BindError, service::StartError};
 
-/// Checks that `address`, which `key` names, is one of this machine's and may be listened on. That it is taken is no fault: the
-/// process itself may be running.
+/// Checks that `address`, the value of the setting `key`, is local and can be bound. An address in use
+/// passes, because the service itself may be running.
 ///
 /// # Errors
-/// When it cannot be listened on.
+/// If binding fails for any other reason.
 pub fn check_address(key: &'static str, address: SocketAddr) -> Result<(), StartError> {
     match TcpListener::bind(address) {
         Err(source) if source.kind() != io::ErrorKind::AddrInUse => {
@@ -24,20 +24,21 @@ pub fn check_address(key: &'static str, address: SocketAddr) -> Result<(), Start
     }
 }
 
-/// Checks that `folder`, which `key` names, can be written, or could be made.
+/// Checks that `dir`, the value of the setting `key`, is writable or can be created.
 ///
 /// # Errors
-/// When it cannot: it is no folder, somebody else's, or on a disk that is mounted read-only.
-pub fn check_folder(key: &str, folder: &Path) -> Result<(), StartError> {
-    let there = folder.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
-    let failed = |error: io::Error| {
-        let what = if there == folder { "cannot be written" } else { "cannot be made" };
-        StartError::new(format!("{key}: {} {what}: {error}", folder.display()))
+/// If it or its nearest existing ancestor is not a directory, lacks permissions, or is on a read-only file
+/// system.
+pub fn check_writable_dir(key: &str, dir: &Path) -> Result<(), StartError> {
+    let existing_ancestor = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
+    let to_error = |error: io::Error| {
+        let problem = if existing_ancestor == dir { "cannot be written" } else { "cannot be made" };
+        StartError::new(format!("{key}: {} {problem}: {error}", dir.display()))
     };
-    if !there.is_dir() {
-        return Err(failed(io::ErrorKind::NotADirectory.into()));
+    if !existing_ancestor.is_dir() {
+        return Err(to_error(io::ErrorKind::NotADirectory.into()));
     }
-    access(there, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|error| failed(error.into()))
+    access(existing_ancestor, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|error| to_error(error.into()))
 }
 
 #[cfg(test)]
@@ -45,14 +46,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_is_good_if_it_could_be_made_and_a_file_is_none() {
-        let folder = tempfile::tempdir().unwrap();
-        check_folder("data_dir", folder.path()).unwrap();
-        check_folder("data_dir", &folder.path().join("not/yet")).unwrap();
-        assert!(!folder.path().join("not").exists());
-        let file = folder.path().join("file");
+    fn creatable_dir_passes_and_path_below_file_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        check_writable_dir("data_dir", dir.path()).unwrap();
+        check_writable_dir("data_dir", &dir.path().join("not/yet")).unwrap();
+        assert!(!dir.path().join("not").exists());
+        let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        let refused = check_folder("data_dir", &file.join("below")).unwrap_err().to_string();
-        assert!(refused.starts_with("data_dir: ") && refused.contains("cannot be made"), "{refused}");
+        let message = check_writable_dir("data_dir", &file.join("below")).unwrap_err().to_string();
+        assert!(message.starts_with("data_dir: ") && message.contains("cannot be made"), "{message}");
     }
 }

@@ -1,7 +1,8 @@
 //! The configuration's JSON Schema (draft 2020-12), for editors and generators such as the NixOS modules.
 //!
-//! Nothing of it is written down. The configuration's own type is asked: it reads a value that tells what was expected of
-//! it, once for each place. So every key and kind is the one that is read from a file.
+//! The schema is derived from the configuration's `Deserialize` implementation. For each key, the type is run
+//! against a probing deserializer that records the requested type. The schema's keys and types therefore
+//! always match those read from a file.
 
 use std::cell::Cell;
 
@@ -18,15 +19,17 @@ use serde_json::{Map, Value, json};
 use crate::secret;
 
 const DRAFT: &str = "https://json-schema.org/draft/2020-12/schema";
-/// A step of a path to any element of a list, or to any value of a table without fixed keys.
+/// A path segment that stands for any list element or any value of a map.
 const ANY: &str = "*";
 
-/// The schema of a configuration. A section with the default `{}` is always there; one without a default is there only if it is
-/// written down, and then its keys have their defaults. A secret is `writeOnly`.
+/// Returns the schema of a configuration type.
+///
+/// A section with the default `{}` is always present. A section without a default is present only if it is
+/// configured, and its keys then take their defaults. Secrets are `writeOnly`.
 pub(crate) fn schema<C: Serialize + DeserializeOwned>() -> Value {
     let config = ConfigType {
         probe: |probe| drop(C::deserialize(probe)),
-        fill_defaults: |written| serde_json::to_value(written.deserialize::<C>().ok()?).ok(),
+        fill_defaults: |input| serde_json::to_value(input.deserialize::<C>().ok()?).ok(),
     };
     let mut schema = describe(config, &[], None);
     schema["$schema"] = DRAFT.into();
@@ -36,20 +39,20 @@ pub(crate) fn schema<C: Serialize + DeserializeOwned>() -> Value {
 /// The operations that depend on the configuration's type.
 #[derive(Clone, Copy)]
 struct ConfigType {
-    /// Deserializes from a probe, which fails as soon as it has noted what is expected.
+    /// Deserializes from a probe, which fails as soon as it has recorded the expected type.
     probe: fn(Probe<'_>),
     /// Reads a configuration as `load` does, and serializes it with its defaults.
     fill_defaults: fn(&figment::value::Value) -> Option<Value>,
 }
 
-/// What was expected at a place.
+/// The type expected at a path.
 #[derive(Clone, Copy, Default)]
 enum Kind {
-    /// More than one kind. In our configurations, that is a text that may be written as a number.
+    /// Several types are accepted. In our configurations, this is a string that may be written as a number.
     #[default]
     Any,
     Boolean,
-    /// A number from 0 to this one, or to the largest that there is.
+    /// An unsigned integer with this maximum, or `None` for a `u64`.
     Whole(Option<u32>),
     Integer,
     Number,
@@ -57,28 +60,28 @@ enum Kind {
     Secret,
     OneOf(&'static [&'static str]),
     List,
-    /// With any keys.
+    /// A map with arbitrary keys.
     Table,
-    /// With these keys. Whether all of them can be left out.
+    /// A struct with these keys. The flag is true if all of them are optional.
     Section(&'static [&'static str], bool),
 }
 
-/// Describes what is at `path`, which is `default` if it is left out.
+/// Returns the schema of the value at `path`, whose default is `default`.
 fn describe(config: ConfigType, path: &[&'static str], default: Option<Value>) -> Value {
-    let (kind, is_optional) = expected(config, path);
-    let each = || describe(config, &[path, &[ANY]].concat(), None);
+    let (kind, is_optional) = expected_kind(config, path);
+    let element_schema = || describe(config, &[path, &[ANY]].concat(), None);
     let mut schema = match kind {
         Kind::Any => json!({ "type": ["number", "string"] }),
         Kind::Boolean => json!({ "type": "boolean" }),
         Kind::Whole(None) => json!({ "type": "integer", "minimum": 0 }),
-        Kind::Whole(Some(most)) => json!({ "type": "integer", "minimum": 0, "maximum": most }),
+        Kind::Whole(Some(maximum)) => json!({ "type": "integer", "minimum": 0, "maximum": maximum }),
         Kind::Integer => json!({ "type": "integer" }),
         Kind::Number => json!({ "type": "number" }),
         Kind::Text => json!({ "type": "string" }),
         Kind::Secret => return json!({ "type": "string", "writeOnly": true }),
-        Kind::OneOf(words) => json!({ "enum": words }),
-        Kind::List => json!({ "type": "array", "items": each() }),
-        Kind::Table => json!({ "type": "object", "additionalProperties": each() }),
+        Kind::OneOf(variants) => json!({ "enum": variants }),
+        Kind::List => json!({ "type": "array", "items": element_schema() }),
+        Kind::Table => json!({ "type": "object", "additionalProperties": element_schema() }),
         Kind::Section(keys, true) => {
             let mut section = section(config, path, keys);
             if !is_optional && !path.is_empty() && !path.contains(&ANY) {
@@ -88,8 +91,8 @@ fn describe(config: ConfigType, path: &[&'static str], default: Option<Value>) -
         }
         Kind::Section(keys, false) => {
             let mut section = section(config, path, keys);
-            let is_needed = |key: &&&'static str| !expected(config, &[path, &[**key]].concat()).1;
-            section["required"] = keys.iter().filter(is_needed).copied().collect();
+            let is_required = |key: &&&'static str| !expected_kind(config, &[path, &[**key]].concat()).1;
+            section["required"] = keys.iter().filter(is_required).copied().collect();
             return section;
         }
     };
@@ -109,12 +112,12 @@ fn section(config: ConfigType, path: &[&'static str], keys: &[&'static str]) -> 
     json!({ "type": "object", "properties": properties, "additionalProperties": false })
 }
 
-/// What the keys of a section are if the section is there and empty.
+/// Returns the values that a section's keys take if the section is present but empty.
 fn defaults(config: ConfigType, path: &[&'static str]) -> Map<String, Value> {
-    let written = path.iter().rfold(json!({}), |within, key| json!({ *key: within }));
-    let written = figment::value::Value::serialize(written).ok();
-    let read = written.as_ref().and_then(config.fill_defaults);
-    let section = read.and_then(|read| read.pointer(&pointer(path)).cloned());
+    let input = path.iter().rfold(json!({}), |inner, key| json!({ *key: inner }));
+    let input = figment::value::Value::serialize(input).ok();
+    let with_defaults = input.as_ref().and_then(config.fill_defaults);
+    let section = with_defaults.and_then(|with_defaults| with_defaults.pointer(&pointer(path)).cloned());
     match section {
         Some(Value::Object(defaults)) => defaults,
         _ => Map::new(),
@@ -125,14 +128,15 @@ fn pointer(path: &[&str]) -> String {
     path.iter().flat_map(|key| ["/", *key]).collect()
 }
 
-/// What `C` expects at `path`, and whether there may be nothing.
-fn expected(config: ConfigType, path: &[&'static str]) -> (Kind, bool) {
-    let (kind, is_optional) = (Cell::default(), Cell::default());
+/// Returns the type expected at `path`, and whether the value is optional.
+fn expected_kind(config: ConfigType, path: &[&'static str]) -> (Kind, bool) {
+    let kind = Cell::default();
+    let is_optional = Cell::default();
     (config.probe)(Probe { path, kind: &kind, is_optional: &is_optional });
     (kind.get(), is_optional.get())
 }
 
-/// A value that has nothing but what `path` leads to, and that notes what is expected there.
+/// A deserializer that descends along `path` and records the type requested at its end.
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     path: &'a [&'static str],
@@ -147,7 +151,7 @@ impl Probe<'_> {
     }
 }
 
-/// Kinds that are known by the method alone.
+/// Implements the `Deserializer` methods that each map to one fixed [`Kind`].
 macro_rules! plain {
     ($($method:ident: $kind:expr),+ $(,)?) => {
         $(fn $method<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Error> {
@@ -186,10 +190,10 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,
-        words: &'static [&'static str],
+        variants: &'static [&'static str],
         _visitor: V,
     ) -> Result<V::Value, Error> {
-        self.note(Kind::OneOf(words))
+        self.note(Kind::OneOf(variants))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -230,9 +234,9 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         if !self.path.is_empty() {
             return self.deserialize_map(visitor);
         }
-        let read = visitor.visit_map(MapDeserializer::new(None::<(&str, Self)>.into_iter()));
-        self.kind.set(Kind::Section(keys, read.is_ok()));
-        read
+        let result = visitor.visit_map(MapDeserializer::new(None::<(&str, Self)>.into_iter()));
+        self.kind.set(Kind::Section(keys, result.is_ok()));
+        result
     }
 
     forward_to_deserialize_any! {

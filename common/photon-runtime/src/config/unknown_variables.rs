@@ -1,18 +1,18 @@
-//! Variables that look like a setting and are none: `FLAREDB_SERVER_LISTEN` for `FLAREDB__SERVER__LISTEN`.
+//! Detects misspelled environment variables, such as `FLAREDB_SERVER_LISTEN` for `FLAREDB__SERVER__LISTEN`.
 
 use serde::Serialize;
 
 use super::{Sources, keys::keys, layer::variable_prefix};
 
-/// A sentence about each variable that has one underscore where two are read.
-pub(crate) fn unread_variables<C: Serialize + Default>(sources: &Sources) -> Vec<String> {
+/// Returns a warning for each variable that is ignored because it uses single underscores as separators.
+pub(crate) fn misspelled_variable_warnings<C: Serialize + Default>(sources: &Sources) -> Vec<String> {
     let prefix = variable_prefix(sources.service);
-    let name = |key: &str, joint: &str| key.to_ascii_uppercase().replace('.', joint);
-    let unread = |key: String| {
-        let meant = format!("{prefix}{}", name(&key, "__"));
-        let given = format!("{}{}", &prefix[..prefix.len() - 1], name(&key, "_"));
-        let is_set = sources.variables.iter().any(|(name, _)| *name == given);
-        is_set.then(|| format!("environment variable {given} is not read; did you mean {meant}?"))
+    let to_variable_name = |key: &str, separator: &str| key.to_ascii_uppercase().replace('.', separator);
+    let warning_for = |key: String| {
+        let intended = format!("{prefix}{}", to_variable_name(&key, "__"));
+        let misspelled = format!("{}{}", &prefix[..prefix.len() - 1], to_variable_name(&key, "_"));
+        let is_set = sources.variables.iter().any(|(name, _)| *name == misspelled);
+        is_set.then(|| format!("environment variable {misspelled} is not read; did you mean {intended}?"))
     };
-    keys::<C>().into_iter().filter_map(unread).collect()
+    keys::<C>().into_iter().filter_map(warning_for).collect()
 }

@@ -1,4 +1,4 @@
-//! The gate by which a server waits for a feature level.
+//! Lets a server wait until all nodes have a feature level.
 
 use std::{collections::BTreeSet, io::ErrorKind, path::PathBuf, sync::Arc, time::Duration};
 
@@ -51,7 +51,7 @@ impl Context {
         }
         let wake = Arc::new(Notify::new());
         let gate = FeatureGate { level, wake: Some(Arc::clone(&wake)), ..FeatureGate::closed() };
-        self.follow("feature level", gate.clone().probe_until_open(ca_file, tls.client(), wake));
+        self.spawn_watcher("feature level", gate.clone().probe_until_open(ca_file, tls.client(), wake));
         gate
     }
 }
@@ -71,7 +71,7 @@ impl FeatureGate {
         Self { level: CURRENT, state, wake: None }
     }
 
-    /// Opens the gate without asking the nodes.
+    /// Opens the gate without probing the nodes.
     pub fn force_open(&self) {
         self.state.send_modify(|state| state.blocker = None);
     }

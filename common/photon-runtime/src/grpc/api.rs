@@ -1,11 +1,11 @@
-//! The control API for programs that have no client of gRPC: its calls in JSON, and the document that says how they are.
+//! The JSON form of the control API and its OpenAPI document, for programs without a gRPC client.
 //!
-//! All of it follows from the descriptors, so no service has a line for it. Each call is at the path of its RPC and passes
-//! the same gates. It is a POST, as the Connect protocol has it ([`json`](super::json)); answers that are a stream are a line
-//! each. Left out are calls whose requests are a stream, and what only processes of this cloud ask each other
-//! ([`GrpcServer::internal`](super::GrpcServer::internal)).
+//! Both are derived from the descriptors, so services need no code for them. Each call is a POST to the path
+//! of its RPC, as in the Connect protocol ([`json`](super::json)), and passes the same admission checks. A
+//! streaming response has one message per line. Client-streaming calls and internal services
+//! ([`GrpcServer::internal`](super::GrpcServer::internal)) require gRPC.
 //!
-//! The document is OpenAPI 3.1; what it says in words are the comments of the protobuf files.
+//! The document is OpenAPI 3.1. Its descriptions come from the comments in the protobuf files.
 
 mod comments;
 mod document;
@@ -20,46 +20,45 @@ use prost_reflect::{DescriptorError, DescriptorPool, MethodDescriptor, ServiceDe
 use tonic::body::Body;
 
 use super::{
-    form::{self, Form},
+    form::{self, Protocol},
     service::Handler,
 };
 
-/// Where the document is.
-pub(super) const DOCUMENT: &str = "/openapi.json";
+pub(super) const OPENAPI_PATH: &str = "/openapi.json";
 
-/// The services of a port that are offered.
+/// The public services of a port.
 #[derive(Debug)]
 pub(super) struct Api {
     pool: DescriptorPool,
     services: Vec<ServiceDescriptor>,
 }
 
-/// The OpenAPI document of all services in an encoded `FileDescriptorSet` that `is_offered` names, as a server of these
-/// has it; for a copy that is kept.
+/// Renders the OpenAPI document for the services in an encoded `FileDescriptorSet` that `is_public` selects.
+/// The result matches the document that a server returns, so it can be checked in.
 ///
 /// # Errors
-/// When the bytes are no descriptors.
-pub fn openapi(encoded: &[u8], is_offered: impl Fn(&str) -> bool) -> Result<String, DescriptorError> {
-    Ok(Api::new(&[encoded], is_offered)?.document())
+/// If `encoded` is not a valid descriptor set.
+pub fn openapi(encoded: &[u8], is_public: impl Fn(&str) -> bool) -> Result<String, DescriptorError> {
+    Ok(Api::new(&[encoded], is_public)?.document())
 }
 
 impl Api {
     pub(super) fn new(
         descriptors: &[&[u8]],
-        is_offered: impl Fn(&str) -> bool,
+        is_public: impl Fn(&str) -> bool,
     ) -> Result<Self, DescriptorError> {
         let mut pool = DescriptorPool::new();
         for encoded in descriptors {
             pool.decode_file_descriptor_set(*encoded)?;
         }
-        // Files come behind those that they import, and the last one says what the whole is about.
+        // Files are listed after their imports. Reverse them so that the API's main file comes first.
         let files: Vec<_> = pool.files().collect();
         let services = files.iter().rev().flat_map(|file| file.services());
-        let services = services.filter(|service| is_offered(service.full_name())).collect();
+        let services = services.filter(|service| is_public(service.full_name())).collect();
         Ok(Self { pool, services })
     }
 
-    /// Every call that is offered, with its path.
+    /// Returns each public RPC with its path.
     pub(super) fn calls(&self) -> impl Iterator<Item = (String, MethodDescriptor)> {
         let methods = self.services.iter().flat_map(|service| service.methods());
         methods.map(|method| (path(&method), method))
@@ -73,10 +72,10 @@ fn path(method: &MethodDescriptor) -> String {
 
 impl Handler for Api {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
-        let answer = match request.method() == Method::GET {
+        let response = match request.method() == Method::GET {
             true => form::json(self.document().into_bytes()),
-            false => Form::Json.wrong_method("GET"),
+            false => Protocol::Json.method_not_allowed("GET"),
         };
-        ready(answer).boxed()
+        ready(response).boxed()
     }
 }

@@ -1,4 +1,5 @@
-//! A response on its way out: it holds the call's place until it is sent, and ends when the call's time is up.
+//! A response body that holds the call's concurrency permit until it is sent, and is cut off by a deadline or
+//! a drain.
 
 use std::{
     pin::Pin,
@@ -11,39 +12,38 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, body::Body};
 
-use super::{concurrency::Permit, form::Form};
+use super::{concurrency::Permit, form::Protocol};
 
-/// A response's body.
 pub(super) struct CallBody {
     inner: Body,
-    form: Form,
-    until: Until,
-    _place: Option<Permit>,
+    protocol: Protocol,
+    cutoff: Cutoff,
+    _permit: Option<Permit>,
 }
 
-/// What ends a response before it ends by itself.
-pub(super) enum Until {
-    /// Nothing: it is one message, ready when the call is.
-    Sent,
+/// The event that terminates a response early.
+pub(super) enum Cutoff {
+    /// The response always runs to completion.
+    Never,
     /// The call's deadline.
     Deadline(Pin<Box<Sleep>>),
     /// The process drains.
     Draining(Pin<Box<WaitForCancellationFutureOwned>>),
-    /// It was ended.
-    Over,
+    /// The response has already been cut off.
+    Reached,
 }
 
 impl CallBody {
-    pub(super) fn new(inner: Body, form: Form, until: Until, place: Option<Permit>) -> Self {
-        Self { inner, form, until, _place: place }
+    pub(super) fn new(inner: Body, protocol: Protocol, cutoff: Cutoff, permit: Option<Permit>) -> Self {
+        Self { inner, protocol, cutoff, _permit: permit }
     }
 }
 
-impl Until {
+impl Cutoff {
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         match self {
-            Self::Sent | Self::Over => Poll::Pending,
-            Self::Deadline(sleep) => sleep.as_mut().poll(cx).map(|()| super::call::too_late()),
+            Self::Never | Self::Reached => Poll::Pending,
+            Self::Deadline(sleep) => sleep.as_mut().poll(cx).map(|()| super::call::deadline_exceeded()),
             Self::Draining(drain) => drain
                 .as_mut()
                 .poll(cx)
@@ -61,20 +61,20 @@ impl HttpBody for CallBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
-        if matches!(this.until, Until::Over) {
+        if matches!(this.cutoff, Cutoff::Reached) {
             return Poll::Ready(None);
         }
         if let Poll::Ready(frame) = Pin::new(&mut this.inner).poll_frame(cx) {
             return Poll::Ready(frame);
         }
-        let status = ready!(this.until.poll_end(cx));
-        this.until = Until::Over;
+        let status = ready!(this.cutoff.poll_end(cx));
+        this.cutoff = Cutoff::Reached;
         this.inner = Body::empty();
-        Poll::Ready(Some(this.form.last_frame(status)))
+        Poll::Ready(Some(this.protocol.last_frame(status)))
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(self.until, Until::Over) || self.inner.is_end_stream()
+        matches!(self.cutoff, Cutoff::Reached) || self.inner.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {

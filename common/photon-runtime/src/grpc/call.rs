@@ -1,4 +1,5 @@
-//! One call: who makes it, is there room for it, how long may it take, and then its service.
+//! Handles one call: authenticates it, applies the concurrency limit and the deadline, and invokes its
+//! service.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
 
@@ -10,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
 use super::{
-    body::{CallBody, Until},
+    body::{CallBody, Cutoff},
     concurrency::ConcurrencyLimit,
     deadline,
-    form::Form,
-    oversized::told_in_go,
+    form::Protocol,
+    oversized::translate_oversized_error,
     request_memory::Charge,
     router::{Router, Rpc},
     slots::Slot,
@@ -25,22 +26,23 @@ use crate::{
     principal::Principal,
 };
 
-/// What every call is held against.
-pub(crate) struct Rules {
+/// Admits and routes the calls of one port.
+pub(crate) struct Dispatcher {
     pub(crate) router: Router,
-    /// Without one, the port is open: calls have no principal, at most the name in a certificate.
+    /// `None` on an open port, where calls have no principal, only the common name of a client certificate,
+    /// if any.
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) timeout: Duration,
-    pub(crate) room: ConcurrencyLimit,
+    pub(crate) concurrency: ConcurrencyLimit,
     pub(crate) draining: CancellationToken,
 }
 
-/// What a call gets whose time is up.
-pub(super) fn too_late() -> Status {
+pub(super) fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("the call took longer than its deadline or the server's limit")
 }
 
-/// Reads the small body of a refused request. Otherwise HTTP/2 resets the stream, and curl may report that in place of the answer.
+/// Reads the small body of a rejected request. Otherwise HTTP/2 resets the stream, and curl may report the
+/// reset instead of the response.
 async fn discard(mut body: Incoming) {
     const BYTES_MAX: u64 = 64 << 10;
     const TIMEOUT: Duration = Duration::from_millis(500);
@@ -52,42 +54,44 @@ async fn discard(mut body: Incoming) {
     }
 }
 
-impl Rules {
-    /// What the certificates of a connection say, read once for all of its calls.
+impl Dispatcher {
+    /// Identifies the client from its certificates. Called once per connection.
     pub(super) fn peer(&self, certificates: Option<&[CertificateDer<'_>]>) -> Peer {
         match &self.authenticator {
-            Some(known) => known.peer(certificates),
-            None => CommonName::of(certificates).map_or(Peer::Anonymous, Peer::Named),
+            Some(authenticator) => authenticator.peer(certificates),
+            None => CommonName::from_chain(certificates).map_or(Peer::Anonymous, Peer::Named),
         }
     }
 
-    /// Answers one call from a connection of `peer`.
-    pub(super) async fn answer(
+    /// Handles one call from `peer` and records its metrics.
+    pub(super) async fn handle(
         &self,
         request: Request<Incoming>,
         peer: &Peer,
         slot: &Slot,
     ) -> Response<CallBody> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let rpc = self.router.find(&request);
-        let form = rpc.map_or_else(|| self.router.form(&request), |rpc| rpc.form);
-        let response = match self.admitted(request, peer, slot, rpc, began).await {
+        let protocol = rpc.map_or_else(|| self.router.fallback_protocol(&request), |rpc| rpc.protocol);
+        let response = match self.admit_and_call(request, peer, slot, rpc, started_at).await {
             Ok(response) => response,
-            Err(status) => form.refuse(status).map(|body| CallBody::new(body, form, Until::Sent, None)),
+            Err(status) => {
+                protocol.error_response(status).map(|body| CallBody::new(body, protocol, Cutoff::Never, None))
+            }
         };
-        self.router.metrics(rpc).answered(began, &response);
+        self.router.metrics(rpc).record(started_at, &response);
         response
     }
 
-    async fn admitted(
+    async fn admit_and_call(
         &self,
         mut request: Request<Incoming>,
         peer: &Peer,
         slot: &Slot,
         rpc: Option<&Rpc>,
-        began: Instant,
+        started_at: Instant,
     ) -> Result<Response<CallBody>, Status> {
-        if let Err(status) = self.introduce(&mut request, peer) {
+        if let Err(status) = self.attach_identity(&mut request, peer) {
             discard(request.into_body()).await;
             return Err(status);
         }
@@ -97,33 +101,38 @@ impl Rules {
             slot.identify(project);
         }
         let Some(rpc) = rpc else {
-            return Err(self.router.form(&request).nothing_at(request.uri().path()));
+            return Err(self.router.fallback_protocol(&request).unknown_path(request.uri().path()));
         };
-        let permit = if rpc.lasts || rpc.vital {
-            self.room.admit_stream(project)?
+        let permit = if rpc.is_long_lived || rpc.vital {
+            self.concurrency.admit_stream(project)?
         } else {
-            self.room.admit_call(project)?
+            self.concurrency.admit_call(project)?
         };
-        let timeout = self.timeout(rpc, deadline::of_caller(request.headers())?);
-        let deadline = timeout.and_then(|timeout| began.checked_add(timeout));
-        let charge = project.map(|project| Charge::new(&self.room.request_memory, project));
-        let answer = rpc.call(request.map(|body| match &charge {
-            Some(charge) => charge.meter(Body::new(body), rpc.form == Form::Grpc),
+        let timeout = self.timeout(rpc, deadline::from_headers(request.headers())?);
+        let deadline = timeout.and_then(|timeout| started_at.checked_add(timeout));
+        let charge = project.map(|project| Charge::new(&self.concurrency.request_memory, project));
+        let request = request.map(|body| match &charge {
+            Some(charge) => charge.meter(Body::new(body), rpc.protocol == Protocol::Grpc),
             None => Body::new(body),
-        }));
+        });
+        let response_future = rpc.call(request);
         let response = match deadline {
-            Some(deadline) => timeout_at(deadline, answer).await.map_err(|_elapsed| too_late())?,
-            None => answer.await,
+            Some(deadline) => {
+                timeout_at(deadline, response_future).await.map_err(|_elapsed| deadline_exceeded())?
+            }
+            None => response_future.await,
         };
-        let response = if self.authenticator.is_none() { told_in_go(response) } else { response };
-        let until = self.until(rpc, deadline);
-        Ok(response.map(|body| CallBody::new(body, rpc.form, until, Some(permit))))
+        let response =
+            if self.authenticator.is_none() { translate_oversized_error(response) } else { response };
+        let cutoff = self.cutoff(rpc, deadline);
+        Ok(response.map(|body| CallBody::new(body, rpc.protocol, cutoff, Some(permit))))
     }
 
-    /// Says in the request who makes it, as far as this port knows.
-    fn introduce(&self, request: &mut Request<Incoming>, peer: &Peer) -> Result<(), Status> {
-        if let Some(known) = &self.authenticator {
-            let principal = known.authenticate(request.headers(), peer)?;
+    /// Adds the caller's principal, or on an open port its certificate's common name, to the request's
+    /// extensions.
+    fn attach_identity(&self, request: &mut Request<Incoming>, peer: &Peer) -> Result<(), Status> {
+        if let Some(authenticator) = &self.authenticator {
+            let principal = authenticator.authenticate(request.headers(), peer)?;
             request.extensions_mut().insert(principal);
         } else if let Peer::Named(name) = peer {
             request.extensions_mut().insert(name.clone());
@@ -131,20 +140,20 @@ impl Rules {
         Ok(())
     }
 
-    /// How long a call may take: what its caller says, and no longer than the server's limit unless it lasts.
-    fn timeout(&self, rpc: &Rpc, of_caller: Option<Duration>) -> Option<Duration> {
-        match rpc.lasts {
-            true => of_caller,
-            false => Some(of_caller.unwrap_or(self.timeout).min(self.timeout)),
+    /// Returns the caller's timeout, capped at the server's limit unless the RPC is long-lived.
+    fn timeout(&self, rpc: &Rpc, caller_timeout: Option<Duration>) -> Option<Duration> {
+        match rpc.is_long_lived {
+            true => caller_timeout,
+            false => Some(caller_timeout.unwrap_or(self.timeout).min(self.timeout)),
         }
     }
 
-    fn until(&self, rpc: &Rpc, deadline: Option<Instant>) -> Until {
+    fn cutoff(&self, rpc: &Rpc, deadline: Option<Instant>) -> Cutoff {
         match deadline {
-            _ if rpc.finishes => Until::Sent,
-            _ if rpc.lasts => Until::Draining(Box::pin(self.draining.clone().cancelled_owned())),
-            Some(deadline) if rpc.server_streaming => Until::Deadline(Box::pin(sleep_until(deadline))),
-            _ => Until::Sent,
+            _ if rpc.finishes_on_drain => Cutoff::Never,
+            _ if rpc.is_long_lived => Cutoff::Draining(Box::pin(self.draining.clone().cancelled_owned())),
+            Some(deadline) if rpc.server_streaming => Cutoff::Deadline(Box::pin(sleep_until(deadline))),
+            _ => Cutoff::Never,
         }
     }
 }

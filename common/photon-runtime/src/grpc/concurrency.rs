@@ -41,10 +41,10 @@ impl ConcurrencyLimit {
     pub(super) fn admit_call(&self, project: Option<&str>) -> Result<Permit, Status> {
         let share = self.share(&self.project_calls, project, "concurrent calls")?;
         self.process_calls.inc();
-        let before = self.port_calls.inc();
+        let in_flight = self.port_calls.inc();
         let gauges = Some([self.port_calls.clone(), self.process_calls.clone()]);
         let permit = Permit { gauges, _share: share };
-        if before >= i64::from(self.limit) {
+        if in_flight >= i64::from(self.limit) {
             let message = format!("the limit of {} calls in flight is reached; try again", self.limit);
             return Err(Status::resource_exhausted(message));
         }

@@ -1,27 +1,24 @@
-//! Parses request deadlines: the `grpc-timeout` header (gRPC over HTTP/2, "Requests") or Connect's (`Timeout-Milliseconds` in
-//! "Unary-Request").
+//! Parses request deadlines: the `grpc-timeout` header (gRPC over HTTP/2, "Requests") or Connect's
+//! (`Timeout-Milliseconds` in "Unary-Request").
 
 use std::time::Duration;
 
 use http::HeaderMap;
 use tonic::Status;
 
-const HEADER: &str = "grpc-timeout";
-const DIGITS_MAX: usize = 8;
-const CONNECTS: &str = "connect-timeout-ms";
-const CONNECTS_DIGITS_MAX: usize = 10;
+const GRPC_HEADER: &str = "grpc-timeout";
+const GRPC_DIGITS_MAX: usize = 8;
+const CONNECT_HEADER: &str = "connect-timeout-ms";
+const CONNECT_DIGITS_MAX: usize = 10;
 
-/// The caller's timeout, if it sent one.
-///
-/// # Errors
-/// INVALID_ARGUMENT when the header is not as the protocol writes it.
-pub(super) fn of_caller(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
-    if let Some(value) = headers.get(CONNECTS) {
-        let timeout = number(value.as_bytes(), CONNECTS_DIGITS_MAX).map(Duration::from_millis);
-        let words = "connect-timeout-ms is not a number of up to 10 digits";
-        return timeout.map(Some).ok_or_else(|| Status::invalid_argument(words));
+/// Returns the caller's timeout, if it sent one. Fails with INVALID_ARGUMENT if the header is malformed.
+pub(super) fn from_headers(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
+    if let Some(value) = headers.get(CONNECT_HEADER) {
+        let timeout = parse_digits(value.as_bytes(), CONNECT_DIGITS_MAX).map(Duration::from_millis);
+        let message = "connect-timeout-ms is not a number of up to 10 digits";
+        return timeout.map(Some).ok_or_else(|| Status::invalid_argument(message));
     }
-    let Some(value) = headers.get(HEADER) else { return Ok(None) };
+    let Some(value) = headers.get(GRPC_HEADER) else { return Ok(None) };
     match parse(value.as_bytes()) {
         Some(timeout) => Ok(Some(timeout)),
         None => {
@@ -32,7 +29,7 @@ pub(super) fn of_caller(headers: &HeaderMap) -> Result<Option<Duration>, Status>
 
 fn parse(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
-    let number = number(digits, DIGITS_MAX)?;
+    let number = parse_digits(digits, GRPC_DIGITS_MAX)?;
     Some(match unit {
         b'H' => Duration::from_secs(number * 3_600),
         b'M' => Duration::from_secs(number * 60),
@@ -44,7 +41,7 @@ fn parse(value: &[u8]) -> Option<Duration> {
     })
 }
 
-fn number(digits: &[u8], digits_max: usize) -> Option<u64> {
+fn parse_digits(digits: &[u8], digits_max: usize) -> Option<u64> {
     let is_number = (1..=digits_max).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit);
     is_number.then(|| digits.iter().fold(0, |number, digit| number * 10 + u64::from(digit - b'0')))
 }
@@ -57,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeout_is_read_in_each_unit_and_refused_in_any_other_form() {
+    fn parses_each_unit_and_rejects_malformed_timeouts() {
         for (text, expected) in [
             ("2H", Some(Duration::from_secs(7_200))),
             ("3M", Some(Duration::from_secs(180))),
@@ -77,20 +74,22 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_connect_say_it_in_milliseconds() {
-        let of = |text| {
-            of_caller(&HeaderMap::from_iter([(
-                HeaderName::from_static(CONNECTS),
+    fn connect_timeout_is_in_milliseconds() {
+        let parse_header = |text| {
+            from_headers(&HeaderMap::from_iter([(
+                HeaderName::from_static(CONNECT_HEADER),
                 HeaderValue::from_static(text),
             )]))
         };
-        assert_eq!(of("250").unwrap(), Some(Duration::from_millis(250)));
-        assert!(of("12345678901").is_err() && of("1s").is_err() && of("").is_err());
+        assert_eq!(parse_header("250").unwrap(), Some(Duration::from_millis(250)));
+        assert!(
+            parse_header("12345678901").is_err() && parse_header("1s").is_err() && parse_header("").is_err()
+        );
     }
 
     proptest! {
         #[test]
-        fn any_header_is_read_or_refused(value: Vec<u8>) {
+        fn arbitrary_header_is_bounded_or_rejected(value: Vec<u8>) {
             prop_assert!(parse(&value).is_none_or(|timeout| timeout <= Duration::from_secs(99_999_999 * 3_600)));
         }
     }

@@ -1,4 +1,4 @@
-//! In which form a caller is told what went wrong: as gRPC, in JSON, or by plain HTTP.
+//! Encodes errors and responses in the caller's protocol: gRPC, JSON or plain HTTP.
 
 use bytes::Bytes;
 use http::{
@@ -11,10 +11,10 @@ use tonic::{Code, Status, body::Body};
 
 const GRPC: &[u8] = b"application/grpc";
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
-const LINES: HeaderValue = HeaderValue::from_static("application/x-ndjson");
+const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// gRPC's codes by their numbers, as the Connect protocol writes them.
+/// The Connect protocol's names for gRPC status codes, indexed by number.
 pub(super) static CODES: [&str; 17] = [
     "ok",
     "canceled",
@@ -35,61 +35,61 @@ pub(super) static CODES: [&str; 17] = [
     "unauthenticated",
 ];
 
-/// What a caller speaks.
+/// The protocol of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum Protocol {
     /// gRPC over HTTP/2.
     Grpc,
-    /// RPCs in JSON, as grpc-gateway has them.
+    /// JSON RPCs in the style of grpc-gateway.
     Gateway,
-    /// The control API in JSON, as the Connect protocol has it.
+    /// The control API's JSON RPCs, in the style of the Connect protocol.
     Json,
     /// Anything else over HTTP.
     Http,
 }
 
-/// An error of grpc-gateway.
+/// An error body in grpc-gateway's format.
 #[derive(Debug, Serialize)]
-struct Refusal<'a> {
+struct GatewayError<'a> {
     error: &'a str,
     code: i32,
     message: &'a str,
 }
 
-/// An error of the control API.
+/// An error body of the control API.
 #[derive(Debug, Serialize)]
-struct Failure<'a> {
+struct ConnectError<'a> {
     code: &'a str,
     message: &'a str,
 }
 
-/// The last line of a stream in JSON that did not end well.
+/// The last line of a JSON stream that failed.
 #[derive(Debug, Serialize)]
-struct Broken<E> {
+struct ErrorLine<E> {
     error: E,
 }
 
-/// What such a line of grpc-gateway has.
+/// A mid-stream error in grpc-gateway's format.
 #[derive(Debug, Serialize)]
-struct Break<'a> {
+struct GatewayStreamError<'a> {
     grpc_code: i32,
     http_code: u16,
     message: &'a str,
     http_status: &'a str,
 }
 
-impl Form {
-    /// What the caller speaks who asks for a path that nobody serves.
-    pub(super) fn of<B>(request: &Request<B>) -> Self {
-        let kind = request.headers().get(CONTENT_TYPE);
-        match kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC)) {
+impl Protocol {
+    /// Infers the protocol of a request that matches no route.
+    pub(super) fn from_content_type<B>(request: &Request<B>) -> Self {
+        let content_type = request.headers().get(CONTENT_TYPE);
+        match content_type.is_some_and(|content_type| content_type.as_bytes().starts_with(GRPC)) {
             true => Self::Grpc,
             false => Self::Http,
         }
     }
 
-    /// That nobody serves a path.
-    pub(super) fn nothing_at(self, path: &str) -> Status {
+    /// Returns the error for a path that matches no route.
+    pub(super) fn unknown_path(self, path: &str) -> Status {
         match self {
             Self::Grpc => Status::unimplemented(format!("no RPC {path} here")),
             Self::Gateway | Self::Http => Status::not_found("404 page not found"),
@@ -97,50 +97,49 @@ impl Form {
         }
     }
 
-    /// An answer that is nothing but an error.
-    pub(super) fn refuse(self, status: Status) -> Response<Body> {
-        let (kind, body) = match self {
+    pub(super) fn error_response(self, status: Status) -> Response<Body> {
+        let (content_type, body) = match self {
             Self::Grpc => return status.into_http(),
-            Self::Gateway | Self::Json => (JSON, self.in_json(&status)),
+            Self::Gateway | Self::Json => (JSON, self.error_json(&status)),
             Self::Http => (TEXT, format!("{}\n", status.message()).into_bytes()),
         };
-        let mut response = answer(http_code(status.code()), kind, body);
+        let mut response = build_response(http_code(status.code()), content_type, body);
         response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         if self == Self::Json && status.code() == Code::Unauthenticated {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        // The metrics read it, as they read what tonic leaves there.
+        // The metrics read the status from the extensions, where tonic also stores it.
         response.extensions_mut().insert(status);
         response
     }
 
-    /// An answer to a method that a path does not have: it has `another` one.
-    pub(super) fn wrong_method(self, another: &'static str) -> Response<Body> {
+    /// Returns a 405 response that names the `allowed` method.
+    pub(super) fn method_not_allowed(self, allowed: &'static str) -> Response<Body> {
         let mut response = match self {
-            Self::Json => self.refuse(Status::unimplemented(format!("this path takes {another}"))),
-            _ => answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, b"Method Not Allowed\n".to_vec()),
+            Self::Json => self.error_response(Status::unimplemented(format!("this path takes {allowed}"))),
+            _ => build_response(StatusCode::METHOD_NOT_ALLOWED, TEXT, b"Method Not Allowed\n".to_vec()),
         };
         *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static(another));
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         response
     }
 
-    /// An answer to a request that is no plain JSON.
-    pub(super) fn wrong_format(self) -> Response<Body> {
-        let words = "the request must be application/json, and not compressed; with curl, use --json";
-        let mut response = self.refuse(Status::invalid_argument(words));
+    /// Returns a 415 response for a request that is not uncompressed JSON.
+    pub(super) fn unsupported_media_type(self) -> Response<Body> {
+        let message = "the request must be application/json, and not compressed; with curl, use --json";
+        let mut response = self.error_response(Status::invalid_argument(message));
         *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         response
     }
 
-    /// An answer of many lines of JSON.
-    pub(super) fn lines(self, lines: Body) -> Response<Body> {
+    /// Returns a response that streams newline-delimited JSON.
+    pub(super) fn stream_response(self, lines: Body) -> Response<Body> {
         let mut response = Response::new(lines);
-        response.headers_mut().insert(CONTENT_TYPE, if self == Self::Json { LINES } else { JSON });
+        response.headers_mut().insert(CONTENT_TYPE, if self == Self::Json { NDJSON } else { JSON });
         response
     }
 
-    /// What ends an answer that has begun.
+    /// Returns the frame that ends a partly sent response with an error.
     pub(super) fn last_frame(self, status: Status) -> Result<Frame<Bytes>, Status> {
         match self {
             Self::Grpc => {
@@ -148,42 +147,43 @@ impl Form {
                 status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
             }
             Self::Gateway | Self::Json => Ok(Frame::data(self.last_line(&status))),
-            // Nothing in it could say that it is not whole, so it is cut.
+            // Plain HTTP cannot report an error inside the body, so abort the response.
             Self::Http => Err(status),
         }
     }
 
-    /// The line that ends a stream in JSON.
+    /// Returns the line that ends a JSON stream with an error.
     pub(super) fn last_line(self, status: &Status) -> Bytes {
-        // Texts and numbers can always be written.
+        // Serializing strings and numbers cannot fail.
         let line = match self {
-            Self::Json => serde_json::to_vec(&Broken { error: Failure::of(status) }),
-            _ => serde_json::to_vec(&Broken { error: Break::of(status) }),
+            Self::Json => serde_json::to_vec(&ErrorLine { error: ConnectError::from_status(status) }),
+            _ => serde_json::to_vec(&ErrorLine { error: GatewayStreamError::from_status(status) }),
         };
         let mut line = line.unwrap_or_default();
         line.push(b'\n');
         line.into()
     }
 
-    fn in_json(self, status: &Status) -> Vec<u8> {
-        let (code, words) = (status.code() as i32, status.message());
-        let written = match self {
-            Self::Json => serde_json::to_vec(&Failure::of(status)),
-            _ => serde_json::to_vec(&Refusal { error: words, code, message: words }),
+    fn error_json(self, status: &Status) -> Vec<u8> {
+        let code = status.code() as i32;
+        let message = status.message();
+        let encoded = match self {
+            Self::Json => serde_json::to_vec(&ConnectError::from_status(status)),
+            _ => serde_json::to_vec(&GatewayError { error: message, code, message }),
         };
-        written.unwrap_or_default()
+        encoded.unwrap_or_default()
     }
 }
 
-impl<'a> Failure<'a> {
-    fn of(status: &'a Status) -> Self {
+impl<'a> ConnectError<'a> {
+    fn from_status(status: &'a Status) -> Self {
         let code = usize::try_from(status.code() as i32).ok().and_then(|code| CODES.get(code).copied());
         Self { code: code.unwrap_or("unknown"), message: status.message() }
     }
 }
 
-impl<'a> Break<'a> {
-    fn of(status: &'a Status) -> Self {
+impl<'a> GatewayStreamError<'a> {
+    fn from_status(status: &'a Status) -> Self {
         let http = http_code(status.code());
         Self {
             grpc_code: status.code() as i32,
@@ -194,20 +194,20 @@ impl<'a> Break<'a> {
     }
 }
 
-/// An answer of a few bytes.
-pub(super) fn answer(code: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Response<Body> {
+/// Builds a response with an in-memory body.
+pub(super) fn build_response(code: StatusCode, content_type: HeaderValue, body: Vec<u8>) -> Response<Body> {
     let mut response = Response::new(Body::new(axum::body::Body::from(body)));
     *response.status_mut() = code;
-    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
     response
 }
 
-/// An answer in JSON.
+/// Builds a 200 response with a JSON body.
 pub(super) fn json(body: Vec<u8>) -> Response<Body> {
-    answer(StatusCode::OK, JSON, body)
+    build_response(StatusCode::OK, JSON, body)
 }
 
-/// HTTP's code for one of gRPC's (`google/rpc/code.proto`, "HTTP Mapping", as grpc-gateway has it).
+/// Maps a gRPC code to an HTTP status as grpc-gateway does (`google/rpc/code.proto`, "HTTP Mapping").
 fn http_code(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -230,37 +230,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_in_json_are_those_of_grpc_gateway() {
+    fn gateway_errors_match_grpc_gateway() {
         let status = Status::not_found("etcdserver: requested lease not found");
-        let words = "etcdserver: requested lease not found";
-        let wanted = format!(r#"{{"error":"{words}","code":5,"message":"{words}"}}"#);
-        assert_eq!(String::from_utf8(Form::Gateway.in_json(&status)).unwrap(), wanted);
-        let late = Status::deadline_exceeded("context deadline exceeded");
-        let wanted = r#"{"error":{"grpc_code":4,"http_code":504,"message":"context deadline exceeded","http_status":"Gateway Timeout"}}"#;
-        assert_eq!(Form::Gateway.last_line(&late), format!("{wanted}\n"));
-        assert_eq!(Form::Gateway.refuse(status).status(), StatusCode::NOT_FOUND);
+        let message = "etcdserver: requested lease not found";
+        let expected = format!(r#"{{"error":"{message}","code":5,"message":"{message}"}}"#);
+        assert_eq!(String::from_utf8(Protocol::Gateway.error_json(&status)).unwrap(), expected);
+        let timed_out = Status::deadline_exceeded("context deadline exceeded");
+        let expected = r#"{"error":{"grpc_code":4,"http_code":504,"message":"context deadline exceeded","http_status":"Gateway Timeout"}}"#;
+        assert_eq!(Protocol::Gateway.last_line(&timed_out), format!("{expected}\n"));
+        assert_eq!(Protocol::Gateway.error_response(status).status(), StatusCode::NOT_FOUND);
     }
 
     #[test]
-    fn errors_of_the_control_api_are_those_of_connect() {
-        let stranger = Status::unauthenticated("who is it?");
-        let wanted = r#"{"code":"unauthenticated","message":"who is it?"}"#;
-        assert_eq!(String::from_utf8(Form::Json.in_json(&stranger)).unwrap(), wanted);
-        assert_eq!(Form::Json.last_line(&stranger), format!("{{\"error\":{wanted}}}\n"));
-        let refused = Form::Json.refuse(stranger);
-        assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
-        assert_eq!(refused.headers()["www-authenticate"], "Bearer");
+    fn control_api_errors_match_connect() {
+        let status = Status::unauthenticated("who is it?");
+        let expected = r#"{"code":"unauthenticated","message":"who is it?"}"#;
+        assert_eq!(String::from_utf8(Protocol::Json.error_json(&status)).unwrap(), expected);
+        assert_eq!(Protocol::Json.last_line(&status), format!("{{\"error\":{expected}}}\n"));
+        let response = Protocol::Json.error_response(status);
+        assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
+        assert_eq!(response.headers()["www-authenticate"], "Bearer");
     }
 
     #[test]
-    fn path_that_nobody_serves_is_unimplemented_to_grpc_and_404_to_everybody_else() {
-        let asked = |kind: &str| {
-            let request = Request::builder().header(CONTENT_TYPE, kind).body(()).unwrap();
-            let form = Form::of(&request);
-            form.refuse(form.nothing_at("/x"))
+    fn unknown_path_is_unimplemented_for_grpc_and_404_otherwise() {
+        let response_for = |content_type: &str| {
+            let request = Request::builder().header(CONTENT_TYPE, content_type).body(()).unwrap();
+            let form = Protocol::from_content_type(&request);
+            form.error_response(form.unknown_path("/x"))
         };
-        assert_eq!(asked("application/json").status(), StatusCode::NOT_FOUND);
-        let grpc = asked("application/grpc+proto");
+        assert_eq!(response_for("application/json").status(), StatusCode::NOT_FOUND);
+        let grpc = response_for("application/grpc+proto");
         assert_eq!((grpc.status(), grpc.headers()["grpc-status"].as_bytes()), (StatusCode::OK, &b"12"[..]));
     }
 }

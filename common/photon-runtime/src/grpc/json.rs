@@ -1,13 +1,15 @@
-//! RPCs in JSON: the same services for whoever has no client of gRPC, derived from their descriptors.
+//! Transcodes between JSON and gRPC using the services' descriptors, for programs without a gRPC client.
 //!
-//! The mapping is protobuf's own (protobuf.dev, "ProtoJSON Format"). What lies around it has two forms. Where a protocol
-//! has clients of grpc-gateway, it is that one's: a request is a POST; a stream is a value after the other, `{"result":…}` a
-//! line; an error is `{"error":…,"code":…,"message":…}`. The control API is stricter, and like the Connect protocol
-//! (connectrpc.com, "Unary RPCs"), whose clients can call it: [`api`](super::api) says more.
+//! Messages use protobuf's JSON mapping (protobuf.dev, "ProtoJSON Format"), in one of two envelopes.
+//! Protocols with existing grpc-gateway clients use its conventions: a request is a POST, a stream has one
+//! `{"result":…}` per line, and an error is `{"error":…,"code":…,"message":…}`. The control API is stricter
+//! and compatible with clients of the Connect protocol (connectrpc.com, "Unary RPCs"); see
+//! [`api`](super::api).
 //!
-//! Such a request passes the gates of its RPC and then calls it as any client does, without a connection between them.
+//! A JSON request passes the admission checks of its RPC, and then calls the RPC through an in-process gRPC
+//! client.
 //!
-//! A page that a browser shows may not call: whoever can read it could otherwise write where its reader may.
+//! Requests from web pages are rejected to prevent cross-site request forgery.
 
 mod codec;
 mod values;
@@ -29,142 +31,145 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tonic::{Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
 use tower::Service;
 
-use self::{codec::Described, values::Values};
+use self::{codec::DynamicCodec, values::MessageReader};
 use super::{
-    form::{self, Form},
-    oversized::told_in_go,
+    form::{self, Protocol},
+    oversized::translate_oversized_error,
     service::Handler,
 };
 
-/// Before the names of headers that become metadata.
-const METADATA: &str = "grpc-metadata-";
+/// Headers with this prefix are forwarded as gRPC metadata.
+const METADATA_PREFIX: &str = "grpc-metadata-";
 
-/// Paths at which RPCs are called in JSON.
+/// Custom HTTP paths that serve RPCs as JSON.
 pub(super) struct JsonPaths {
     pub(super) descriptors: &'static [u8],
-    /// Each with its RPC's, as `/package.Service/Method`.
+    /// Pairs of an HTTP path and its RPC's `/package.Service/Method`.
     pub(super) paths: Vec<(String, &'static str)>,
-    /// Bytes of JSON that a message may have.
+    /// The maximum size of one JSON message.
     pub(super) bytes_max: usize,
 }
 
-/// An RPC that takes and gives JSON.
-pub(super) struct InJson(Arc<Call>);
+/// Serves one RPC as JSON.
+pub(super) struct JsonHandler(Arc<JsonRpc>);
 
-/// An RPC, and how it is called.
-pub(super) struct Call {
+/// The target RPC and the transcoding settings of a JSON route.
+pub(super) struct JsonRpc {
     pub(super) handler: Arc<dyn Handler>,
-    /// The RPC's own.
+    /// The gRPC path, `/package.Service/Method`.
     pub(super) path: PathAndQuery,
     pub(super) method: MethodDescriptor,
-    /// Bytes of JSON that a message may have.
+    /// The maximum size of one JSON message.
     pub(super) bytes_max: usize,
-    pub(super) form: Form,
+    pub(super) protocol: Protocol,
 }
 
-/// The way to an RPC of this process.
+/// Connects a gRPC client directly to a handler in this process.
 #[derive(Clone)]
-struct Here(Arc<dyn Handler>);
+struct LocalTransport(Arc<dyn Handler>);
 
-impl InJson {
-    pub(super) fn new(call: Call) -> Self {
+impl JsonHandler {
+    pub(super) fn new(call: JsonRpc) -> Self {
         Self(Arc::new(call))
     }
 }
 
-impl Handler for InJson {
+impl Handler for JsonHandler {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         let rpc = Arc::clone(&self.0);
         async move {
             if request.method() != Method::POST {
-                return rpc.form.wrong_method("POST");
+                return rpc.protocol.method_not_allowed("POST");
             }
-            if rpc.form == Form::Json && !is_json(request.headers()) {
-                return rpc.form.wrong_format();
+            if rpc.protocol == Protocol::Json && !is_json(request.headers()) {
+                return rpc.protocol.unsupported_media_type();
             }
-            rpc.answer(request).await.unwrap_or_else(|status| rpc.form.refuse(status))
+            rpc.transcode(request).await.unwrap_or_else(|status| rpc.protocol.error_response(status))
         }
         .boxed()
     }
 }
 
-impl Call {
-    async fn answer(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+impl JsonRpc {
+    async fn transcode(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         if request.headers().contains_key(ORIGIN) {
             return Err(Status::permission_denied("web pages may not call this API"));
         }
         let (head, body) = request.into_parts();
-        let messages = self.messages(body).await?;
+        let messages = self.decode_requests(body).await?;
         let request = tonic::Request::from_parts(metadata(&head.headers), head.extensions, messages);
-        let mut rpc = Grpc::new(Here(Arc::clone(&self.handler))).max_decoding_message_size(usize::MAX);
-        let (path, codec) = (self.path.clone(), Described(self.method.output()));
+        let mut client =
+            Grpc::new(LocalTransport(Arc::clone(&self.handler))).max_decoding_message_size(usize::MAX);
+        let path = self.path.clone();
+        let codec = DynamicCodec(self.method.output());
         if self.method.is_server_streaming() {
-            return Ok(lines(rpc.streaming(request, path, codec).await?.into_inner(), self.form));
+            let responses = client.streaming(request, path, codec).await?.into_inner();
+            return Ok(stream_lines(responses, self.protocol));
         }
-        let answer = rpc.client_streaming(request, path, codec).await?;
-        let mut printed = Vec::new();
-        codec::print(answer.get_ref(), self.form, &mut printed)?;
-        Ok(form::json(printed))
+        let response = client.client_streaming(request, path, codec).await?;
+        let mut json = Vec::new();
+        codec::write_json(response.get_ref(), self.protocol, &mut json)?;
+        Ok(form::json(json))
     }
 
-    /// What is asked.
-    async fn messages(&self, body: Body) -> Result<BoxStream<'static, DynamicMessage>, Status> {
-        let mut values = Values::new(body, self.method.input(), self.bytes_max);
-        Ok(match (self.form, self.method.is_client_streaming()) {
-            (Form::Json, true) => {
+    async fn decode_requests(&self, body: Body) -> Result<BoxStream<'static, DynamicMessage>, Status> {
+        let mut reader = MessageReader::new(body, self.method.input(), self.bytes_max);
+        Ok(match (self.protocol, self.method.is_client_streaming()) {
+            (Protocol::Json, true) => {
                 return Err(Status::invalid_argument("streaming requests need gRPC"));
             }
-            (Form::Json, false) => stream::iter([values.sole().await?]).boxed(),
-            (_, true) => stream::iter(values.next().await?).chain(values.rest()).boxed(),
-            (_, false) => stream::iter([values.only().await?]).boxed(),
+            (Protocol::Json, false) => stream::iter([reader.single_strict().await?]).boxed(),
+            (_, true) => stream::iter(reader.next().await?).chain(reader.into_stream()).boxed(),
+            (_, false) => stream::iter([reader.single_lenient().await?]).boxed(),
         })
     }
 }
 
-/// Whether a request is in plain JSON, as far as it says.
+/// Whether the headers describe uncompressed JSON. Missing headers are accepted.
 fn is_json(headers: &HeaderMap) -> bool {
-    let says = |name: HeaderName, wanted: &[u8]| {
-        headers.get(name).is_none_or(|said| {
-            let said = said.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
-            said.trim_ascii().eq_ignore_ascii_case(wanted)
+    let is_absent_or = |name: HeaderName, expected: &[u8]| {
+        headers.get(name).is_none_or(|value| {
+            let value = value.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
+            value.trim_ascii().eq_ignore_ascii_case(expected)
         })
     };
-    says(CONTENT_TYPE, b"application/json") && says(CONTENT_ENCODING, b"identity")
+    is_absent_or(CONTENT_TYPE, b"application/json") && is_absent_or(CONTENT_ENCODING, b"identity")
 }
 
-/// What of a request's head an RPC is told: who calls, and what was meant for it.
+/// Converts the `Authorization` and `grpc-metadata-*` headers to gRPC metadata, and drops the others.
 fn metadata(headers: &HeaderMap) -> MetadataMap {
-    let meant = headers.iter().filter_map(|(name, value)| {
+    let forwarded = headers.iter().filter_map(|(name, value)| {
         let name = match name == AUTHORIZATION {
             true => name.clone(),
-            false => HeaderName::from_bytes(name.as_str().strip_prefix(METADATA)?.as_bytes()).ok()?,
+            false => HeaderName::from_bytes(name.as_str().strip_prefix(METADATA_PREFIX)?.as_bytes()).ok()?,
         };
         Some((name, value.clone()))
     });
-    MetadataMap::from_headers(meant.collect())
+    MetadataMap::from_headers(forwarded.collect())
 }
 
-/// A stream's messages, each on a line of its own.
-fn lines(messages: Streaming<DynamicMessage>, form: Form) -> Response<Body> {
+/// Streams the messages as JSON, one per line.
+fn stream_lines(messages: Streaming<DynamicMessage>, protocol: Protocol) -> Response<Body> {
     let lines = stream::unfold(Some(messages), move |messages| async move {
         let mut messages = messages?;
         let next = messages.message().await;
-        match next.and_then(|message| message.map(|message| line(&message, form)).transpose()) {
+        match next.and_then(|message| message.map(|message| encode_line(&message, protocol)).transpose()) {
             Ok(line) => line.map(|line| (line, Some(messages))),
-            Err(status) => Some((form.last_line(&status), None)),
+            Err(status) => Some((protocol.last_line(&status), None)),
         }
     });
-    form.lines(Body::new(axum::body::Body::from_stream(lines.map(Ok::<_, Infallible>))))
+    let body = axum::body::Body::from_stream(lines.map(Ok::<_, Infallible>));
+    protocol.stream_response(Body::new(body))
 }
 
-fn line(message: &DynamicMessage, form: Form) -> Result<Bytes, Status> {
+fn encode_line(message: &DynamicMessage, protocol: Protocol) -> Result<Bytes, Status> {
     let mut line = b"{\"result\":".to_vec();
-    codec::print(message, form, &mut line)?;
+    codec::write_json(message, protocol, &mut line)?;
     line.extend_from_slice(b"}\n");
     Ok(line.into())
 }
 
-impl Service<Request<Body>> for Here {
+impl Service<Request<Body>> for LocalTransport {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
@@ -174,7 +179,7 @@ impl Service<Request<Body>> for Here {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request).map(|answer| Ok(told_in_go(answer))).boxed()
+        self.0.call(request).map(|response| Ok(translate_oversized_error(response))).boxed()
     }
 }
 
@@ -185,17 +190,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn request_that_says_nothing_else_is_json() {
-        let says = |name, said| is_json(&HeaderMap::from_iter([(name, HeaderValue::from_static(said))]));
-        assert!(is_json(&HeaderMap::new()) && says(CONTENT_ENCODING, "identity"));
+    fn request_is_json_unless_headers_differ() {
+        let accepts = |name, value| is_json(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))]));
+        assert!(is_json(&HeaderMap::new()) && accepts(CONTENT_ENCODING, "identity"));
         assert!(
-            says(CONTENT_TYPE, "application/json") && says(CONTENT_TYPE, "Application/JSON ; charset=utf-8")
+            accepts(CONTENT_TYPE, "application/json")
+                && accepts(CONTENT_TYPE, "Application/JSON ; charset=utf-8")
         );
-        assert!(!says(CONTENT_TYPE, "application/x-www-form-urlencoded") && !says(CONTENT_ENCODING, "gzip"));
+        assert!(
+            !accepts(CONTENT_TYPE, "application/x-www-form-urlencoded") && !accepts(CONTENT_ENCODING, "gzip")
+        );
     }
 
     #[test]
-    fn rpc_is_told_who_calls_and_what_is_meant_for_it() {
+    fn forwards_only_authorization_and_prefixed_headers() {
         let mut headers = HeaderMap::new();
         for name in ["authorization", "grpc-metadata-hasleader", "content-length", "cookie"] {
             headers.insert(name, HeaderValue::from_static("x"));

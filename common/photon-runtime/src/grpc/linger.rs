@@ -1,8 +1,8 @@
 //! Lingering close, so that the peer receives the last responses.
 //!
-//! A socket that is closed while its client still sends is reset, and a reset takes with it what the client has not
-//! read yet: answers that were given, and the word to go elsewhere. So our side ends first, and what still comes is
-//! dropped until the client has ended its side too (RFC 9112 §9.6 asks the same of HTTP/1.1).
+//! Closing a socket while the client is still sending causes a TCP reset, which discards data that the client
+//! has not read yet, including responses and GOAWAY. The server therefore half-closes the connection and
+//! discards incoming data until the client closes its side too (RFC 9112 §9.6 describes this for HTTP/1.1).
 
 use std::{
     io,
@@ -16,32 +16,32 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-/// A client that has not ended its side by then does not listen.
-const PARTING_TIMEOUT: Duration = Duration::from_secs(1);
-const DROPPED_BYTES: usize = 16 << 10;
+/// How long to wait for the client to close its side.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+const DISCARD_BUFFER_BYTES: usize = 16 << 10;
 
-/// A connection whose shutdown waits for the client's.
+/// A connection whose shutdown waits for the client to close its side.
 #[derive(Debug)]
 pub(crate) struct LingeringClose<I> {
     io: I,
-    /// From when on our side has ended.
-    patience: Option<Pin<Box<Sleep>>>,
+    /// The linger timer. It starts when the write side is shut down.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<I> LingeringClose<I> {
     pub(crate) fn new(io: I) -> Self {
-        Self { io, patience: None }
+        Self { io, timer: None }
     }
 }
 
 impl<I: AsyncRead + Unpin> LingeringClose<I> {
-    /// Ready when the client has ended its side, whichever way.
-    fn poll_last(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let mut dropped = [0; DROPPED_BYTES];
+    /// Discards incoming data until EOF or an error.
+    fn poll_discard(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let mut scratch = [0; DISCARD_BUFFER_BYTES];
         loop {
-            let mut buffer = ReadBuf::new(&mut dropped);
-            let read = ready!(Pin::new(&mut self.io).poll_read(context, &mut buffer));
-            if read.is_err() || buffer.filled().is_empty() {
+            let mut buffer = ReadBuf::new(&mut scratch);
+            let result = ready!(Pin::new(&mut self.io).poll_read(context, &mut buffer));
+            if result.is_err() || buffer.filled().is_empty() {
                 return Poll::Ready(());
             }
         }
@@ -74,14 +74,14 @@ impl<I: AsyncRead + AsyncWrite + Unpin> AsyncWrite for LingeringClose<I> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.patience.is_none() {
+        if self.timer.is_none() {
             ready!(Pin::new(&mut self.io).poll_shutdown(context))?;
         }
-        let patience = self.patience.get_or_insert_with(|| Box::pin(sleep(PARTING_TIMEOUT)));
-        if patience.as_mut().poll(context).is_ready() {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(LINGER_TIMEOUT)));
+        if timer.as_mut().poll(context).is_ready() {
             return Poll::Ready(Ok(()));
         }
-        self.poll_last(context).map(Ok)
+        self.poll_discard(context).map(Ok)
     }
 }
 
@@ -105,24 +105,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn last_answer_reaches_a_client_that_still_sends() {
+    async fn last_response_reaches_client_that_is_still_sending() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (server, _address) = listener.accept().await.unwrap();
         client.write_all(b"never read").await.unwrap();
         let mut server = LingeringClose::new(server);
         server.write_all(b"answer").await.unwrap();
-        let parting = async move {
+        let close = async move {
             server.shutdown().await.unwrap();
             drop(server);
         };
-        let reading = async {
+        let receive = async {
             client.write_all(&[0; 1 << 20]).await.unwrap();
-            let mut answer = String::new();
-            client.read_to_string(&mut answer).await.unwrap();
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
             drop(client);
-            answer
+            response
         };
-        assert_eq!(tokio::join!(parting, reading).1, "answer");
+        assert_eq!(tokio::join!(close, receive).1, "answer");
     }
 }

@@ -1,7 +1,8 @@
-//! Accepts connections, each a task that is joined: TLS, the peer's identity once, then HTTP until it ends or drains.
+//! The accept loop. Each connection runs in a joined task that completes the TLS handshake, identifies the
+//! peer, and serves HTTP.
 //!
-//! A drain closes the port at once, tells every client by GOAWAY to go elsewhere, and waits for the calls in flight;
-//! whoever runs this decides how long, by `cut`.
+//! A drain closes the port immediately, sends GOAWAY to every client, and waits for in-flight calls. The
+//! caller ends that wait by cancelling the `abort` token.
 
 use std::{
     convert::Infallible,
@@ -32,7 +33,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    call::Rules,
+    call::Dispatcher,
     linger::LingeringClose,
     metrics::GrpcMetrics,
     opening::{self, Version},
@@ -42,68 +43,71 @@ use crate::{
     auth::Peer,
     open_port::{OpenPort, Origin, TlsVersion},
     pki::Certified,
-    roster::Keys,
+    roster::TrustedKeys,
 };
 
-/// A client that takes longer is not there, or does not mean it.
+/// Limits the TLS handshake, and separately the wait for the client's first bytes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A silent connection is asked this often whether its client is still there.
+/// The interval between HTTP/2 pings on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Room for a full round trip of a large message at 10 Gbit/s; a connection's share bounds what its calls may buffer.
+/// Covers a full round trip of a large message at 10 Gbit/s. The connection window limits the total that a
+/// connection's calls may buffer.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const STREAMS_PER_CONNECTION_MAX: u32 = 1_024;
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// HTTP/1.1 cannot ask whether a client is still there. Balancers keep connections that are idle for a minute.
+/// HTTP/1.1 has no pings, so idle connections time out. This exceeds the minute for which load balancers keep
+/// them.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// When the process is out of descriptors, accepting again at once would only spin.
+/// Prevents a busy loop when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What stands before the calls.
-pub(crate) struct Gates {
+/// The TLS settings, limits and request handling of one port.
+pub(crate) struct ListenerConfig {
     pub(crate) tls: Option<Arc<rustls::ServerConfig>>,
     /// Another socket with its own TLS, which shares all limits.
     pub(crate) second: Option<Box<OpenPort>>,
-    /// Without them, every certificate of the CA counts.
-    pub(crate) keys: Option<Keys>,
+    /// The certificate keys that the roster allows. If `None`, every certificate that the CA signed is
+    /// accepted.
+    pub(crate) keys: Option<TrustedKeys>,
     pub(crate) connections_max: u32,
-    pub(crate) rules: Rules,
+    pub(crate) dispatcher: Dispatcher,
     pub(crate) metrics: GrpcMetrics,
 }
 
-/// How serving ended.
+/// The outcome of draining a port.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Served {
-    /// Connections that had calls in flight when they were cut.
-    pub(crate) cut: usize,
+pub(crate) struct DrainOutcome {
+    /// The number of connections that were aborted with calls in flight.
+    pub(crate) aborted: usize,
 }
 
 struct Server {
-    keys: Option<Keys>,
-    rules: Rules,
+    keys: Option<TrustedKeys>,
+    dispatcher: Dispatcher,
     http1: http1::Builder,
-    http2: http2::Builder<Tracked>,
+    http2: http2::Builder<TrackedExecutor>,
     metrics: GrpcMetrics,
 }
 
-/// One of the connections that may be open.
-struct Place {
+/// Holds a connection's slot, and decrements the gauge of open connections when dropped.
+struct ConnectionGuard {
     slot: Arc<Slot>,
     open: Gauge,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.open.dec();
     }
 }
 
-/// Spawns the tasks of hyper, one for each call.
+/// Spawns hyper's tasks, one per call.
 #[derive(Clone)]
-struct Tracked(TaskTracker);
+struct TrackedExecutor(TaskTracker);
 
-impl<F> Executor<F> for Tracked
+impl<F> Executor<F> for TrackedExecutor
 where
     F: Future<Output: Send> + Send + 'static,
 {
@@ -112,42 +116,48 @@ where
     }
 }
 
-/// Serves until the rules' `draining`, then until the last call has ended or `cut`.
-pub(crate) async fn serve(listener: TcpListener, mut gates: Gates, cut: CancellationToken) -> Served {
-    let capacity = usize::try_from(gates.connections_max).unwrap_or(usize::MAX);
-    let slots = Slots::new(capacity, gates.rules.authenticator.is_some());
-    let (tls, second) = (gates.tls.take(), gates.second.take());
-    let server = Arc::new(Server::new(gates));
-    let draining = server.rules.draining.clone();
+/// Accepts connections until the drain starts, then waits until all calls finish or `abort` is cancelled.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    mut config: ListenerConfig,
+    abort: CancellationToken,
+) -> DrainOutcome {
+    let capacity = usize::try_from(config.connections_max).unwrap_or(usize::MAX);
+    let slots = Slots::new(capacity, config.dispatcher.authenticator.is_some());
+    let tls = config.tls.take();
+    let second = config.second.take();
+    let server = Arc::new(Server::new(config));
+    let draining = server.dispatcher.draining.clone();
     let mut connections = JoinSet::new();
     loop {
-        let at_second = async { Some((second.as_ref()?.listener.accept().await, &second.as_ref()?.tls)) };
+        let accept_second = async { Some((second.as_ref()?.listener.accept().await, &second.as_ref()?.tls)) };
         let (accepted, tls) = tokio::select! {
             () = draining.cancelled() => break,
             accepted = listener.accept() => (accepted, &tls),
-            Some(accepted) = at_second => accepted,
-            Some(_ended) = connections.join_next() => continue,
+            Some(accepted) = accept_second => accepted,
+            Some(_result) = connections.join_next() => continue,
         };
         match accepted {
-            Ok((stream, address)) => server.take(
+            Ok((stream, address)) => server.spawn_connection(
                 stream,
                 tls.clone().map(TlsAcceptor::from),
                 address.ip(),
                 &slots,
                 &mut connections,
             ),
-            Err(error) => pause(&error).await,
+            Err(error) => back_off(&error).await,
         }
     }
     drop((listener, second));
-    cut.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
-    let cut = connections.len();
+    abort.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
+    let aborted = connections.len();
     connections.shutdown().await;
-    Served { cut }
+    DrainOutcome { aborted }
 }
 
-/// The client may be gone already (that is its own affair), or the process is out of something.
-async fn pause(error: &io::Error) {
+/// Pauses after an accept error that indicates resource exhaustion. A client that has already disconnected is
+/// ignored.
+async fn back_off(error: &io::Error) {
     if !matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) {
         tracing::warn!(%error, "connections cannot be accepted at the moment");
         sleep(ACCEPT_PAUSE).await;
@@ -155,13 +165,13 @@ async fn pause(error: &io::Error) {
 }
 
 impl Server {
-    fn new(gates: Gates) -> Self {
+    fn new(config: ListenerConfig) -> Self {
         let mut http1 = http1::Builder::new();
         http1
             .timer(TokioTimer::new())
             .header_read_timeout(IDLE_TIMEOUT)
             .max_header_size(usize::try_from(HEADER_BYTES_MAX).unwrap_or(usize::MAX));
-        let mut http2 = http2::Builder::new(Tracked(TaskTracker::new()));
+        let mut http2 = http2::Builder::new(TrackedExecutor(TaskTracker::new()));
         http2
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -170,10 +180,10 @@ impl Server {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
             .max_header_list_size(HEADER_BYTES_MAX);
-        Self { keys: gates.keys, rules: gates.rules, http1, http2, metrics: gates.metrics }
+        Self { keys: config.keys, dispatcher: config.dispatcher, http1, http2, metrics: config.metrics }
     }
 
-    fn take(
+    fn spawn_connection(
         self: &Arc<Self>,
         stream: TcpStream,
         tls: Option<TlsAcceptor>,
@@ -191,8 +201,8 @@ impl Server {
         let origin = Origin { address: address.to_canonical(), tls: None };
         let evicted = slot.evicted.clone();
         let refused = self.metrics.refused.clone();
-        let place = Place { slot: Arc::new(slot), open };
-        let connection = Box::pin(Arc::clone(self).connection(stream, tls, origin, place));
+        let guard = ConnectionGuard { slot: Arc::new(slot), open };
+        let connection = Box::pin(Arc::clone(self).handle_connection(stream, tls, origin, guard));
         connections.spawn(async move {
             if evicted.run_until_cancelled(connection).await.is_none() {
                 refused.inc();
@@ -201,34 +211,35 @@ impl Server {
         });
     }
 
-    async fn connection(
+    async fn handle_connection(
         self: Arc<Self>,
         stream: TcpStream,
         tls: Option<TlsAcceptor>,
         origin: Origin,
-        place: Place,
+        guard: ConnectionGuard,
     ) {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "connection ended before it began");
             return;
         }
         let Some(tls) = tls else {
-            return self.calls(stream, origin, Peer::Anonymous, &place.slot).await;
+            return self.serve_http(stream, origin, Peer::Anonymous, &guard.slot).await;
         };
         match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let session = stream.get_ref().1;
-                let is_older = session.protocol_version() == Some(ProtocolVersion::TLSv1_2);
-                let tls = Some(if is_older { TlsVersion::V1_2 } else { TlsVersion::V1_3 });
-                let peer = self.rules.peer(session.peer_certificates());
-                let shown =
+                let is_tls12 = session.protocol_version() == Some(ProtocolVersion::TLSv1_2);
+                let tls = Some(if is_tls12 { TlsVersion::V1_2 } else { TlsVersion::V1_3 });
+                let peer = self.dispatcher.peer(session.peer_certificates());
+                let certificate =
                     session.peer_certificates().and_then(<[_]>::first).filter(|_| self.keys.is_some());
-                // One that cannot be read has a key that nobody names.
-                let key = shown.map(|der| Certified::of_der(der).map(|it| it.key_sha256).unwrap_or_default());
-                self.while_it_counts(
+                // An unparsable certificate gets an empty key, which matches no roster entry.
+                let key = certificate
+                    .map(|der| Certified::from_der(der).map(|parsed| parsed.key_sha256).unwrap_or_default());
+                self.serve_while_trusted(
                     key,
                     origin,
-                    self.calls(stream, Origin { tls, ..origin }, peer, &place.slot),
+                    self.serve_http(stream, Origin { tls, ..origin }, peer, &guard.slot),
                 )
                 .await;
             }
@@ -237,60 +248,68 @@ impl Server {
         }
     }
 
-    /// Serves a connection for as long as the key of its certificate counts, if that is looked at.
-    async fn while_it_counts(&self, key: Option<String>, origin: Origin, calls: impl Future<Output = ()>) {
-        let Some((keys, key)) = self.keys.as_ref().zip(key) else { return calls.await };
-        if !keys.while_named(&key, Box::pin(calls)).await {
+    /// Runs `serving` while the roster lists the certificate's key. There is no check without a roster or a
+    /// certificate.
+    async fn serve_while_trusted(
+        &self,
+        key: Option<String>,
+        origin: Origin,
+        serving: impl Future<Output = ()>,
+    ) {
+        let Some((keys, key)) = self.keys.as_ref().zip(key) else { return serving.await };
+        if !keys.run_while_listed(&key, Box::pin(serving)).await {
             let from = origin.address;
             tracing::warn!(%from, key, "connection closed: auth.machines_file does not name the key of its certificate");
         }
     }
 
-    async fn calls<I>(self: &Arc<Self>, stream: I, origin: Origin, peer: Peer, slot: &Arc<Slot>)
+    async fn serve_http<I>(self: &Arc<Self>, stream: I, origin: Origin, peer: Peer, slot: &Arc<Slot>)
     where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if matches!(peer, Peer::Known(_) | Peer::Named(_)) {
             slot.identify(None);
         }
-        let opening = timeout(HANDSHAKE_TIMEOUT, opening::open(stream));
-        let Some(Ok(Ok((version, stream)))) = self.rules.draining.run_until_cancelled(opening).await else {
+        let opening = timeout(HANDSHAKE_TIMEOUT, opening::detect_version(stream));
+        let Some(Ok(Ok((version, stream)))) = self.dispatcher.draining.run_until_cancelled(opening).await
+        else {
             return tracing::debug!("connection ended without a request");
         };
         let peer = Arc::new(peer);
-        let answer = service_fn(|mut request: Request<Incoming>| {
-            let (server, peer) = (Arc::clone(self), Arc::clone(&peer));
+        let service = service_fn(|mut request: Request<Incoming>| {
+            let server = Arc::clone(self);
+            let peer = Arc::clone(&peer);
             let slot = Arc::clone(slot);
             request.extensions_mut().insert(origin);
-            async move { Ok::<_, Infallible>(server.rules.answer(request, &peer, &slot).await) }
+            async move { Ok::<_, Infallible>(server.dispatcher.handle(request, &peer, &slot).await) }
         });
         let stream = TokioIo::new(LingeringClose::new(stream));
-        let ended = match version {
-            Version::One => {
-                let connection = self.http1.serve_connection(stream, answer);
+        let result = match version {
+            Version::Http1 => {
+                let connection = self.http1.serve_connection(stream, service);
                 self.until_drained(connection, |connection| connection.graceful_shutdown()).await
             }
-            Version::Two => {
-                let connection = self.http2.serve_connection(stream, answer);
+            Version::Http2 => {
+                let connection = self.http2.serve_connection(stream, service);
                 self.until_drained(connection, |connection| connection.graceful_shutdown()).await
             }
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(error = %crate::errors::chain(&error), "connection ended");
         }
     }
 
-    /// Serves a connection until it ends by itself, or by `end` when the process drains.
+    /// Drives a connection to completion, and calls `shutdown` on it when the process starts to drain.
     async fn until_drained<C: Future<Output = hyper::Result<()>>>(
         &self,
         connection: C,
-        end: impl FnOnce(Pin<&mut C>),
+        shutdown: impl FnOnce(Pin<&mut C>),
     ) -> hyper::Result<()> {
         let mut connection = pin!(connection);
         tokio::select! {
-            ended = connection.as_mut() => ended,
-            () = self.rules.draining.cancelled() => {
-                end(connection.as_mut());
+            result = connection.as_mut() => result,
+            () = self.dispatcher.draining.cancelled() => {
+                shutdown(connection.as_mut());
                 connection.await
             }
         }

@@ -1,7 +1,7 @@
 //! Detects a connection's HTTP version from its first bytes.
 //!
-//! TLS could say it as well, but not every client asks there (RFC 7301), and plaintext has nothing of the kind. HTTP/2
-//! begins with bytes that no request of HTTP/1.1 begins with.
+//! ALPN (RFC 7301) is not enough: some TLS clients omit it, and plaintext has no equivalent. No HTTP/1.1
+//! request starts with the HTTP/2 preface.
 
 mod authority;
 mod huffman;
@@ -15,98 +15,102 @@ use std::{
 use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-use self::authority::{Looked, Mender, PREFACE};
+use self::authority::{AuthorityRewriter, PREFACE, ScanProgress};
 
-/// Room for what a client of HTTP/2 sends at once, with its first request.
+/// Large enough for an HTTP/2 client's initial frames and first request.
 const READ_BYTES: usize = 4 << 10;
 
-/// Which HTTP a client speaks.
+/// A connection's HTTP version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
-    One,
-    Two,
+    Http1,
+    Http2,
 }
 
-/// A connection whose first bytes were read, and are read again.
+/// A connection that replays the bytes consumed by version detection.
 #[derive(Debug)]
-pub(super) struct Opened<I> {
+pub(super) struct ReplayStream<I> {
     io: I,
-    held: BytesMut,
-    /// How many of the bytes that are held may be passed on.
-    passes: usize,
-    /// Until the first request is there, and longer for those who need it.
-    mender: Option<Mender>,
+    buffered: BytesMut,
+    /// The number of buffered bytes that may be returned to the reader.
+    ready_len: usize,
+    /// Present until the first HTTP/2 request, and afterwards only if the client's requests need rewriting.
+    rewriter: Option<AuthorityRewriter>,
 }
 
-/// Waits for the first bytes.
-///
-/// # Errors
-/// When the connection ends before.
-pub(super) async fn open<I: AsyncRead + Unpin>(mut io: I) -> io::Result<(Version, Opened<I>)> {
-    let mut held = BytesMut::with_capacity(READ_BYTES);
-    while held.len() < PREFACE.len() && PREFACE.starts_with(&held) {
-        if io.read_buf(&mut held).await? == 0 {
+/// Reads enough bytes to detect the HTTP version. Fails if the connection closes first.
+pub(super) async fn detect_version<I: AsyncRead + Unpin>(
+    mut io: I,
+) -> io::Result<(Version, ReplayStream<I>)> {
+    let mut buffered = BytesMut::with_capacity(READ_BYTES);
+    while buffered.len() < PREFACE.len() && PREFACE.starts_with(&buffered) {
+        if io.read_buf(&mut buffered).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    let version = if held.starts_with(PREFACE) { Version::Two } else { Version::One };
-    let mender = (version == Version::Two).then(Mender::new);
-    let mut opened = Opened { io, held, passes: 0, mender };
-    opened.look();
-    Ok((version, opened))
+    let version = if buffered.starts_with(PREFACE) { Version::Http2 } else { Version::Http1 };
+    let rewriter = (version == Version::Http2).then(AuthorityRewriter::new);
+    let mut stream = ReplayStream { io, buffered, ready_len: 0, rewriter };
+    stream.scan_buffered();
+    Ok((version, stream))
 }
 
-impl<I> Opened<I> {
-    fn look(&mut self) {
-        let looked = self.mender.as_mut().map_or(Looked::Over, |mender| mender.look(&mut self.held));
-        match looked {
-            Looked::Until(place) => self.passes = place,
-            Looked::Over => (self.passes, self.mender) = (self.held.len(), None),
+impl<I> ReplayStream<I> {
+    fn scan_buffered(&mut self) {
+        let progress =
+            self.rewriter.as_mut().map_or(ScanProgress::Done, |rewriter| rewriter.scan(&mut self.buffered));
+        match progress {
+            ScanProgress::Until(len) => self.ready_len = len,
+            ScanProgress::Done => {
+                self.ready_len = self.buffered.len();
+                self.rewriter = None;
+            }
         }
     }
 }
 
-impl<I: AsyncRead + Unpin> Opened<I> {
-    /// Reads on until there is something to pass on, or the client has ended.
-    fn poll_more(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.passes == 0 {
-            let mut read = [0; READ_BYTES];
-            let mut buffer = ReadBuf::new(&mut read);
+impl<I: AsyncRead + Unpin> ReplayStream<I> {
+    /// Reads until some bytes are ready for the reader, or until EOF.
+    fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.ready_len == 0 {
+            let mut bytes = [0; READ_BYTES];
+            let mut buffer = ReadBuf::new(&mut bytes);
             ready!(Pin::new(&mut self.io).poll_read(context, &mut buffer))?;
             if buffer.filled().is_empty() {
-                (self.passes, self.mender) = (self.held.len(), None);
+                self.ready_len = self.buffered.len();
+                self.rewriter = None;
                 break;
             }
-            self.held.extend_from_slice(buffer.filled());
-            self.look();
+            self.buffered.extend_from_slice(buffer.filled());
+            self.scan_buffered();
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for Opened<I> {
+impl<I: AsyncRead + Unpin> AsyncRead for ReplayStream<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.mender.is_none() && this.held.is_empty() {
+        if this.rewriter.is_none() && this.buffered.is_empty() {
             return Pin::new(&mut this.io).poll_read(context, buffer);
         }
-        ready!(this.poll_more(context))?;
-        let passed = this.passes.min(buffer.remaining());
-        buffer.put_slice(&this.held[..passed]);
-        this.held.advance(passed);
-        this.passes -= passed;
-        if this.held.is_empty() && this.mender.is_none() {
-            this.held = BytesMut::new();
+        ready!(this.poll_fill(context))?;
+        let len = this.ready_len.min(buffer.remaining());
+        buffer.put_slice(&this.buffered[..len]);
+        this.buffered.advance(len);
+        this.ready_len -= len;
+        if this.buffered.is_empty() && this.rewriter.is_none() {
+            this.buffered = BytesMut::new();
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl<I: AsyncWrite + Unpin> AsyncWrite for Opened<I> {
+impl<I: AsyncWrite + Unpin> AsyncWrite for ReplayStream<I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -142,30 +146,33 @@ mod tests {
 
     use super::*;
 
-    async fn opened(pieces: &[&[u8]]) -> io::Result<(Version, Vec<u8>)> {
+    async fn detect_and_read(chunks: &[&[u8]]) -> io::Result<(Version, Vec<u8>)> {
         let (mut client, server) = tokio::io::duplex(5);
-        let sending = async move {
-            for piece in pieces {
-                client.write_all(piece).await.unwrap();
+        let send = async move {
+            for chunk in chunks {
+                client.write_all(chunk).await.unwrap();
             }
             drop(client);
         };
-        let reading = async {
-            let (version, mut opened) = open(server).await?;
-            let mut read = Vec::new();
-            opened.read_to_end(&mut read).await?;
-            Ok((version, read))
+        let receive = async {
+            let (version, mut stream) = detect_version(server).await?;
+            let mut bytes = Vec::new();
+            stream.read_to_end(&mut bytes).await?;
+            Ok((version, bytes))
         };
-        tokio::join!(sending, reading).1
+        tokio::join!(send, receive).1
     }
 
     #[tokio::test]
-    async fn version_is_known_by_the_first_bytes_and_none_is_lost() {
+    async fn detects_version_without_losing_bytes() {
         let request: &[u8] = b"PROPFIND / HTTP/1.1\r\n\r\n";
-        assert_eq!(opened(&[request]).await.unwrap(), (Version::One, request.to_vec()));
-        // A frame that is cut off is passed on as it is.
+        assert_eq!(detect_and_read(&[request]).await.unwrap(), (Version::Http1, request.to_vec()));
+        // A truncated frame is forwarded unchanged.
         let rest: &[u8] = b"\0\0\x09\x01\0\0\0\0\x01cut";
-        assert_eq!(opened(&[PREFACE, rest]).await.unwrap(), (Version::Two, [PREFACE, rest].concat()));
-        assert!(opened(&[&PREFACE[..9]]).await.is_err());
+        assert_eq!(
+            detect_and_read(&[PREFACE, rest]).await.unwrap(),
+            (Version::Http2, [PREFACE, rest].concat())
+        );
+        assert!(detect_and_read(&[&PREFACE[..9]]).await.is_err());
     }
 }

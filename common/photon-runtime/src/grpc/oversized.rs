@@ -1,26 +1,27 @@
-//! A message that is larger than is read, in the words that clients of an older protocol know.
+//! Translates tonic's error for an oversized message into grpc-go's.
 //!
-//! gRPC's code for it is RESOURCE_EXHAUSTED (its list of status codes), and servers in Go, such as etcd, have words for it
-//! that their clients compare. tonic says OUT_OF_RANGE.
+//! tonic returns OUT_OF_RANGE, but gRPC's list of status codes specifies RESOURCE_EXHAUSTED. Clients of Go
+//! servers such as etcd also match on the error text.
 
 use http::Response;
 use tonic::{Code, Status, body::Body};
 
-/// What tonic's words begin with.
-const TONICS: &str = "Error, decoded message length too large";
+const TONIC_ERROR_PREFIX: &str = "Error, decoded message length too large";
 
-/// The answer as it is, or that the request was too large.
-pub(super) fn told_in_go(response: Response<Body>) -> Response<Body> {
+/// Replaces tonic's error for an oversized message. Returns any other response unchanged.
+pub(super) fn translate_oversized_error(response: Response<Body>) -> Response<Body> {
     let status = Status::from_header_map(response.headers());
-    let refused = |status: &Status| status.code() == Code::OutOfRange && status.message().starts_with(TONICS);
-    match status.filter(refused) {
+    let is_oversized = |status: &Status| {
+        status.code() == Code::OutOfRange && status.message().starts_with(TONIC_ERROR_PREFIX)
+    };
+    match status.filter(is_oversized) {
         None => response,
-        Some(status) => in_go(status.message()).into_http(),
+        Some(status) => grpc_go_status(status.message()).into_http(),
     }
 }
 
-fn in_go(words: &str) -> Status {
-    let numbers = words.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
+fn grpc_go_status(message: &str) -> Status {
+    let numbers = message.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
     let numbers: Vec<_> = numbers.collect();
     Status::resource_exhausted(format!("grpc: received message larger than max ({})", numbers.join(" vs. ")))
 }
@@ -30,13 +31,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_oversized_message_is_told_in_other_words() {
-        let words = format!("{TONICS}: found 9 bytes, the limit is: 8 bytes");
-        let told = told_in_go(Status::out_of_range(words).into_http());
-        let told = Status::from_header_map(told.headers()).unwrap();
+    fn translates_only_oversized_message_errors() {
+        let message = format!("{TONIC_ERROR_PREFIX}: found 9 bytes, the limit is: 8 bytes");
+        let response = translate_oversized_error(Status::out_of_range(message).into_http());
+        let status = Status::from_header_map(response.headers()).unwrap();
         let expected = (Code::ResourceExhausted, "grpc: received message larger than max (9 vs. 8)");
-        assert_eq!((told.code(), told.message()), expected);
-        let other = told_in_go(Status::out_of_range("required revision has been compacted").into_http());
+        assert_eq!((status.code(), status.message()), expected);
+        let other = translate_oversized_error(
+            Status::out_of_range("required revision has been compacted").into_http(),
+        );
         assert_eq!(Status::from_header_map(other.headers()).unwrap().code(), Code::OutOfRange);
     }
 }

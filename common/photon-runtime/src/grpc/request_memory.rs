@@ -1,6 +1,7 @@
 //! Limits the memory that each project's requests take on one port.
 //!
-//! A call is charged for its largest message: in gRPC by the announced length, and in JSON by the bytes received.
+//! A call is charged for its largest message: in gRPC by the announced length, and in JSON by the bytes
+//! received.
 
 use std::{
     pin::Pin,

@@ -1,7 +1,7 @@
-//! Finds the service of a call, and what is known of its RPC, by the request's path alone.
+//! Maps a request's path to its handler and its RPC's rules.
 //!
-//! The table is made once from the descriptors: a path that is not in it is no RPC of this process, and the names of
-//! metrics are bounded by it.
+//! The routing table is built once from the descriptors. It lists every RPC of the process, and so also
+//! bounds the cardinality of metrics.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -15,48 +15,48 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server::v1::{ServerReflection, ServerReflectionServer};
 
 use super::{
-    GrpcServer, Http, RpcRules,
+    GrpcServer, HttpFallback, RpcRules,
     api::{self, Api},
     descriptors::{DescriptorError, RpcPath, rpc_paths},
-    form::Form,
-    json::{Call, InJson, JsonPaths},
+    form::Protocol,
+    json::{JsonHandler, JsonPaths, JsonRpc},
     metrics::{GrpcMetrics, RpcMetrics},
     service::Handler,
 };
 use crate::health;
 
-/// RPCs of the runtime's own services that last.
+/// The long-lived RPCs of the runtime's built-in services.
 const STREAMS: [&str; 2] =
     ["/grpc.health.v1.Health/Watch", "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"];
 
-/// Every RPC of the process by its path, or by its paths if it is called in JSON as well.
+/// Routes requests by path. An RPC that is also served as JSON has several routes.
 pub(crate) struct Router {
     rpcs: HashMap<String, Rpc>,
-    /// What users call in JSON, by the same paths, and the document about it. Nothing where there is no control API.
+    /// The control API's JSON routes, at the same paths as gRPC, and its OpenAPI document. Empty on a port
+    /// without a control API.
     api: HashMap<String, Rpc>,
-    /// Answers what is no call of an RPC.
+    /// The fallback for requests that are not RPCs.
     http: Option<Rpc>,
-    /// Counts calls to paths that are no RPC.
+    /// Counts requests that match no route.
     unknown: RpcMetrics,
 }
 
-/// One RPC.
+/// The handler and the rules of one route.
 pub(super) struct Rpc {
     handler: Arc<dyn Handler>,
-    /// It lasts: no deadline of ours, not counted.
-    pub(super) lasts: bool,
-    /// It ends by itself when the process drains.
-    pub(super) finishes: bool,
-    /// It is let in however many calls are in flight, and not counted among them.
+    /// The RPC has no server deadline and does not count as an in-flight call.
+    pub(super) is_long_lived: bool,
+    /// A drain lets the RPC finish instead of terminating its response.
+    pub(super) finishes_on_drain: bool,
+    /// The RPC is exempt from the limit on in-flight calls and does not count towards it.
     pub(super) vital: bool,
-    /// Its response is many messages, so that a deadline must hold while they are sent.
+    /// The response is a stream, so the deadline must also be enforced while it is sent.
     pub(super) server_streaming: bool,
-    /// What its callers speak.
-    pub(super) form: Form,
+    pub(super) protocol: Protocol,
     pub(super) metrics: Arc<RpcMetrics>,
 }
 
-/// The services and their descriptors do not fit together: a mistake of the program, found at its start.
+/// The services do not match their descriptors. This is a programming error, detected at startup.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RouterError {
     #[error(transparent)]
@@ -66,7 +66,7 @@ pub(crate) enum RouterError {
     #[error("service {0} is served, but not in the descriptors")]
     Undescribed(String),
     #[error("service {0} is added twice")]
-    Twice(String),
+    Duplicate(String),
     #[error("{0} is named as a stream, as vital or in JSON, but no RPC that is served")]
     NoSuchRpc(String),
     #[error("messages in JSON are not described")]
@@ -74,8 +74,8 @@ pub(crate) enum RouterError {
 }
 
 impl Router {
-    /// Routes to the services of `server` and to health and reflection. With `api_bytes_max` they are a control API, which
-    /// is there in JSON as well, for messages of so many bytes.
+    /// Routes to the services of `server`, plus health and reflection. If `api_bytes_max` is set, the
+    /// services form a control API and are also served as JSON, with that message size limit.
     pub(crate) fn new(
         server: GrpcServer,
         health: health::Server,
@@ -89,22 +89,23 @@ impl Router {
             .descriptors(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .descriptors(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET)
             .streams(&STREAMS);
-        let described = described(&server.descriptors)?;
-        let offered: BTreeSet<_> = server.names().filter(|name| !server.internal.contains(name)).collect();
+        let declared_rpcs = list_rpcs(&server.descriptors)?;
+        let public_services: BTreeSet<_> =
+            server.names().filter(|name| !server.internal.contains(name)).collect();
         let mut rpcs = HashMap::new();
         for (name, handler) in server.services {
-            add(&mut rpcs, (name, handler), &described, &server.rules, metrics)?;
+            add_service(&mut rpcs, (name, handler), &declared_rpcs, &server.rules, metrics)?;
         }
-        if server.tells_in_go {
-            described.into_iter().for_each(|rpc| metrics.tell_in_go(rpc));
+        if server.has_go_metrics {
+            declared_rpcs.into_iter().for_each(|rpc| metrics.export_go_metrics(rpc));
         }
         if let Some(path) = server.rules.all().find(|path| !rpcs.contains_key(**path)) {
             return Err(RouterError::NoSuchRpc((*path).to_owned()));
         }
         let api = match api_bytes_max {
-            Some(bytes_max) if !offered.is_empty() => {
-                let api = Api::new(&server.descriptors, |service| offered.contains(service))?;
-                in_json(&rpcs, api, bytes_max, metrics)?
+            Some(bytes_max) if !public_services.is_empty() => {
+                let api = Api::new(&server.descriptors, |service| public_services.contains(service))?;
+                control_api_routes(&rpcs, api, bytes_max, metrics)?
             }
             _ => HashMap::new(),
         };
@@ -112,99 +113,103 @@ impl Router {
             add_json(&mut rpcs, paths)?;
         }
         let http = server.http.map(|http| add_http(&mut rpcs, http, metrics));
-        Ok(Self { rpcs, api, http, unknown: metrics.of_rpc("unknown") })
+        Ok(Self { rpcs, api, http, unknown: metrics.for_rpc("unknown") })
     }
 
     pub(super) fn metrics<'a>(&'a self, rpc: Option<&'a Rpc>) -> &'a RpcMetrics {
         rpc.map_or(&self.unknown, |rpc| &rpc.metrics)
     }
 
-    /// What answers a request. gRPC is not spoken over HTTP/1.1, which cannot say how a call ended.
+    /// Finds the route for a request. gRPC requires HTTP/2, whose trailers carry the call's status.
     pub(super) fn find<B>(&self, request: &Request<B>) -> Option<&Rpc> {
         let path = request.uri().path();
-        if Form::of(request) == Form::Grpc {
-            let found = self.rpcs.get(path);
-            return found.filter(|rpc| rpc.form != Form::Grpc || request.version() == Version::HTTP_2);
+        if Protocol::from_content_type(request) == Protocol::Grpc {
+            let route = self.rpcs.get(path);
+            return route
+                .filter(|rpc| rpc.protocol != Protocol::Grpc || request.version() == Version::HTTP_2);
         }
-        let found = self.api.get(path).or_else(|| self.rpcs.get(path).filter(|rpc| rpc.form != Form::Grpc));
-        found.or(self.http.as_ref())
+        let route =
+            self.api.get(path).or_else(|| self.rpcs.get(path).filter(|rpc| rpc.protocol != Protocol::Grpc));
+        route.or(self.http.as_ref())
     }
 
-    /// What the caller speaks who asks for a path that nobody serves.
-    pub(super) fn form<B>(&self, request: &Request<B>) -> Form {
-        match Form::of(request) {
-            Form::Http if !self.api.is_empty() => Form::Json,
-            form => form,
+    /// Selects the protocol of the error for a request that matches no route.
+    pub(super) fn fallback_protocol<B>(&self, request: &Request<B>) -> Protocol {
+        match Protocol::from_content_type(request) {
+            Protocol::Http if !self.api.is_empty() => Protocol::Json,
+            protocol => protocol,
         }
     }
 }
 
-/// Adds the RPCs of a service.
-fn add(
+fn add_service(
     rpcs: &mut HashMap<String, Rpc>,
     (name, handler): (&str, Box<dyn Handler>),
-    described: &BTreeSet<RpcPath>,
+    declared_rpcs: &BTreeSet<RpcPath>,
     rules: &RpcRules,
     metrics: &GrpcMetrics,
 ) -> Result<(), RouterError> {
-    let (handler, before) = (Arc::from(handler), rpcs.len());
-    for rpc in described.iter().filter(|rpc| rpc.service == name) {
+    let handler = Arc::from(handler);
+    let count_before = rpcs.len();
+    for rpc in declared_rpcs.iter().filter(|rpc| rpc.service == name) {
         let (path, rpc) = Rpc::new(rpc, &handler, rules, metrics);
         if rpcs.insert(path, rpc).is_some() {
-            return Err(RouterError::Twice(name.to_owned()));
+            return Err(RouterError::Duplicate(name.to_owned()));
         }
     }
-    match rpcs.len() == before {
+    match rpcs.len() == count_before {
         true => Err(RouterError::Undescribed(name.to_owned())),
         false => Ok(()),
     }
 }
 
-/// Adds RPCs under the paths at which they are called in JSON.
+/// Adds the grpc-gateway routes.
 fn add_json(rpcs: &mut HashMap<String, Rpc>, json: JsonPaths) -> Result<(), RouterError> {
-    let described = DescriptorPool::decode(json.descriptors)?;
-    for (path, called) in json.paths {
-        let missing = || RouterError::NoSuchRpc(called.to_owned());
-        let (service, name) = called.trim_start_matches('/').split_once('/').ok_or_else(missing)?;
-        let service = described.get_service_by_name(service).ok_or_else(missing)?;
+    let pool = DescriptorPool::decode(json.descriptors)?;
+    for (path, rpc_path) in json.paths {
+        let missing = || RouterError::NoSuchRpc(rpc_path.to_owned());
+        let (service, name) = rpc_path.trim_start_matches('/').split_once('/').ok_or_else(missing)?;
+        let service = pool.get_service_by_name(service).ok_or_else(missing)?;
         let method = service.methods().find(|method| method.name() == name).ok_or_else(missing)?;
-        let rpc = rpcs.get(called).ok_or_else(missing)?;
-        let rpc = rpc.in_json(PathAndQuery::from_static(called), method, json.bytes_max, Form::Gateway);
+        let rpc = rpcs.get(rpc_path).ok_or_else(missing)?;
+        let rpc =
+            rpc.json_route(PathAndQuery::from_static(rpc_path), method, json.bytes_max, Protocol::Gateway);
         if rpcs.insert(path.clone(), rpc).is_some() {
-            return Err(RouterError::Twice(path));
+            return Err(RouterError::Duplicate(path));
         }
     }
     Ok(())
 }
 
-/// What programs find that have no client of gRPC.
-fn in_json(
+/// Builds the control API's JSON routes, including the OpenAPI document.
+fn control_api_routes(
     rpcs: &HashMap<String, Rpc>,
     api: Api,
     bytes_max: usize,
     metrics: &GrpcMetrics,
 ) -> Result<HashMap<String, Rpc>, RouterError> {
-    let mut found = HashMap::new();
+    let mut routes = HashMap::new();
     for (path, method) in api.calls() {
         let missing = || RouterError::NoSuchRpc(path.clone());
         let rpc = rpcs.get(&path).ok_or_else(missing)?;
-        let called = path.parse::<PathAndQuery>().map_err(|_invalid| missing())?;
-        // Four letters stand for three bytes.
-        let rpc = rpc.in_json(called, method, bytes_max / 3 * 4, Form::Json);
-        found.insert(path, rpc);
+        let rpc_path = path.parse::<PathAndQuery>().map_err(|_invalid| missing())?;
+        // Base64 encodes three bytes as four characters.
+        let rpc = rpc.json_route(rpc_path, method, bytes_max / 3 * 4, Protocol::Json);
+        routes.insert(path, rpc);
     }
-    let document = Rpc::of_http(Arc::new(api), Form::Json, metrics.of_rpc(api::DOCUMENT));
-    found.insert(api::DOCUMENT.to_owned(), document);
-    Ok(found)
+    let document = Rpc::plain_http(Arc::new(api), Protocol::Json, metrics.for_rpc(api::OPENAPI_PATH));
+    routes.insert(api::OPENAPI_PATH.to_owned(), document);
+    Ok(routes)
 }
 
-/// Adds the paths of plain HTTP that have rules of their own; returns what answers all others.
-fn add_http(rpcs: &mut HashMap<String, Rpc>, http: Http, metrics: &GrpcMetrics) -> Rpc {
-    let other = Rpc::of_http(Arc::from(http.handler), Form::Http, metrics.of_rpc("http"));
-    let other = Rpc { lasts: http.lasts, finishes: http.lasts, ..other };
-    let vital = || Rpc { vital: true, ..other.answered_by(Arc::clone(&other.handler)) };
+/// Adds routes for the vital HTTP paths, and returns the fallback route for all others.
+fn add_http(rpcs: &mut HashMap<String, Rpc>, http: HttpFallback, metrics: &GrpcMetrics) -> Rpc {
+    let fallback = Rpc::plain_http(Arc::from(http.handler), Protocol::Http, metrics.for_rpc("http"));
+    let fallback =
+        Rpc { is_long_lived: http.is_long_lived, finishes_on_drain: http.is_long_lived, ..fallback };
+    let vital = || Rpc { vital: true, ..fallback.with_handler(Arc::clone(&fallback.handler)) };
     rpcs.extend(http.vital.iter().map(|path| ((*path).to_owned(), vital())));
-    other
+    fallback
 }
 
 impl Rpc {
@@ -215,28 +220,43 @@ impl Rpc {
         metrics: &GrpcMetrics,
     ) -> (String, Self) {
         let path = rpc.path();
-        let finishes = rules.finishing.contains(path.as_str());
-        let lasts = finishes || rules.streams.contains(path.as_str());
+        let finishes_on_drain = rules.finishing.contains(path.as_str());
+        let is_long_lived = finishes_on_drain || rules.streams.contains(path.as_str());
         let vital = rules.vital.contains(path.as_str());
-        let metrics = Arc::new(metrics.of_rpc(&path));
-        let (handler, server_streaming, form) = (Arc::clone(handler), rpc.server_streaming, Form::Grpc);
-        (path, Self { handler, lasts, finishes, vital, server_streaming, form, metrics })
+        let metrics = Arc::new(metrics.for_rpc(&path));
+        let handler = Arc::clone(handler);
+        let server_streaming = rpc.server_streaming;
+        let protocol = Protocol::Grpc;
+        (path, Self { handler, is_long_lived, finishes_on_drain, vital, server_streaming, protocol, metrics })
     }
 
-    /// What is no RPC.
-    fn of_http(handler: Arc<dyn Handler>, form: Form, metrics: RpcMetrics) -> Self {
+    /// Creates a route for plain HTTP requests.
+    fn plain_http(handler: Arc<dyn Handler>, protocol: Protocol, metrics: RpcMetrics) -> Self {
         let metrics = Arc::new(metrics);
-        Self { handler, lasts: false, finishes: false, vital: false, server_streaming: false, form, metrics }
+        Self {
+            handler,
+            is_long_lived: false,
+            finishes_on_drain: false,
+            vital: false,
+            server_streaming: false,
+            protocol,
+            metrics,
+        }
     }
 
-    /// The same in JSON. `path` is the RPC's own.
-    fn in_json(&self, path: PathAndQuery, method: MethodDescriptor, bytes_max: usize, form: Form) -> Self {
-        let call = Call { handler: Arc::clone(&self.handler), path, method, bytes_max, form };
-        Self { form, ..self.answered_by(Arc::new(InJson::new(call))) }
+    /// Returns the JSON route for this RPC, whose gRPC path is `path`.
+    fn json_route(
+        &self,
+        path: PathAndQuery,
+        method: MethodDescriptor,
+        bytes_max: usize,
+        protocol: Protocol,
+    ) -> Self {
+        let call = JsonRpc { handler: Arc::clone(&self.handler), path, method, bytes_max, protocol };
+        Self { protocol, ..self.with_handler(Arc::new(JsonHandler::new(call))) }
     }
 
-    /// The same, answered by something else.
-    fn answered_by(&self, handler: Arc<dyn Handler>) -> Self {
+    fn with_handler(&self, handler: Arc<dyn Handler>) -> Self {
         Self { handler, metrics: Arc::clone(&self.metrics), ..*self }
     }
 
@@ -245,12 +265,12 @@ impl Rpc {
     }
 }
 
-fn described(descriptors: &[&[u8]]) -> Result<BTreeSet<RpcPath>, DescriptorError> {
-    let mut all = BTreeSet::new();
+fn list_rpcs(descriptors: &[&[u8]]) -> Result<BTreeSet<RpcPath>, DescriptorError> {
+    let mut paths = BTreeSet::new();
     for encoded in descriptors {
-        all.extend(rpc_paths(encoded)?);
+        paths.extend(rpc_paths(encoded)?);
     }
-    Ok(all)
+    Ok(paths)
 }
 
 fn reflection(

@@ -1,4 +1,4 @@
-//! A tonic service with its type forgotten, at the price of one allocation a call.
+//! Type erasure for tonic services, at the cost of one allocation per call.
 
 use std::convert::Infallible;
 
@@ -11,34 +11,34 @@ use tower::{Service, ServiceExt as _};
 
 use crate::service::BoxError;
 
-/// Answers calls of one service.
+/// A type-erased service.
 pub(super) trait Handler: Send + Sync {
-    /// Answers one call.
+    /// Handles one call.
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>>;
 }
 
-struct Tonic<S>(S);
+struct TonicHandler<S>(S);
 
-/// Forgets the type of a service.
+/// Boxes a service as a [`Handler`].
 pub(super) fn handler<S, B>(service: S) -> Box<dyn Handler>
 where
     S: Service<Request<Body>, Response = Response<B>, Error = Infallible, Future: Send>,
     S: Clone + Send + Sync + 'static,
     B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    Box::new(Tonic(service))
+    Box::new(TonicHandler(service))
 }
 
-impl<S, B> Handler for Tonic<S>
+impl<S, B> Handler for TonicHandler<S>
 where
     S: Service<Request<Body>, Response = Response<B>, Error = Infallible, Future: Send>,
     S: Clone + Send + Sync + 'static,
     B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
-        let answer = self.0.clone().oneshot(request);
-        answer
-            .map(|answer| match answer {
+        let future = self.0.clone().oneshot(request);
+        future
+            .map(|result| match result {
                 Ok(response) => response.map(Body::new),
                 Err(never) => match never {},
             })

@@ -1,7 +1,8 @@
 //! Fair sharing of a port's connection limit.
 //!
-//! A connection counts for its source address until it authenticates, and then for its project. When the port
-//! is full, the largest of these groups loses one to the new client. Operators and services lose none.
+//! A connection is attributed to its source address until it authenticates, and then to its project. When the
+//! port is full, a connection of the largest group is evicted for the new client. Connections of operators
+//! and services are never evicted.
 
 use std::{
     collections::{BTreeMap, HashMap},

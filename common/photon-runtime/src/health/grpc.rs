@@ -1,7 +1,7 @@
-//! `grpc.health.v1.Health` over the process's readiness.
+//! Serves the process's readiness as `grpc.health.v1.Health`.
 //!
-//! Our own and not tonic-health's reporter: that one keeps a second copy of the state, which a drain would have to
-//! update in time before it stops to accept.
+//! tonic-health's reporter is not used because it keeps a second copy of the state, which a drain would have
+//! to update before closing the port.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -12,26 +12,31 @@ use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server,
 };
 
-use super::{About, Health, Readiness};
+use super::{Health, ProcessInfo, Readiness};
 use crate::principal;
 
-/// Answers for the whole process (the empty name) and for each of the gRPC services it knows.
+/// Reports health for the whole process (the empty service name) and for each registered gRPC service.
 #[derive(Debug)]
 pub(crate) struct Server {
     health: Health,
     services: Arc<[String]>,
-    about: About,
+    process: ProcessInfo,
     /// Whether anonymous callers on an open port may be members of projects.
     serves_projects: bool,
 }
 
 impl Server {
-    pub(crate) fn new(health: Health, services: Arc<[String]>, about: About, serves_projects: bool) -> Self {
-        Self { health, services, about, serves_projects }
+    pub(crate) fn new(
+        health: Health,
+        services: Arc<[String]>,
+        process: ProcessInfo,
+        serves_projects: bool,
+    ) -> Self {
+        Self { health, services, process, serves_projects }
     }
 
-    /// The answer for the whole process says why, too.
-    fn whole(&self, is_trusted: bool) -> Response<HealthCheckResponse> {
+    /// Returns the status of the whole process, with the readiness report in the metadata.
+    fn check_process(&self, is_trusted: bool) -> Response<HealthCheckResponse> {
         let mut readiness = self.health.readiness();
         if !is_trusted {
             // Notes and warnings can name the resources of any project.
@@ -39,17 +44,17 @@ impl Server {
                 state.reason = None;
             }
         }
-        let mut answer = Response::new(response(serving(&readiness)));
-        self.about.describe(&readiness, answer.metadata_mut());
-        answer
+        let mut reply = Response::new(response(serving_status(&readiness)));
+        self.process.attach_report(&readiness, reply.metadata_mut());
+        reply
     }
 
-    fn knows(&self, service: &str) -> bool {
+    fn has_service(&self, service: &str) -> bool {
         service.is_empty() || self.services.iter().any(|known| known == service)
     }
 }
 
-fn serving(readiness: &Readiness) -> ServingStatus {
+fn serving_status(readiness: &Readiness) -> ServingStatus {
     match readiness.is_ready() {
         true => ServingStatus::Serving,
         false => ServingStatus::NotServing,
@@ -73,9 +78,9 @@ impl health_server::Health for Server {
             Err(_open_port) => !self.serves_projects,
         };
         let service = request.into_inner().service;
-        match self.knows(&service) {
-            true if service.is_empty() => Ok(self.whole(is_trusted)),
-            true => Ok(Response::new(response(serving(&self.health.readiness())))),
+        match self.has_service(&service) {
+            true if service.is_empty() => Ok(self.check_process(is_trusted)),
+            true => Ok(Response::new(response(serving_status(&self.health.readiness())))),
             false => Err(Status::not_found(format!("no service {service:?} here"))),
         }
     }
@@ -84,14 +89,15 @@ impl health_server::Health for Server {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        if !self.knows(&request.into_inner().service) {
+        if !self.has_service(&request.into_inner().service) {
             let unknown = futures::stream::once(ready(Ok(response(ServingStatus::ServiceUnknown))));
             return Ok(Response::new(Box::pin(unknown.chain(futures::stream::pending()))));
         }
         let mut last = None;
         let changes = WatchStream::new(self.health.watch()).filter_map(move |readiness| {
-            let status = serving(&readiness);
-            ready((last.replace(status) != Some(status)).then(|| Ok(response(status))))
+            let status = serving_status(&readiness);
+            let has_changed = last.replace(status) != Some(status);
+            ready(has_changed.then(|| Ok(response(status))))
         });
         Ok(Response::new(Box::pin(changes)))
     }

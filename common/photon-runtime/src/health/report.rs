@@ -1,5 +1,5 @@
-//! The readiness report: the body of `/readyz`. It is also sent as metadata of gRPC health checks, whose protocol cannot carry a
-//! reason.
+//! The readiness report: the body of `/readyz`. It is also sent as metadata of gRPC health checks, whose
+//! protocol cannot carry a reason.
 
 use std::net::SocketAddr;
 
@@ -9,23 +9,23 @@ use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 use super::Readiness;
 use crate::{feature_level, version};
 
-/// The metadata with the report as JSON, in answers of `grpc.health.v1.Health/Check` for the whole process.
+/// The metadata key of the JSON report in `grpc.health.v1.Health/Check` responses for the whole process.
 pub const PROCESS_METADATA: &str = "photon-process-bin";
 
-/// Peers take 16 KiB of headers; a report that leaves no room for others is not sent.
+/// A larger report is omitted, because peers accept only 16 KiB of headers in total.
 const METADATA_BYTES_MAX: usize = 8 << 10;
 
-/// Which process this is.
+/// Identifies the process in its readiness report.
 #[derive(Debug, Clone)]
-pub(crate) struct About {
+pub(crate) struct ProcessInfo {
     pub(crate) service: &'static str,
     pub(crate) node: String,
-    /// Address of the gRPC port: a person who knows one port of a process can find the other.
+    /// The gRPC address, so that an operator who knows only the HTTP port can find it.
     pub(crate) grpc: SocketAddr,
 }
 
-impl About {
-    /// Everything there is to say.
+impl ProcessInfo {
+    /// Builds the readiness report.
     pub(crate) fn report(&self, readiness: &Readiness) -> Value {
         json!({
             "ready": readiness.is_ready(),
@@ -40,8 +40,8 @@ impl About {
         })
     }
 
-    /// Adds the report to an answer.
-    pub(super) fn describe(&self, readiness: &Readiness, metadata: &mut MetadataMap) {
+    /// Adds the report to a response's metadata, unless it is too large.
+    pub(super) fn attach_report(&self, readiness: &Readiness, metadata: &mut MetadataMap) {
         let text = self.report(readiness).to_string();
         if text.len() <= METADATA_BYTES_MAX {
             let value: BinaryMetadataValue = MetadataValue::from_bytes(text.as_bytes());

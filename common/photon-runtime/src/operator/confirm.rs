@@ -1,42 +1,42 @@
-//! A question before something that cannot be taken back.
+//! Confirmation prompts for irreversible actions.
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _, stderr, stdin};
 
 use super::Misuse;
 
-/// What happens where there is no terminal, and so nobody to ask.
+/// The behaviour of [`confirm`] when there is no terminal to prompt on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Alone {
-    /// It is done: scripts that were written before there was a question go on working.
+pub enum NonInteractive {
+    /// Proceed, so that scripts written before the prompt was added keep working.
     Done,
-    /// It is refused without `--yes`.
+    /// Fail unless `--yes` is given.
     Refused,
 }
 
-/// Asks before something that cannot be taken back, unless the answer was given by `--yes`. `what` is a sentence of what is
-/// about to happen, such as `This deletes zone example.org. with 12 record sets.`
+/// Prompts before an irreversible action, unless `--yes` was given. `action` is a sentence that describes it,
+/// such as `This deletes zone example.org. with 12 record sets.`
 ///
 /// # Errors
-/// [`Misuse`] when it is not wanted, or `--yes` is needed.
-pub fn confirm(what: &str, yes: bool, alone: Alone) -> Result<(), Misuse> {
+/// [`Misuse`] if the user declines, or `--yes` is required.
+pub fn confirm(action: &str, yes: bool, non_interactive: NonInteractive) -> Result<(), Misuse> {
     if yes {
         return Ok(());
     }
-    let is_asked = stdin().is_terminal() && stderr().is_terminal();
-    match (is_asked, alone) {
-        (true, _) if ask(what) => Ok(()),
+    let is_interactive = stdin().is_terminal() && stderr().is_terminal();
+    match (is_interactive, non_interactive) {
+        (true, _) if prompt(action) => Ok(()),
         (true, _) => Err(Misuse("nothing was changed".to_owned())),
-        (false, Alone::Done) => Ok(()),
-        (false, Alone::Refused) => Err(Misuse(format!("{what} Pass --yes to confirm"))),
+        (false, NonInteractive::Done) => Ok(()),
+        (false, NonInteractive::Refused) => Err(Misuse(format!("{action} Pass --yes to confirm"))),
     }
 }
 
-/// Whether the answer begins with a y.
-fn ask(what: &str) -> bool {
+/// Prompts the user, and returns whether the reply starts with "y".
+fn prompt(action: &str) -> bool {
     let mut answer = String::new();
-    // Who cannot be asked has not agreed.
-    let asked = write!(stderr().lock(), "{what} Go on? [y/N] ").and_then(|()| stderr().flush());
-    asked.and_then(|()| stdin().lock().read_line(&mut answer)).is_ok()
+    // An I/O error counts as "no".
+    let write_result = write!(stderr().lock(), "{action} Go on? [y/N] ").and_then(|()| stderr().flush());
+    write_result.and_then(|()| stdin().lock().read_line(&mut answer)).is_ok()
         && answer.trim_start().starts_with(['y', 'Y'])
 }
 
@@ -45,14 +45,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_terminal_the_verb_decides_and_yes_is_always_enough() {
-        // Tests have no terminal on both ends under a runner; with one, there is nothing to test here.
+    fn without_terminal_follows_policy_unless_yes_is_given() {
+        // Skip the test in an interactive run, where `confirm` would prompt.
         if stdin().is_terminal() && stderr().is_terminal() {
             return;
         }
-        assert!(confirm("This deletes all.", false, Alone::Done).is_ok());
-        assert!(confirm("This deletes all.", true, Alone::Refused).is_ok());
-        let refused = confirm("This deletes all.", false, Alone::Refused).unwrap_err();
-        assert_eq!(refused.to_string(), "This deletes all. Pass --yes to confirm");
+        assert!(confirm("This deletes all.", false, NonInteractive::Done).is_ok());
+        assert!(confirm("This deletes all.", true, NonInteractive::Refused).is_ok());
+        let error = confirm("This deletes all.", false, NonInteractive::Refused).unwrap_err();
+        assert_eq!(error.to_string(), "This deletes all. Pass --yes to confirm");
     }
 }

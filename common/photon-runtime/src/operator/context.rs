@@ -1,7 +1,7 @@
-//! Contexts: where a cloud is and who you are there, kept in one TOML file of the user's.
+//! Contexts: named sets of endpoints and credentials, stored in one TOML file per user.
 //!
-//! The file is `$PHOTON_CONFIG`, else `$XDG_CONFIG_HOME/photon/contexts.toml`, else `~/.config/photon/contexts.toml`.
-//! It names the files that hold secrets and never holds a secret itself.
+//! The file is `$PHOTON_CONFIG`, else `$XDG_CONFIG_HOME/photon/contexts.toml`, else
+//! `~/.config/photon/contexts.toml`. It contains the paths of secrets, never the secrets themselves.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{config::toml_problem, read_text};
 
-/// Where a cloud is and who you are there.
+/// The endpoints of a cloud and the user's credentials for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
@@ -42,10 +42,10 @@ pub struct Context {
     pub ca: PathBuf,
     /// File with the bearer token.
     pub token_file: PathBuf,
-    /// The person's certificate.
+    /// The user's client certificate.
     #[serde(default)]
     pub cert: Option<PathBuf>,
-    /// The key of it.
+    /// The private key of the client certificate.
     #[serde(default)]
     pub key: Option<PathBuf>,
 }
@@ -54,55 +54,55 @@ pub struct Context {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Contexts {
-    /// The one that is used unless another is named.
+    /// The name of the default context.
     #[serde(default)]
     pub current: Option<String>,
-    /// All, by name.
+    /// The contexts, keyed by name.
     #[serde(default)]
     pub contexts: BTreeMap<String, Context>,
 }
 
-/// Why there is no context.
+/// An error from reading, writing or selecting a context.
 #[derive(Debug, thiserror::Error)]
 pub enum ContextError {
-    /// Nothing says where the file is.
+    /// No environment variable gives the location of the context file.
     #[error("neither PHOTON_CONFIG, XDG_CONFIG_HOME nor HOME is set")]
     Nowhere,
     /// The file cannot be read or written.
     #[error("{} cannot be used", file.display())]
     Io {
-        /// Which.
+        /// The path of the context file.
         file: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The file is no context file.
+    /// The file cannot be parsed.
     #[error("{}: {problem}", file.display())]
     Malformed {
-        /// Which.
+        /// The path of the context file.
         file: PathBuf,
-        /// What is wrong with it, without what it holds.
+        /// The parse error, without quoting the file's contents.
         problem: String,
     },
-    /// No context was named, and none is the current one.
+    /// No context was specified, and no default is set.
     #[error(
         "no context is set: `photon up` writes one, or photon context set NAME --flaredb-endpoint URL \
          --flashdns-endpoint URL --ca FILE --token-file FILE; for a cloud that root has started, use sudo or `photon login`"
     )]
     None,
-    /// There is no such context.
+    /// The requested context does not exist.
     #[error("context {name:?} is not in the context file; it has: {known}")]
     Unknown {
-        /// The name that was given.
+        /// The requested name.
         name: String,
-        /// Those that are there.
+        /// The names of the existing contexts.
         known: String,
     },
 }
 
 impl Contexts {
-    /// Where the file is.
+    /// Returns the path of the context file.
     ///
     /// # Errors
     /// [`ContextError::Nowhere`]
@@ -115,10 +115,10 @@ impl Contexts {
         Ok(base.ok_or(ContextError::Nowhere)?.join("photon/contexts.toml"))
     }
 
-    /// Reads the file; one that is not there has no contexts.
+    /// Reads the context file. A missing file counts as empty.
     ///
     /// # Errors
-    /// When it cannot be read or parsed.
+    /// If the file cannot be read or parsed.
     pub fn read(path: &Path) -> Result<Self, ContextError> {
         let file = path.to_owned();
         match read_text(path) {
@@ -131,18 +131,19 @@ impl Contexts {
         }
     }
 
-    /// Writes the file, whole or not at all.
+    /// Replaces the context file atomically.
     ///
     /// # Errors
     /// [`ContextError::Io`]
     pub fn write(&self, path: &Path) -> Result<(), ContextError> {
-        let failed = |source| ContextError::Io { file: path.to_owned(), source };
-        let text = toml::to_string_pretty(self).map_err(io::Error::other).map_err(failed)?;
+        let io_error = |source| ContextError::Io { file: path.to_owned(), source };
+        let text = toml::to_string_pretty(self).map_err(io::Error::other).map_err(io_error)?;
         let partial = path.with_extension("toml.partial");
-        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| fs::write(&partial, text))
-            .and_then(|()| fs::rename(&partial, path))
-            .map_err(failed)
+        if let Some(parent) = path.parent() {
+            fs::create_dir_all(parent).map_err(io_error)?;
+        }
+        fs::write(&partial, text).map_err(io_error)?;
+        fs::rename(&partial, path).map_err(io_error)
     }
 
     /// The context called `name`, or the current one, with its name.
@@ -151,11 +152,12 @@ impl Contexts {
     /// [`ContextError::None`], [`ContextError::Unknown`]
     pub fn select<'a>(&'a self, name: Option<&'a str>) -> Result<(&'a str, &'a Context), ContextError> {
         let name = name.or(self.current.as_deref()).ok_or(ContextError::None)?;
-        let known = || self.contexts.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-        self.contexts.get_key_value(name).map(|(name, context)| (name.as_str(), context)).ok_or_else(|| {
-            let known = if self.contexts.is_empty() { "none yet".to_owned() } else { known() };
-            ContextError::Unknown { name: name.to_owned(), known }
-        })
+        if let Some((name, context)) = self.contexts.get_key_value(name) {
+            return Ok((name.as_str(), context));
+        }
+        let names: Vec<_> = self.contexts.keys().map(String::as_str).collect();
+        let known = if names.is_empty() { "none yet".to_owned() } else { names.join(", ") };
+        Err(ContextError::Unknown { name: name.to_owned(), known })
     }
 }
 
@@ -163,13 +165,13 @@ impl Contexts {
 mod tests {
     use super::*;
 
-    const TWO: &str = "current = \"home\"\n\
+    const TWO_CONTEXTS: &str = "current = \"home\"\n\
         [contexts.home]\nca = \"/ca\"\ntoken_file = \"/token\"\n\
         [contexts.work]\nca = \"/ca2\"\ntoken_file = \"/token2\"\n";
 
     #[test]
-    fn current_context_is_used_unless_another_is_named() {
-        let contexts: Contexts = toml::from_str(TWO).unwrap();
+    fn select_defaults_to_current_context() {
+        let contexts: Contexts = toml::from_str(TWO_CONTEXTS).unwrap();
         assert_eq!(contexts.select(None).unwrap().1.ca, Path::new("/ca"));
         assert_eq!(contexts.select(Some("work")).unwrap().1.ca, Path::new("/ca2"));
         let message = contexts.select(Some("wrok")).unwrap_err().to_string();
@@ -177,11 +179,11 @@ mod tests {
     }
 
     #[test]
-    fn file_is_written_whole_and_read_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("not/yet/contexts.toml");
+    fn context_file_round_trips() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("not/yet/contexts.toml");
         assert!(Contexts::read(&path).unwrap().contexts.is_empty());
-        let contexts: Contexts = toml::from_str(TWO).unwrap();
+        let contexts: Contexts = toml::from_str(TWO_CONTEXTS).unwrap();
         contexts.write(&path).unwrap();
         assert_eq!(Contexts::read(&path).unwrap().contexts, contexts.contexts);
     }

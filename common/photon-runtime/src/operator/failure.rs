@@ -4,40 +4,40 @@
 
 use std::{error::Error, fmt::Write as _, io::Write as _, process::ExitCode};
 
-use photon_dial::words;
+use photon_dial::describe_status;
 use tonic::{Code, Status};
 
 use crate::secret::hide;
 
-/// The kinds of failure that scripts tell apart.
+/// Exit codes, which let scripts distinguish kinds of failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// It did not work.
+    /// A failure without a more specific code.
     Failure = 1,
-    /// What was asked for is not there.
+    /// The requested resource does not exist.
     NotFound = 3,
-    /// Somebody else was first, or something is in the way.
+    /// The resource already exists, was changed concurrently, or fails a precondition.
     Conflict = 4,
-    /// The cluster, or a part of it, does not answer or is not ready.
+    /// The cluster, or a part of it, is unreachable or not ready.
     Unavailable = 5,
     /// The command line, the context or the configuration is wrong (`EX_USAGE`).
     Usage = 64,
 }
 
-/// A mistake in what was asked, found before anything was changed; exits with 64.
+/// A usage error, detected before any change was made. Its exit code is 64.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Misuse(pub String);
 
 impl Exit {
-    /// The kind of a call's failure.
+    /// Returns the exit code for a gRPC status code.
     pub fn of(code: Code) -> Self {
         match code {
             Code::InvalidArgument => Self::Usage,
             Code::NotFound => Self::NotFound,
             Code::AlreadyExists | Code::Aborted | Code::FailedPrecondition => Self::Conflict,
-            // tonic's own deadline, on this side, comes as CANCELLED.
+            // tonic reports a client-side timeout as CANCELLED.
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Self::Unavailable,
             _ => Self::Failure,
         }
@@ -50,48 +50,48 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Prints clap's own message; `--help` and `--version` are no failures.
+/// Prints a clap error with secrets redacted, and returns its exit code. `--help` and `--version` succeed.
 pub fn usage(error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
-    // A closed stdout or stderr leaves nobody to tell.
+    // Ignore write errors: stdout or stderr may be closed.
     match hide(&text) {
-        hidden if hidden == text => drop(error.print()),
-        hidden => drop(write!(std::io::stderr().lock(), "{hidden}")),
+        redacted if redacted == text => drop(error.print()),
+        redacted => drop(write!(std::io::stderr().lock(), "{redacted}")),
     }
     if error.use_stderr() { Exit::Usage.into() } else { ExitCode::SUCCESS }
 }
 
-/// Prints a failure with its causes and what to do next, and gives back its exit code.
-pub fn report(error: &(dyn Error + 'static), next: Option<&str>, exit: Exit) -> ExitCode {
-    // A closed stderr leaves nobody to tell.
-    drop(write!(std::io::stderr().lock(), "{}", describe(error, next)));
+/// Prints an error with its causes and a hint about what to do next, and returns the exit code.
+pub fn report(error: &(dyn Error + 'static), hint: Option<&str>, exit: Exit) -> ExitCode {
+    // Ignore write errors: stderr may be closed.
+    drop(write!(std::io::stderr().lock(), "{}", describe(error, hint)));
     exit.into()
 }
 
-/// What to do where no node could be called; `words` say why.
-pub fn unreached(words: &str) -> &'static str {
-    if words.contains("certificate") || words.contains("TLS") {
+/// Suggests a fix when no node is reachable, based on the connection error's `message`.
+pub fn connection_hint(message: &str) -> &'static str {
+    if message.contains("certificate") || message.contains("TLS") {
         "compare the CA and the certificate with the cluster's: --ca, --cert and --key, or photon context show"
     } else {
         "check that the nodes are running at these addresses: --endpoints, or photon context show"
     }
 }
 
-/// What [`report`] prints.
-fn describe(error: &(dyn Error + 'static), next: Option<&str>) -> String {
+/// Formats the message for [`report`].
+fn describe(error: &(dyn Error + 'static), hint: Option<&str>) -> String {
     let mut text = String::new();
     for (depth, cause) in std::iter::successors(Some(error), source).enumerate() {
         let label = if depth == 0 { "error: " } else { "  because: " };
         let status = cause.downcast_ref::<Status>();
-        let cause = status.map_or_else(|| cause.to_string(), words);
+        let cause = status.map_or_else(|| cause.to_string(), describe_status);
         let _infallible = writeln!(text, "{label}{cause}");
-        // What is behind it is in its words.
+        // The description of a status already includes its causes.
         if status.is_some() {
             break;
         }
     }
-    if let Some(next) = next {
-        let _infallible = writeln!(text, "  next: {next}");
+    if let Some(hint) = hint {
+        let _infallible = writeln!(text, "  next: {hint}");
     }
     hide(&text).into_owned()
 }
@@ -109,7 +109,7 @@ mod tests {
     struct Outer(#[source] Status);
 
     #[test]
-    fn message_tells_what_why_and_what_next() {
+    fn message_has_error_cause_and_hint() {
         let error = Outer(Status::unavailable("the metadata store has no leader"));
         expect_test::expect![[r#"
             error: zone example.org. was not created
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_tell_kinds_of_failure_apart() {
+    fn grpc_codes_map_to_exit_codes() {
         let codes =
             [Code::InvalidArgument, Code::NotFound, Code::AlreadyExists, Code::Unavailable, Code::Internal]
                 .map(|code| Exit::of(code) as u8);
@@ -128,16 +128,18 @@ mod tests {
     }
 
     #[test]
-    fn nobody_looks_for_a_dead_node_where_a_certificate_is_wrong() {
-        assert!(unreached("its certificate is not signed by the CA that was given").starts_with("compare"));
+    fn hint_distinguishes_certificate_and_connection_errors() {
         assert!(
-            unreached("nothing is listening there (connection refused)")
+            connection_hint("its certificate is not signed by the CA that was given").starts_with("compare")
+        );
+        assert!(
+            connection_hint("nothing is listening there (connection refused)")
                 .starts_with("check that the nodes are running")
         );
     }
 
     #[test]
-    fn token_in_a_message_is_not_shown() {
+    fn token_in_message_is_redacted() {
         let token = crate::Token::generate();
         let error = Misuse(format!("{} is no file", token.expose()));
         assert_eq!(describe(&error, None), "error: pct_<hidden> is no file\n");

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use super::{Context, ContextError, Contexts};
 use crate::client::{ClientError, ClientTls, CredentialFiles};
 
-/// What a command line, or its environment, says about a cluster.
+/// Connection settings from flags and environment variables.
 #[derive(Debug, Clone, Default)]
 pub struct ConnectionOptions {
     /// The context to use; by default the current one.
     pub context: Option<String>,
-    /// The nodes to ask.
+    /// The URLs of the nodes to connect to.
     pub endpoints: Vec<String>,
-    /// The CA that signed their certificates.
+    /// The CA that signed the nodes' certificates.
     pub ca: Option<PathBuf>,
     /// The caller's certificate and its key.
     pub identity: Option<(PathBuf, PathBuf)>,
@@ -20,18 +20,18 @@ pub struct ConnectionOptions {
     pub token_file: Option<PathBuf>,
 }
 
-/// How the cluster is called.
+/// The resolved endpoints and credentials of a cluster.
 #[derive(Debug, Clone)]
 pub struct ConnectionTarget {
-    /// The nodes to ask.
+    /// The URLs of the nodes to connect to.
     pub endpoints: Vec<String>,
-    /// What to show them.
+    /// The CA and the client's credentials.
     pub credentials: ClientTls,
-    /// The context that says so; none when the command line does.
+    /// The name of the context that was used, if any.
     pub context: Option<String>,
 }
 
-/// Why nobody can be called.
+/// An error from resolving [`ConnectionOptions`].
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionTargetError {
     /// The context cannot be used.
@@ -43,36 +43,38 @@ pub enum ConnectionTargetError {
 }
 
 impl ConnectionOptions {
-    /// Fills in what was not given: from the context, whose endpoints of the wanted service `of` picks, or else by
-    /// `otherwise`, which is where a node listens that was told nothing.
+    /// Fills in missing options from the context and loads the credentials. `select_endpoints` picks the
+    /// service's endpoints from the context. Without any endpoints, `default_endpoint` is used, which should
+    /// be the service's default listen address.
     ///
     /// # Errors
-    /// When there is no such context, or a file cannot be used.
-    pub fn reach(
+    /// If the named context does not exist, or a file cannot be loaded.
+    pub fn resolve(
         self,
-        of: impl FnOnce(&Context) -> Vec<String>,
-        otherwise: &str,
+        select_endpoints: impl FnOnce(&Context) -> Vec<String>,
+        default_endpoint: &str,
     ) -> Result<ConnectionTarget, ConnectionTargetError> {
         let (name, context) = match self.needs_context() {
-            true => self.look_up()?,
+            true => self.load_context()?,
             false => (None, None),
         };
-        let endpoints = context.as_ref().map(of).unwrap_or_default();
-        let (endpoints, files) = self.filled(context, endpoints, otherwise);
+        let endpoints = context.as_ref().map(select_endpoints).unwrap_or_default();
+        let (endpoints, files) = self.merge(context, endpoints, default_endpoint);
         Ok(ConnectionTarget { endpoints, credentials: ClientTls::read(&files)?, context: name })
     }
 
-    /// Who has said where the nodes are and whom to believe does not hear of contexts.
+    /// False if the options already give the endpoints and, for TLS endpoints, the CA.
     fn needs_context(&self) -> bool {
-        let is_plain = self.endpoints.iter().all(|endpoint| endpoint.starts_with("http://"));
-        self.endpoints.is_empty() || (self.ca.is_none() && !is_plain)
+        let is_plaintext = self.endpoints.iter().all(|endpoint| endpoint.starts_with("http://"));
+        self.endpoints.is_empty() || (self.ca.is_none() && !is_plaintext)
     }
 
-    /// The context; nothing when there is none and none was asked for.
-    fn look_up(&self) -> Result<(Option<String>, Option<Context>), ContextError> {
+    /// Loads the selected context and its name. Both are `None` if no context is specified and no default is
+    /// set.
+    fn load_context(&self) -> Result<(Option<String>, Option<Context>), ContextError> {
         let contexts = match Contexts::path() {
             Ok(path) => Contexts::read(&path)?,
-            Err(_nowhere) => Contexts::default(),
+            Err(_no_path) => Contexts::default(),
         };
         match contexts.select(self.context.as_deref()) {
             Ok((name, context)) => Ok((Some(name.to_owned()), Some(context.clone()))),
@@ -81,26 +83,26 @@ impl ConnectionOptions {
         }
     }
 
-    /// Pure. Credentials of a context are for its own endpoints, and for others that its CA vouches for; who names another CA
-    /// means another cloud.
-    fn filled(
+    /// Merges the options with the context, without I/O. The context's credentials are used only together
+    /// with its own CA, because an explicit CA implies a different cloud.
+    fn merge(
         self,
         context: Option<Context>,
-        known: Vec<String>,
-        otherwise: &str,
+        context_endpoints: Vec<String>,
+        default_endpoint: &str,
     ) -> (Vec<String>, CredentialFiles) {
-        let is_reached = !self.endpoints.is_empty() || !known.is_empty();
-        let own = context.filter(|_| self.ca.is_none() && self.needs_context() && is_reached);
-        let endpoints = match (self.endpoints.is_empty(), known.is_empty()) {
+        let has_endpoints = !self.endpoints.is_empty() || !context_endpoints.is_empty();
+        let defaults = context.filter(|_| self.ca.is_none() && self.needs_context() && has_endpoints);
+        let endpoints = match (self.endpoints.is_empty(), context_endpoints.is_empty()) {
             (false, _) => self.endpoints,
-            (true, false) => known,
-            (true, true) => vec![otherwise.to_owned()],
+            (true, false) => context_endpoints,
+            (true, true) => vec![default_endpoint.to_owned()],
         };
-        let identity = own.as_ref().and_then(|own| own.cert.clone().zip(own.key.clone()));
+        let identity = defaults.as_ref().and_then(|defaults| defaults.cert.clone().zip(defaults.key.clone()));
         let files = CredentialFiles {
-            ca: self.ca.or_else(|| own.as_ref().map(|own| own.ca.clone())),
+            ca: self.ca.or_else(|| defaults.as_ref().map(|defaults| defaults.ca.clone())),
             identity: self.identity.or(identity),
-            token: self.token_file.or_else(|| own.map(|own| own.token_file)),
+            token: self.token_file.or_else(|| defaults.map(|defaults| defaults.token_file)),
         };
         (endpoints, files)
     }
@@ -110,7 +112,7 @@ impl ConnectionOptions {
 mod tests {
     use super::*;
 
-    const OTHERWISE: &str = "http://127.0.0.1:1";
+    const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:1";
 
     fn context() -> Context {
         Context {
@@ -123,45 +125,55 @@ mod tests {
         }
     }
 
-    /// Which node is asked, and which CA, token and certificate are used.
-    fn reached(given: ConnectionOptions, context: Option<Context>) -> String {
-        let known = context.as_ref().map(|context| context.flaredb_endpoints.clone()).unwrap_or_default();
-        let (endpoints, files) = given.filled(context, known, OTHERWISE);
-        let shown =
+    /// Formats the merged endpoints, CA, token and certificate.
+    fn describe_merge(options: ConnectionOptions, context: Option<Context>) -> String {
+        let context_endpoints =
+            context.as_ref().map(|context| context.flaredb_endpoints.clone()).unwrap_or_default();
+        let (endpoints, files) = options.merge(context, context_endpoints, DEFAULT_ENDPOINT);
+        let display =
             |path: Option<PathBuf>| path.map_or_else(|| "-".to_owned(), |path| path.display().to_string());
         let cert = files.identity.map(|(cert, _)| cert);
-        format!("{} {} {} {}", endpoints.join(","), shown(files.ca), shown(files.token), shown(cert))
+        format!("{} {} {} {}", endpoints.join(","), display(files.ca), display(files.token), display(cert))
     }
 
     #[test]
-    fn context_is_used_for_what_was_not_given() {
-        let given = |endpoint: &str| ConnectionOptions {
+    fn context_fills_missing_options() {
+        let with_endpoint = |endpoint: &str| ConnectionOptions {
             endpoints: vec![endpoint.to_owned()],
             ..ConnectionOptions::default()
         };
-        assert_eq!(reached(ConnectionOptions::default(), Some(context())), "https://db1:1 /ca /token /cert");
-        assert_eq!(reached(ConnectionOptions::default(), None), "http://127.0.0.1:1 - - -");
-        assert_eq!(reached(given("https://db2:1"), Some(context())), "https://db2:1 /ca /token /cert");
+        assert_eq!(
+            describe_merge(ConnectionOptions::default(), Some(context())),
+            "https://db1:1 /ca /token /cert"
+        );
+        assert_eq!(describe_merge(ConnectionOptions::default(), None), "http://127.0.0.1:1 - - -");
+        assert_eq!(
+            describe_merge(with_endpoint("https://db2:1"), Some(context())),
+            "https://db2:1 /ca /token /cert"
+        );
         let other = ConnectionOptions { token_file: Some("/other".into()), ..ConnectionOptions::default() };
-        assert_eq!(reached(other, Some(context())), "https://db1:1 /ca /other /cert");
+        assert_eq!(describe_merge(other, Some(context())), "https://db1:1 /ca /other /cert");
     }
 
     #[test]
-    fn contexts_credentials_go_to_nobody_else() {
+    fn context_credentials_are_not_sent_to_other_servers() {
         let plain = ConnectionOptions {
             endpoints: vec!["http://127.0.0.1:9".to_owned()],
             ..ConnectionOptions::default()
         };
         assert!(!plain.needs_context());
-        assert_eq!(reached(plain, Some(context())), "http://127.0.0.1:9 - - -");
-        let elsewhere = ConnectionOptions {
+        assert_eq!(describe_merge(plain, Some(context())), "http://127.0.0.1:9 - - -");
+        let other_ca = ConnectionOptions {
             endpoints: vec!["https://db9:1".to_owned()],
             ca: Some("/their-ca".into()),
             ..ConnectionOptions::default()
         };
-        assert!(!elsewhere.needs_context());
-        assert_eq!(reached(elsewhere, Some(context())), "https://db9:1 /their-ca - -");
-        let without = Context { flaredb_endpoints: Vec::new(), ..context() };
-        assert_eq!(reached(ConnectionOptions::default(), Some(without)), "http://127.0.0.1:1 - - -");
+        assert!(!other_ca.needs_context());
+        assert_eq!(describe_merge(other_ca, Some(context())), "https://db9:1 /their-ca - -");
+        let no_endpoints = Context { flaredb_endpoints: Vec::new(), ..context() };
+        assert_eq!(
+            describe_merge(ConnectionOptions::default(), Some(no_endpoints)),
+            "http://127.0.0.1:1 - - -"
+        );
     }
 }

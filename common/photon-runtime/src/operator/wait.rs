@@ -9,38 +9,41 @@ use tokio::{
 
 use crate::output::remark;
 
-/// What is done by then needs no word.
-const FIRST_AFTER: Duration = Duration::from_secs(1);
-const NEXT_AFTER: Duration = Duration::from_secs(5);
+/// Work that finishes sooner prints no notice.
+const FIRST_NOTICE_DELAY: Duration = Duration::from_secs(1);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Does some work, and says every few seconds on stderr what it waits for or how far it is, unless that is still the same.
-pub async fn told<T>(work: impl Future<Output = T>, words: impl Fn() -> String) -> T {
-    let tell = async {
-        let (mut pause, mut last) = (FIRST_AFTER, String::new());
+/// Runs `work` and prints the result of `progress` to stderr every few seconds, unless it is unchanged.
+pub async fn with_progress<T>(work: impl Future<Output = T>, progress: impl Fn() -> String) -> T {
+    let report = async {
+        let mut pause = FIRST_NOTICE_DELAY;
+        let mut last_message = String::new();
         loop {
             sleep(pause).await;
-            let now = words();
-            if now != last {
-                remark(&now);
+            let message = progress();
+            if message != last_message {
+                remark(&message);
             }
-            (pause, last) = (NEXT_AFTER, now);
+            pause = NOTICE_INTERVAL;
+            last_message = message;
         }
     };
     tokio::select! {
-        done = work => done,
-        never = tell => never,
+        output = work => output,
+        never = report => never,
     }
 }
 
-/// Does some work, unless the person ends it before: what it has begun goes when it is dropped, and not when the process is
-/// killed.
+/// Runs `work` until it completes or SIGINT or SIGTERM arrives. A signal drops the future, so its destructors
+/// can clean up, which they could not if the signal killed the process.
 ///
 /// # Errors
 /// [`io::ErrorKind::Interrupted`]
-pub async fn unless_ended<T>(work: impl Future<Output = T>) -> io::Result<T> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+pub async fn cancel_on_signal<T>(work: impl Future<Output = T>) -> io::Result<T> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        done = work => return Ok(done),
+        output = work => return Ok(output),
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
@@ -54,15 +57,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_takes_long_is_told_and_what_does_not_is_not() {
-        let asked = Cell::new(0);
-        let words = || {
-            asked.set(asked.get() + 1);
+    async fn reports_progress_only_for_slow_work() {
+        let calls = Cell::new(0);
+        let progress = || {
+            calls.set(calls.get() + 1);
             "waiting".to_owned()
         };
-        told(sleep(Duration::from_millis(900)), words).await;
-        assert_eq!(asked.get(), 0);
-        told(sleep(Duration::from_secs(12)), words).await;
-        assert_eq!(asked.get(), 3);
+        with_progress(sleep(Duration::from_millis(900)), progress).await;
+        assert_eq!(calls.get(), 0);
+        with_progress(sleep(Duration::from_secs(12)), progress).await;
+        assert_eq!(calls.get(), 3);
     }
 }

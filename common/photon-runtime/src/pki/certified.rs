@@ -9,40 +9,40 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 use super::{Leaf, PkiError, Validity};
 use crate::identity::Identity;
 
-/// What a certificate says.
+/// The identity, key, names and expiry of a parsed certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certified {
-    /// Which process it names; a person's names none.
+    /// The process's identity, or `None` for a user certificate.
     pub identity: Option<Identity>,
-    /// Its key (SubjectPublicKeyInfo, DER).
+    /// The public key (SubjectPublicKeyInfo, DER).
     pub public_key: Vec<u8>,
-    /// [`sha256_hex`] of that.
+    /// The [`sha256_hex`] of the public key.
     pub key_sha256: String,
-    /// When it expires, in seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires_unix_s: u64,
     dns_names: Vec<String>,
     addresses: Vec<IpAddr>,
 }
 
 impl Certified {
-    /// Reads the first certificate of a text.
+    /// Parses the first certificate in a PEM text.
     ///
     /// # Errors
     /// [`PkiError::Unreadable`]
     pub fn of_pem(text: &str) -> Result<Self, PkiError> {
-        Self::of_der(
-            &CertificateDer::from_pem_slice(text.as_bytes()).map_err(|_detail| PkiError::Unreadable)?,
-        )
+        let der = CertificateDer::from_pem_slice(text.as_bytes()).map_err(|_detail| PkiError::Unreadable)?;
+        Self::from_der(&der)
     }
 
-    pub(crate) fn of_der(der: &[u8]) -> Result<Self, PkiError> {
+    pub(crate) fn from_der(der: &[u8]) -> Result<Self, PkiError> {
         let (_, certificate) = parse_x509_certificate(der).map_err(|_detail| PkiError::Unreadable)?;
-        let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
+        let mut dns_names = Vec::new();
+        let mut addresses = Vec::new();
         let names = certificate.subject_alternative_name().ok().flatten();
         for name in names.iter().flat_map(|names| &names.value.general_names) {
             match name {
                 GeneralName::DNSName(name) => dns_names.push((*name).to_owned()),
-                GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
+                GeneralName::IPAddress(bytes) => addresses.extend(parse_address(bytes)),
                 _ => {}
             }
         }
@@ -57,21 +57,22 @@ impl Certified {
         })
     }
 
-    /// The same names for another time; nothing for a person's certificate.
-    pub fn again(&self, validity: Validity) -> Option<Leaf> {
-        let (dns_names, addresses) = (self.dns_names.clone(), self.addresses.clone());
+    /// Returns a [`Leaf`] with the same names and a new validity period, or `None` for a user certificate.
+    pub fn renewal_leaf(&self, validity: Validity) -> Option<Leaf> {
+        let dns_names = self.dns_names.clone();
+        let addresses = self.addresses.clone();
         Some(Leaf { identity: self.identity.clone()?, dns_names, addresses, validity })
     }
 }
 
-/// By what records and rosters name a public key or a secret: its SHA-256, in hexadecimal digits.
+/// Returns the SHA-256 hash in hexadecimal. Records and rosters identify public keys and secrets by it.
 pub fn sha256_hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    four.or_else(|_other| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
+    let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    ipv4.or_else(|_other| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 #[cfg(test)]
@@ -82,7 +83,7 @@ mod tests {
     use crate::pki::{certify, create_ca, issue, issue_to_person};
 
     #[test]
-    fn certificate_that_is_issued_again_differs_in_its_time_alone() {
+    fn renewed_certificate_differs_only_in_expiry() {
         let ca = create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let leaf = Leaf {
             identity: Identity::new("photon", "flaredb", "2").unwrap(),
@@ -92,12 +93,12 @@ mod tests {
         };
         let old = Certified::of_pem(&issue(&ca, &leaf).unwrap().cert_pem).unwrap();
         assert_eq!((&old.dns_names, &old.addresses), (&leaf.dns_names, &leaf.addresses));
-        let again = old.again(Validity::lasting(Duration::from_secs(60))).unwrap();
-        let new = Certified::of_pem(&certify(&ca, &again, &old.public_key).unwrap()).unwrap();
+        let renewal = old.renewal_leaf(Validity::lasting(Duration::from_secs(60))).unwrap();
+        let new = Certified::of_pem(&certify(&ca, &renewal, &old.public_key).unwrap()).unwrap();
         assert!(new.expires_unix_s < old.expires_unix_s);
         assert_eq!(Certified { expires_unix_s: old.expires_unix_s, ..new }, old);
-        let person = issue_to_person(&ca, "ada", leaf.validity).unwrap();
-        assert!(Certified::of_pem(&person.cert_pem).unwrap().again(leaf.validity).is_none());
+        let user = issue_to_person(&ca, "ada", leaf.validity).unwrap();
+        assert!(Certified::of_pem(&user.cert_pem).unwrap().renewal_leaf(leaf.validity).is_none());
         assert!(Certified::of_pem(&ca.key_pem).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `systemctl reload`, or any SIGHUP: the program that is installed now is started, and takes over.
+//! Handles SIGHUP (`systemctl reload`) by starting the currently installed binary, which then takes over.
 
 use std::{
     convert::Infallible,
@@ -14,24 +14,25 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
 };
 
-/// What a process has that belongs to a terminal, and nobody else.
+/// Only a process with a controlling terminal can open this device.
 const TERMINAL: &str = "/dev/tty";
 
-/// Takes SIGHUP, which ends this process otherwise. So it does if nobody can take over, or if a terminal may send it, which means the end.
-pub(crate) fn hangups(can_be_followed: bool) -> Option<Signal> {
-    if !can_be_followed || File::open(TERMINAL).is_ok() {
+/// Installs a SIGHUP handler. Returns `None`, so that SIGHUP still terminates the process, if takeover is
+/// disabled or the signal could mean that a terminal has closed.
+pub(crate) fn reload_signal(is_takeover_enabled: bool) -> Option<Signal> {
+    if !is_takeover_enabled || File::open(TERMINAL).is_ok() {
         return None;
     }
     signal(SignalKind::hangup()).inspect_err(|error| tracing::warn!(%error, "SIGHUP ends this process")).ok()
 }
 
-/// Starts the command line of this process again at each of these signals.
-pub(crate) async fn start_next(hangups: Option<Signal>) -> Infallible {
+/// Starts a successor with this process's command line on each SIGHUP.
+pub(crate) async fn spawn_successors(hangups: Option<Signal>) -> Infallible {
     let Some(mut hangups) = hangups else { return pending().await };
     while hangups.recv().await.is_some() {
         tracing::info!("asked to let another process take over");
-        // If that succeeds, this process ends before the other one.
-        match start().await {
+        // After a successful takeover this process exits first, so any result here is a failure.
+        match run_successor().await {
             Ok(status) => tracing::error!(%status, "the new process has exited; this one keeps running"),
             Err(error) => tracing::error!(%error, "cannot start a new process; this one keeps running"),
         }
@@ -39,8 +40,8 @@ pub(crate) async fn start_next(hangups: Option<Signal>) -> Infallible {
     pending().await
 }
 
-async fn start() -> io::Result<ExitStatus> {
-    let mut words = env::args_os();
-    let program = words.next().ok_or(io::ErrorKind::NotFound)?;
-    Command::new(program).args(words).stdin(Stdio::null()).spawn()?.wait().await
+async fn run_successor() -> io::Result<ExitStatus> {
+    let mut args = env::args_os();
+    let program = args.next().ok_or(io::ErrorKind::NotFound)?;
+    Command::new(program).args(args).stdin(Stdio::null()).spawn()?.wait().await
 }

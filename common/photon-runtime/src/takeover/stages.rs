@@ -1,4 +1,5 @@
-//! The stages of a takeover, in both roles: first this process takes over from the old one, then the next one takes over from it.
+//! The takeover protocol in both roles: a process first replaces its predecessor, and later hands over to its
+//! successor.
 
 use std::{future::pending, io, mem, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
 
@@ -10,27 +11,27 @@ use tokio::{
 use super::{
     Shared, Sockets, Takeover,
     channel::{Channel, Message, SOCKETS_MAX, VERSION},
-    listener::{TakeoverListener, enter},
-    locked,
+    listener::{TakeoverListener, connect_to_predecessor},
+    lock,
 };
 use crate::{service::BoxError, shutdown::Shutdown, systemd};
 
 /// How long the old process may take to hand over its sockets.
-const HANDED_WITHIN: Duration = Duration::from_secs(15);
-/// How long preparations in the old process may take; then it goes without them.
-const PREPARED_WITHIN: Duration = Duration::from_secs(5);
-/// How long a new process may take until it is ready. Then something is wrong with it, and the old one had better go on.
-const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// How long the old process may take until it says nothing any more.
-const SILENT_WITHIN: Duration = Duration::from_secs(10);
-/// After a process could not come in, which is mostly that too many files are open.
-const PAUSE: Duration = Duration::from_secs(1);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the old process waits for its preparations before it continues without them.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a new process may take to become ready. After that it fails, and the old process keeps running.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the old process may take to release control.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failed accept, which usually means that too many files are open.
+const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Asks the process that runs for its sockets; `None`: there is none, or it does not understand.
-pub(super) async fn ask(folder: &Path) -> Option<(Channel, Sockets<OwnedFd>)> {
-    let asked = timeout(HANDED_WITHIN, receive(folder)).await;
-    match asked.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(received) => received,
+/// Requests the running process's sockets. Returns `None` if no process is running or the exchange fails.
+pub(super) async fn request_sockets(dir: &Path) -> Option<(Channel, Sockets<OwnedFd>)> {
+    let result = timeout(TRANSFER_TIMEOUT, receive_sockets(dir)).await;
+    match result.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(inherited) => inherited,
         Err(error) => {
             tracing::warn!(%error, "the running process offers no takeover; starting normally");
             None
@@ -38,18 +39,18 @@ pub(super) async fn ask(folder: &Path) -> Option<(Channel, Sockets<OwnedFd>)> {
     }
 }
 
-async fn receive(folder: &Path) -> io::Result<Option<(Channel, Sockets<OwnedFd>)>> {
-    let Some(line) = enter(folder)? else { return Ok(None) };
-    line.send(&Message::Hello { version: VERSION }, &[]).await?;
-    let mut received = Sockets::new();
+async fn receive_sockets(dir: &Path) -> io::Result<Option<(Channel, Sockets<OwnedFd>)>> {
+    let Some(channel) = connect_to_predecessor(dir)? else { return Ok(None) };
+    channel.send(&Message::Hello { version: VERSION }, &[]).await?;
+    let mut inherited = Sockets::new();
     loop {
-        match line.receive().await? {
+        match channel.receive().await? {
             Some((Message::Sockets { names }, sockets)) if names.len() == sockets.len() => {
                 for (name, socket) in names.into_iter().zip(sockets) {
-                    received.entry(name).or_default().push(socket);
+                    inherited.entry(name).or_default().push(socket);
                 }
             }
-            Some((Message::Complete, _)) => return Ok(Some((line, received))),
+            Some((Message::Complete, _)) => return Ok(Some((channel, inherited))),
             Some((other, _)) => return Err(unexpected(&other)),
             None => return Err(io::Error::other("it closed the takeover channel")),
         }
@@ -61,94 +62,98 @@ fn unexpected(message: &Message) -> io::Error {
 }
 
 impl Takeover {
-    /// Goes through all stages, until the process drains.
+    /// Runs all stages of the protocol until the process drains.
     pub(crate) async fn run(self, shutdown: Shutdown) -> Result<(), BoxError> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let draining = shutdown.draining();
-        let Some(before) = draining.run_until_cancelled(shared.replace()).await else { return Ok(()) };
-        let before = before?;
-        let gone = async {
-            if let Some(before) = before {
-                before.ended().await;
+        let Some(predecessor) = draining.run_until_cancelled(shared.replace_predecessor()).await else {
+            return Ok(());
+        };
+        let predecessor = predecessor?;
+        let predecessor_exit = async {
+            if let Some(predecessor) = predecessor {
+                predecessor.closed().await;
                 tracing::info!("the old process has ended");
             }
-            shared.gone.cancel();
+            shared.predecessor_exited.cancel();
         };
-        // The next process takes the end of this one for the end of all before it.
-        let ends_for_good = async {
+        // A successor assumes that all earlier processes have exited once this one has. If there is a
+        // successor, keep waiting for the predecessor even during the drain.
+        let drain_without_successor = async {
             draining.cancelled().await;
-            if shared.followed.is_cancelled() {
+            if shared.superseded.is_cancelled() {
                 pending::<()>().await;
             }
         };
-        let until_gone = async {
+        let watch_predecessor = async {
             tokio::select! {
-                () = gone => {}
-                () = ends_for_good => {}
+                () = predecessor_exit => {}
+                () = drain_without_successor => {}
             }
         };
-        tokio::join!(until_gone, shared.until_followed(&shutdown));
+        tokio::join!(watch_predecessor, shared.accept_successors(&shutdown));
         Ok(())
     }
 }
 
 impl Shared {
-    /// Has the old process go once this one is ready. Returns the line to it, which ends when it does.
-    async fn replace(&self) -> Result<Option<Channel>, BoxError> {
-        let Some(line) = locked(&self.before).take() else { return Ok(None) };
-        if timeout(SERVES_WITHIN, self.serves.cancelled()).await.is_err() {
-            let seconds = SERVES_WITHIN.as_secs();
+    /// Waits until this process is ready, then takes control from the old one. Returns the channel, which
+    /// closes when the old process exits.
+    async fn replace_predecessor(&self) -> Result<Option<Channel>, BoxError> {
+        let Some(channel) = lock(&self.predecessor).take() else { return Ok(None) };
+        if timeout(READY_TIMEOUT, self.ready.cancelled()).await.is_err() {
+            let seconds = READY_TIMEOUT.as_secs();
             return Err(format!(
                 "it was not ready for clients within {seconds} s; the old process keeps running"
             )
             .into());
         }
-        let answer = async {
-            line.send(&Message::Serving, &[]).await?;
-            self.told.cancel();
-            line.receive().await
+        let reply = async {
+            channel.send(&Message::Serving, &[]).await?;
+            self.predecessor_notified.cancel();
+            channel.receive().await
         };
-        match timeout(SILENT_WITHIN, answer).await {
+        match timeout(RELEASE_TIMEOUT, reply).await {
             Ok(Ok(Some((Message::Yours { note }, _)))) => {
-                *locked(&self.noted) = note;
+                *lock(&self.predecessor_note) = note;
                 tracing::info!("this process has taken over");
             }
-            // It has served to its end, and nobody else is there to go on.
+            // Take control anyway: the old process has stopped serving, and no other process can continue.
             _ => tracing::warn!("the old process did not confirm its exit"),
         }
-        self.told.cancel();
-        // Whoever connects there now would wait in vain.
-        locked(&self.received).clear();
-        self.alone.cancel();
-        Ok(Some(line))
+        self.predecessor_notified.cancel();
+        // Close unclaimed sockets, or clients that connect to them would hang.
+        lock(&self.inherited).clear();
+        self.control_acquired.cancel();
+        Ok(Some(channel))
     }
 
-    /// Lets new processes in, until one of them has taken over, or this one drains for another reason.
-    async fn until_followed(&self, shutdown: &Shutdown) {
+    /// Accepts takeover requests until one succeeds, or this process drains for another reason.
+    async fn accept_successors(&self, shutdown: &Shutdown) {
         let draining = shutdown.draining();
-        let door = match TakeoverListener::open(&self.folder) {
-            Ok(door) => door,
+        let listener = match TakeoverListener::open(&self.dir) {
+            Ok(listener) => listener,
             Err(error) => {
-                let folder = self.folder.display();
-                tracing::warn!(%folder, %error, "no other process can take over from this one");
+                let dir = self.dir.display();
+                tracing::warn!(folder = %dir, %error, "no other process can take over from this one");
                 return draining.cancelled().await;
             }
         };
         loop {
-            let line = match draining.run_until_cancelled(door.accept()).await {
+            let channel = match draining.run_until_cancelled(listener.accept()).await {
                 None => return,
-                Some(Ok(line)) => line,
+                Some(Ok(channel)) => channel,
                 Some(Err(error)) => {
                     tracing::warn!(%error, "another process cannot take over at the moment");
-                    sleep(PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
-            let handed_over = draining.run_until_cancelled(self.hand_over(&line)).await;
-            match handed_over {
-                // The other process takes the end of the line for its turn.
-                None => return self.end_turns().await,
-                Some(Ok(())) => return self.leave(line, shutdown).await,
+            let result = draining.run_until_cancelled(self.hand_over(&channel)).await;
+            match result {
+                // The successor takes control when the channel closes, so wait for all turns first.
+                None => return self.wait_for_turns().await,
+                Some(Ok(())) => return self.release_control(channel, shutdown).await,
                 Some(Err(error)) => {
                     tracing::warn!(%error, "another process did not take over; this one keeps running")
                 }
@@ -156,76 +161,77 @@ impl Shared {
         }
     }
 
-    /// Gives everything to a new process, and returns when that is ready.
-    async fn hand_over(&self, line: &Channel) -> io::Result<()> {
-        let hello = timeout(HANDED_WITHIN, line.receive()).await??;
+    /// Sends all sockets to a new process and waits until it is ready.
+    async fn hand_over(&self, channel: &Channel) -> io::Result<()> {
+        let hello = timeout(TRANSFER_TIMEOUT, channel.receive()).await??;
         match hello {
             Some((Message::Hello { version: VERSION }, _)) => {}
             Some((other, _)) => return Err(unexpected(&other)),
             None => return Err(io::Error::other("it exited without a message")),
         }
-        tracing::info!(pid = line.peer(), "another process is about to take over");
-        if timeout(PREPARED_WITHIN, self.prepare()).await.is_err() {
+        tracing::info!(pid = channel.peer_pid(), "another process is about to take over");
+        if timeout(PREPARE_TIMEOUT, self.prepare()).await.is_err() {
             tracing::warn!("the handover to the new process is incomplete");
         }
-        timeout(HANDED_WITHIN, self.send_sockets(line)).await??;
-        // The other process gives up first.
-        match timeout(SERVES_WITHIN * 2, line.receive()).await?? {
+        timeout(TRANSFER_TIMEOUT, self.send_sockets(channel)).await??;
+        // Wait twice as long, so that the new process times out first.
+        match timeout(READY_TIMEOUT * 2, channel.receive()).await?? {
             Some((Message::Serving, _)) => Ok(()),
             Some((other, _)) => Err(unexpected(&other)),
             None => Err(io::Error::other("it has ended before it was ready")),
         }
     }
 
-    async fn send_sockets(&self, line: &Channel) -> io::Result<()> {
+    async fn send_sockets(&self, channel: &Channel) -> io::Result<()> {
         for sockets in self.sockets().chunks(SOCKETS_MAX) {
             let (names, sockets): (Vec<_>, Vec<_>) = sockets.iter().cloned().unzip();
-            line.send(&Message::Sockets { names }, &sockets).await?;
+            channel.send(&Message::Sockets { names }, &sockets).await?;
         }
-        line.send(&Message::Complete, &[]).await
+        channel.send(&Message::Complete, &[]).await
     }
 
     async fn prepare(&self) {
-        let preparing = locked(&self.preparing).clone();
-        for sender in preparing {
-            let (ready, prepared) = oneshot::channel();
-            // Who has ended has nothing to prepare.
-            if sender.send(ready).await.is_ok() {
-                drop(prepared.await);
+        let subscribers = lock(&self.subscribers).clone();
+        for sender in subscribers {
+            let (preparation, completion) = oneshot::channel();
+            // A subscriber that has exited needs no preparation.
+            if sender.send(preparation).await.is_ok() {
+                drop(completion.await);
             }
         }
     }
 
     fn sockets(&self) -> Vec<(String, Arc<OwnedFd>)> {
-        let kept = locked(&self.kept);
-        let named = kept
+        let retained = lock(&self.retained);
+        let named_sockets = retained
             .iter()
             .flatten()
             .flat_map(|(name, sockets)| sockets.iter().map(move |socket| (name.clone(), Arc::clone(socket))));
-        named.collect()
+        named_sockets.collect()
     }
 
-    /// Ends this process, and gives the next one the word as soon as nobody has a turn here any more.
-    async fn leave(&self, line: Channel, shutdown: &Shutdown) {
-        tracing::info!(pid = line.peer(), "the other process is ready; this one ends");
-        // Before anybody hears of the end, since it is another end then.
-        self.followed.cancel();
-        if let Some(pid) = line.peer() {
+    /// Starts this process's shutdown, and passes control to the successor once every `Turn` is dropped.
+    async fn release_control(&self, channel: Channel, shutdown: &Shutdown) {
+        tracing::info!(pid = channel.peer_pid(), "the other process is ready; this one ends");
+        // Set this before requesting shutdown, because tasks shut down differently after a takeover.
+        self.superseded.cancel();
+        if let Some(pid) = channel.peer_pid() {
             systemd::notify(&format!("MAINPID={pid}"));
         }
         shutdown.request();
-        self.end_turns().await;
-        let note = locked(&self.note).clone();
-        if let Err(error) = line.send(&Message::Yours { note }, &[]).await {
+        self.wait_for_turns().await;
+        let note = lock(&self.note).clone();
+        if let Err(error) = channel.send(&Message::Yours { note }, &[]).await {
             tracing::warn!(%error, "could not confirm the takeover to the new process");
         }
-        self.silent.cancel();
-        // It ends with the process and not before, since the other one then opens what only one can have open.
-        mem::forget(line);
+        self.control_released.cancel();
+        // Keep the channel open until the process exits. When it closes, the successor opens exclusive
+        // resources.
+        mem::forget(channel);
     }
 
-    /// Waits until nobody in this process has a turn any more.
-    async fn end_turns(&self) {
+    /// Waits until every `Turn` in this process is dropped.
+    async fn wait_for_turns(&self) {
         self.turns.close();
         self.turns.wait().await;
     }

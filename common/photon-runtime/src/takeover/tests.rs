@@ -1,4 +1,4 @@
-//! Both processes of a takeover, in one.
+//! Tests that run both sides of a takeover in one process.
 
 use std::{net::Ipv4Addr, time::Duration};
 
@@ -7,84 +7,83 @@ use tokio::{net::TcpStream, task::yield_now};
 
 use super::{
     channel::{Message, VERSION},
-    listener::enter,
+    listener::connect_to_predecessor,
     *,
 };
 use crate::tasks::Tasks;
 
-/// A process that runs.
-struct Running {
+struct TestProcess {
     takeover: Takeover,
     shutdown: Shutdown,
     tasks: Tasks,
 }
 
-fn run(takeover: Takeover) -> Running {
+fn run(takeover: Takeover) -> TestProcess {
     let shutdown = Shutdown::default();
     let tasks = Tasks::new(shutdown.clone());
     tasks.spawn("takeover", takeover.clone().run(shutdown.clone()));
-    Running { takeover, shutdown, tasks }
+    TestProcess { takeover, shutdown, tasks }
 }
 
-/// A process that has been given what the one that runs has.
-async fn next(folder: &Path) -> Takeover {
+/// Returns a successor that has received the running process's sockets.
+async fn begin_successor(dir: &Path) -> Takeover {
     loop {
-        let next = Takeover::begin(Some(folder)).await;
-        if next.is_under_way() {
-            return next;
+        let successor = Takeover::begin(Some(dir)).await;
+        if successor.is_in_progress() {
+            return successor;
         }
-        // The other one has not opened its door yet.
+        // The old process has not bound its takeover socket yet.
         yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn client_that_waits_is_served_by_the_next_process() {
-    let folder = TempDir::new().unwrap();
-    let old = run(Takeover::begin(Some(folder.path())).await);
+async fn successor_accepts_queued_connection() {
+    let dir = TempDir::new().unwrap();
+    let old = run(Takeover::begin(Some(dir.path())).await);
     let listener = old.takeover.listen("port", (Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let _client = TcpStream::connect(address).await.unwrap();
     let turn = old.takeover.turn().await;
 
-    let new = run(next(folder.path()).await);
-    let taken = new.takeover.listen("port", address).await.unwrap();
+    let new = run(begin_successor(dir.path()).await);
+    let inherited = new.takeover.listen("port", address).await.unwrap();
     assert!(!new.takeover.has_more() && !old.shutdown.is_requested());
     old.takeover.note("first".to_owned());
     new.takeover.succeed().await;
     old.shutdown.requested().await;
-    assert!(old.takeover.is_followed());
+    assert!(old.takeover.is_superseded());
     old.takeover.release();
     drop(listener);
-    taken.accept().await.unwrap();
+    inherited.accept().await.unwrap();
 
-    assert!(new.takeover.is_under_way());
+    assert!(new.takeover.is_in_progress());
     old.takeover.note("last".to_owned());
     drop(turn);
     drop(new.takeover.turn().await);
-    assert_eq!(new.takeover.noted(), "last");
+    assert_eq!(new.takeover.predecessor_note(), "last");
     old.shutdown.stop();
-    old.takeover.silent(&old.shutdown.draining()).await;
+    old.takeover.control_released(&old.shutdown.draining()).await;
     assert_eq!(old.tasks.join(Duration::from_secs(60)).await, [""; 0]);
 }
 
 #[tokio::test]
-async fn process_that_dies_before_it_serves_changes_nothing() {
-    let folder = TempDir::new().unwrap();
-    let old = run(Takeover::begin(Some(folder.path())).await);
+async fn successor_crash_before_ready_has_no_effect() {
+    let dir = TempDir::new().unwrap();
+    let old = run(Takeover::begin(Some(dir.path())).await);
     for _ in 0..2 {
-        drop(next(folder.path()).await);
+        drop(begin_successor(dir.path()).await);
     }
-    assert!(!old.takeover.is_followed() && !old.shutdown.is_requested());
+    assert!(!old.takeover.is_superseded() && !old.shutdown.is_requested());
 }
 
 #[tokio::test]
-async fn process_that_speaks_otherwise_gets_nothing() {
-    let folder = TempDir::new().unwrap();
-    let old = run(Takeover::begin(Some(folder.path())).await);
-    drop(next(folder.path()).await);
-    let line = enter(folder.path()).unwrap().unwrap();
-    line.send(&Message::Hello { version: VERSION + 1 }, &[]).await.unwrap();
-    assert!(!matches!(line.receive().await, Ok(Some(_))));
-    assert!(!old.takeover.is_followed());
+async fn other_protocol_version_is_rejected() {
+    let dir = TempDir::new().unwrap();
+    let old = run(Takeover::begin(Some(dir.path())).await);
+    drop(begin_successor(dir.path()).await);
+    let channel = connect_to_predecessor(dir.path()).unwrap().unwrap();
+    channel.send(&Message::Hello { version: VERSION + 1 }, &[]).await.unwrap();
+    assert!(!matches!(channel.receive().await, Ok(Some(_))));
+    assert!(!old.takeover.is_superseded());
 }

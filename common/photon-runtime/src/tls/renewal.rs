@@ -1,7 +1,7 @@
-//! Takes a certificate that was renewed in its files, without a restart and without a lost connection.
+//! Reloads a renewed certificate without restarting or dropping connections.
 //!
-//! The new one is checked as the first one was, against the CA that the process began with, and must name the same process. Until
-//! both files are right, the old one is shown.
+//! The new certificate is validated like the first, against the CA loaded at startup, and must have the same
+//! identity. The old one stays in use until both files are valid.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -13,18 +13,18 @@ use crate::{
     config::{ConfigError, TlsConfig},
     errors::chain,
     pki::Certified,
-    reload::{LOOK_EVERY, follow},
+    reload::{POLL_INTERVAL, watch_files},
     text::read_text,
 };
 
-/// A certificate that expires sooner would not last through the start.
-const START: Duration = Duration::from_secs(2);
+/// A certificate that expires within this margin would not outlast startup.
+const STARTUP_MARGIN: Duration = Duration::from_secs(2);
 
 impl Tls {
-    /// Shows what the files have whenever they change, for ever.
-    pub(crate) async fn follow(self: Arc<Self>, config: TlsConfig) {
+    /// Reloads the certificate and key whenever their files change, and never returns.
+    pub(crate) async fn reload_on_change(self: Arc<Self>, config: TlsConfig) {
         let (Some(cert), Some(key)) = (config.cert, config.key) else { return };
-        follow(&[&cert, &key], || match self.renew(&cert, &key) {
+        watch_files(&[&cert, &key], || match self.reload(&cert, &key) {
             Ok(true) => tracing::info!(expires_s = self.expires_s(), "a new certificate is shown"),
             Ok(false) => {}
             Err(error) => tracing::warn!(error = %chain(&error), "the old certificate is still shown"),
@@ -32,33 +32,37 @@ impl Tls {
         .await;
     }
 
-    /// Whether the files have another certificate, which is shown now.
-    fn renew(&self, cert: &Path, key: &Path) -> Result<bool, ConfigError> {
-        let (cert, key) = (PemFile::read("tls.cert", cert)?, PemFile::read("tls.key", key)?);
+    /// Installs the certificate from the files, and returns whether it changed.
+    fn reload(&self, cert: &Path, key: &Path) -> Result<bool, ConfigError> {
+        let cert = PemFile::read("tls.cert", cert)?;
+        let key = PemFile::read("tls.key", key)?;
         let certificates = cert.certificates()?;
-        if certificates == self.shown.current().cert {
+        if certificates == self.certificate.current().cert {
             return Ok(false);
         }
         let identity = cert.identity(&certificates, &self.identity.cluster, &self.identity.service)?;
         if identity != self.identity {
-            return Err(cert.wrong(format!("it is {identity}, and this process is {}", self.identity)));
+            return Err(cert.error(format!("it is {identity}, and this process is {}", self.identity)));
         }
-        cert.check_signature(&certificates, self.members.as_ref())?;
-        self.shown.replace(&cert.bytes, &key.bytes).map_err(|error| key.unfit(&error))?;
+        cert.check_signature(&certificates, self.mutual_verifier.as_ref())?;
+        self.certificate.replace(&cert.bytes, &key.bytes).map_err(|error| key.key_error(&error))?;
         Ok(true)
     }
 }
 
-/// Waits while a certificate has expired that the cloud renews: after a long pause, all processes of a machine start at once.
-pub(crate) async fn until_renewed(cert: &Path) {
+/// Waits until an expired, automatically renewed certificate is replaced. After long downtime, a node's
+/// services start at the same time as the process that renews their certificates.
+pub(crate) async fn wait_for_renewal(cert: &Path) {
     let has_expired = || {
-        let certified = read_text(cert).ok().and_then(|text| Certified::of_pem(&text).ok());
-        certified.is_some_and(|it| it.expires_unix_s < UnixTime::now().as_secs() + START.as_secs())
+        let certificate = read_text(cert).ok().and_then(|text| Certified::of_pem(&text).ok());
+        certificate.is_some_and(|certificate| {
+            certificate.expires_unix_s < UnixTime::now().as_secs() + STARTUP_MARGIN.as_secs()
+        })
     };
     if has_expired() {
         tracing::warn!(file = %cert.display(), "the certificate has expired; waiting until photon-join renews it");
     }
     while has_expired() {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

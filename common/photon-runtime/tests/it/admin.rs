@@ -1,4 +1,4 @@
-//! The admin port: alive, ready or why not, and metrics.
+//! The admin port: liveness, readiness and metrics.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ use tonic_health::pb::{
 };
 
 use crate::{
-    cloud::{Cloud, client, soon},
+    cloud::{Cloud, client, with_timeout},
     probe::{Probe, WHO},
 };
 
@@ -22,17 +22,17 @@ async fn get(address: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
 #[tokio::test]
-async fn readiness_names_every_condition_and_follows_it() {
+async fn readyz_reports_each_condition() {
     let cloud = Cloud::new();
     let process = cloud.start("readiness").await;
-    let late = process.health().condition("late");
+    let condition = process.health().condition("late");
     let (status, body) = get(process.admin_address(), "/readyz").await;
     let body: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(status, 503);
@@ -41,44 +41,46 @@ async fn readiness_names_every_condition_and_follows_it() {
     assert_eq!(body["service"], "probe");
     assert_eq!(body["node"], "1");
     assert_eq!(body["grpc"], process.grpc_address().to_string());
-    late.ok();
-    soon("readiness", async { while get(process.admin_address(), "/readyz").await.0 != 200 {} }).await;
+    condition.ok();
+    with_timeout("readiness", async { while get(process.admin_address(), "/readyz").await.0 != 200 {} })
+        .await;
     assert_eq!(get(process.admin_address(), "/livez").await.0, 200);
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn who_can_only_start_a_command_learns_whether_the_process_is_ready() {
+async fn check_ready_exit_code_reflects_readiness() {
     let cloud = Cloud::new();
     let process = cloud.start("asked").await;
     let file = cloud.write("asked.toml", &toml::to_string(&cloud.config("asked")).unwrap());
-    let ask = async |address: SocketAddr| {
+    let check_ready = async |address: SocketAddr| {
         let set = vec![format!("server.admin_listen={address}")];
         let args = ServeArgs { config: Some(file.clone()), set, check_ready: true, ..ServeArgs::default() };
         let code = tokio::task::spawn_blocking(|| run_with::<Probe>(args)).await.unwrap();
         format!("{code:?}")
     };
-    let (ready, not_ready) = ("ExitCode(unix_exit_status(0))", "ExitCode(unix_exit_status(1))");
-    let late = process.health().condition("late");
-    assert_eq!(ask(process.admin_address()).await, not_ready);
-    late.ok();
-    soon("readiness", async { while ask(process.admin_address()).await != ready {} }).await;
-    let gone = process.admin_address();
+    let ready = "ExitCode(unix_exit_status(0))";
+    let not_ready = "ExitCode(unix_exit_status(1))";
+    let condition = process.health().condition("late");
+    assert_eq!(check_ready(process.admin_address()).await, not_ready);
+    condition.ok();
+    with_timeout("readiness", async { while check_ready(process.admin_address()).await != ready {} }).await;
+    let closed_address = process.admin_address();
     process.stop().await.unwrap();
-    assert_eq!(ask(gone).await, not_ready);
+    assert_eq!(check_ready(closed_address).await, not_ready);
 }
 
 #[tokio::test]
-async fn health_check_says_why_the_process_is_not_ready() {
+async fn health_check_includes_readiness_report() {
     let cloud = Cloud::new();
     let process = cloud.start("why").await;
     process.health().condition("late").not_ready("it has not come – yet");
     let operator = client(&process, &cloud.operator()).await;
     let mut health = HealthClient::new(operator.0.clone());
-    let answer = health.check(HealthCheckRequest::default()).await.unwrap();
-    let report = answer.metadata().get_bin(PROCESS_METADATA).unwrap().to_bytes().unwrap();
+    let response = health.check(HealthCheckRequest::default()).await.unwrap();
+    let report = response.metadata().get_bin(PROCESS_METADATA).unwrap().to_bytes().unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
-    assert_eq!(answer.get_ref().status(), ServingStatus::NotServing);
+    assert_eq!(response.get_ref().status(), ServingStatus::NotServing);
     assert_eq!(report["conditions"]["late"]["reason"], "it has not come – yet");
     assert_eq!((&report["service"], &report["node"]), (&Value::from("probe"), &Value::from("1")));
     process.stop().await.unwrap();
@@ -90,9 +92,9 @@ async fn metrics_count_calls_by_rpc_and_code() {
     let process = cloud.start("metrics").await;
     let operator = client(&process, &cloud.operator()).await;
     operator.call(WHO).await.unwrap();
-    let stranger = client(&process, &cloud.anonymous()).await;
-    stranger.call(WHO).await.unwrap_err();
-    stranger.call("/made/up").await.unwrap_err();
+    let anonymous = client(&process, &cloud.anonymous()).await;
+    anonymous.call(WHO).await.unwrap_err();
+    anonymous.call("/made/up").await.unwrap_err();
     let (_, text) = get(process.admin_address(), "/metrics").await;
     for line in [
         "probe_grpc_calls_total{rpc=\"/photon.test.Probe/Who\",code=\"Ok\"} 1\n",

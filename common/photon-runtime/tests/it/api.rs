@@ -1,4 +1,4 @@
-//! The control API in JSON, for programs that have no client of gRPC.
+//! The JSON form of the control API.
 
 use std::future::poll_fn;
 
@@ -8,44 +8,46 @@ use tonic::{body::Body, transport::Channel};
 use tower::Service as _;
 
 use crate::{
-    cloud::{Cloud, endpoint, soon},
+    cloud::{Cloud, endpoint, with_timeout},
     probe::{COUNT, WAIT, WHO, gate},
 };
 
 const JSON: &str = "application/json";
-const DOCUMENT: &str = "/openapi.json";
-/// What a stream without an end has until its deadline.
-const ENDLESS: &str = "{\"result\":{\"value\":\"first\"}}\n{\"error\":{\"code\":\"deadline_exceeded\"";
+const OPENAPI_PATH: &str = "/openapi.json";
+/// The start of the response of an endless stream that reaches its deadline.
+const TIMED_OUT_STREAM: &str =
+    "{\"result\":{\"value\":\"first\"}}\n{\"error\":{\"code\":\"deadline_exceeded\"";
 
-/// Asks by a method and a path, with a body of some kind; returns the answer's code and all of its body.
-async fn ask(
+/// Sends an HTTP request, and returns the response's status and complete body.
+async fn send(
     process: &Process,
     credentials: &ClientTls,
     (method, path): (&str, &str),
-    (kind, body): (&str, &'static str),
+    (content_type, body): (&str, &'static str),
 ) -> (StatusCode, String) {
     let mut channel: Channel = endpoint(process, credentials).connect().await.unwrap();
     let mut request = Request::builder().method(method).uri(path).header("connect-timeout-ms", "1000");
     if let Some(token) = &credentials.token {
         request = request.header("authorization", format!("Bearer {}", token.expose()));
     }
-    if !kind.is_empty() {
-        request = request.header(CONTENT_TYPE, kind);
+    if !content_type.is_empty() {
+        request = request.header(CONTENT_TYPE, content_type);
     }
     let request = request.body(Body::new(axum::body::Body::from(body))).unwrap();
     poll_fn(|context| channel.poll_ready(context)).await.unwrap();
-    let answer = channel.call(request).await.unwrap();
-    let code = answer.status();
-    let body = axum::body::to_bytes(axum::body::Body::new(answer.into_body()), usize::MAX);
-    (code, String::from_utf8(soon("the answer", body).await.unwrap().to_vec()).unwrap())
+    let response = channel.call(request).await.unwrap();
+    let code = response.status();
+    let body = axum::body::to_bytes(axum::body::Body::new(response.into_body()), usize::MAX);
+    let bytes = with_timeout("the response", body).await.unwrap();
+    (code, String::from_utf8(bytes.to_vec()).unwrap())
 }
 
 #[tokio::test]
-async fn every_call_is_there_in_json() {
+async fn serves_rpcs_as_json_to_authenticated_callers() {
     let cloud = Cloud::new();
     let process = cloud.start("api").await;
     gate("api").open.add_permits(1);
-    for (method, path, kind, body, code, answer) in [
+    for (method, path, content_type, body, code, expected) in [
         ("POST", WHO, JSON, "{}", 200, r#"{"value":"admin ada"}"#),
         ("POST", WHO, "", "", 200, r#"{"value":"admin ada"}"#),
         ("POST", WAIT, JSON, r#"{"value":"echo"}"#, 200, r#"{"value":"echo"}"#),
@@ -53,27 +55,27 @@ async fn every_call_is_there_in_json() {
         ("POST", WHO, JSON, "{}{}", 400, "trailing data after"),
         ("POST", WHO, "text/plain", "{}", 415, "must be application/json"),
         ("GET", WHO, "", "", 405, "this path takes POST"),
-        ("POST", COUNT, JSON, "{}", 200, ENDLESS),
-        ("GET", DOCUMENT, "", "", 200, "\"/photon.test.Probe/Who\": {"),
-        ("POST", DOCUMENT, JSON, "{}", 405, "this path takes GET"),
+        ("POST", COUNT, JSON, "{}", 200, TIMED_OUT_STREAM),
+        ("GET", OPENAPI_PATH, "", "", 200, "\"/photon.test.Probe/Who\": {"),
+        ("POST", OPENAPI_PATH, JSON, "{}", 405, "this path takes GET"),
     ] {
-        let found = ask(&process, &cloud.operator(), (method, path), (kind, body)).await;
-        assert_eq!(found.0.as_u16(), code, "{method} {path} {body}: {}", found.1);
-        assert!(found.1.contains(answer), "{method} {path} {body}: {}", found.1);
-        let stranger = ask(&process, &cloud.anonymous(), (method, path), (kind, body)).await;
-        assert_eq!(stranger.0, StatusCode::UNAUTHORIZED, "{method} {path}");
-        assert!(stranger.1.starts_with(r#"{"code":"unauthenticated""#), "{method} {path}: {}", stranger.1);
+        let (status, text) = send(&process, &cloud.operator(), (method, path), (content_type, body)).await;
+        assert_eq!(status.as_u16(), code, "{method} {path} {body}: {text}");
+        assert!(text.contains(expected), "{method} {path} {body}: {text}");
+        let (status, text) = send(&process, &cloud.anonymous(), (method, path), (content_type, body)).await;
+        assert_eq!(status, StatusCode::UNAUTHORIZED, "{method} {path}");
+        assert!(text.starts_with(r#"{"code":"unauthenticated""#), "{method} {path}: {text}");
     }
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn what_processes_ask_each_other_is_not_there_in_json() {
+async fn internal_services_are_not_served_as_json() {
     let cloud = Cloud::new();
     let process = cloud.start("api-internal").await;
-    let (_, document) = ask(&process, &cloud.operator(), ("GET", DOCUMENT), ("", "")).await;
+    let (_, document) = send(&process, &cloud.operator(), ("GET", OPENAPI_PATH), ("", "")).await;
     assert!(!document.contains("grpc.health"), "{document}");
     let health = ("POST", "/grpc.health.v1.Health/Check");
-    assert_eq!(ask(&process, &cloud.operator(), health, (JSON, "{}")).await.0, StatusCode::NOT_FOUND);
+    assert_eq!(send(&process, &cloud.operator(), health, (JSON, "{}")).await.0, StatusCode::NOT_FOUND);
     process.stop().await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Certificates change under a process that runs, and count only while the roster names their keys.
+//! Certificate renewal in a running process, and revocation through the roster.
 
 use std::{
     fs,
@@ -8,20 +8,20 @@ use std::{
 use photon_runtime::{
     Identity, Process, Tls,
     pki::{self, Certified, Issued, Leaf, Validity},
-    roster::{Listed, Roster},
+    roster::{Roster, RosterNode},
 };
 use tokio::time::{sleep, timeout};
 use tonic::service::interceptor::InterceptedService;
 
 use crate::{
-    cloud::{Client, Cloud, client, endpoint, leaf, soon},
+    cloud::{Client, Cloud, client, endpoint, leaf, with_timeout},
     probe::{Config, LAST, Probe, WHO},
 };
 
-const SHORT: Duration = Duration::from_secs(4);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const SHORT_LIFETIME: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Gives the probe a certificate with a new key; returns when it expires.
+/// Writes a new certificate and key for the probe service, and returns the expiry time.
 fn certify(cloud: &Cloud, node: &str, lifetime: Duration) -> u64 {
     let leaf = Leaf {
         identity: Identity::new("photon", "probe", node).unwrap(),
@@ -37,89 +37,96 @@ fn certify(cloud: &Cloud, node: &str, lifetime: Duration) -> u64 {
 
 async fn until_expired(expires_s: u64) {
     while SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() <= expires_s {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A configuration whose roster names the keys of these certificates.
-fn naming(cloud: &Cloud, certificates: &[&Issued]) -> Config {
-    let keys = certificates.iter().map(|it| Certified::of_pem(&it.cert_pem).unwrap().key_sha256).collect();
-    let machine = Listed { name: "m1".to_owned(), address: [10, 0, 0, 1].into(), voter: true, keys };
-    let (new, file) = (
-        cloud.write("new", &Roster { machines: vec![machine] }.text()),
-        cloud.folder.path().join("machines.toml"),
-    );
-    fs::rename(new, &file).unwrap();
+/// Writes a roster that lists the certificates' keys, and returns a configuration that uses it.
+fn write_roster(cloud: &Cloud, certificates: &[&Issued]) -> Config {
+    let keys = certificates
+        .iter()
+        .map(|certificate| Certified::of_pem(&certificate.cert_pem).unwrap().key_sha256)
+        .collect();
+    let node = RosterNode { name: "m1".to_owned(), address: [10, 0, 0, 1].into(), voter: true, keys };
+    let temp_file = cloud.write("new", &Roster { machines: vec![node] }.text());
+    let file = cloud.dir.path().join("machines.toml");
+    fs::rename(temp_file, &file).unwrap();
     let mut config = cloud.config("certificates");
     config.auth.machines_file = Some(file);
     config
 }
 
 #[tokio::test]
-async fn renewed_certificate_is_shown_at_both_ends_of_new_connections_and_old_ones_stay() {
+async fn renewal_applies_to_new_connections_and_keeps_open_ones() {
     let cloud = Cloud::new();
-    let expires_s = certify(&cloud, "1", SHORT);
+    let expires_s = certify(&cloud, "1", SHORT_LIFETIME);
     let config = cloud.config("renewed");
-    // What a service would call others with. It was given out before the renewal.
-    let own = Tls::load(&config.tls, &config.auth, "probe").unwrap().unwrap().client();
+    // The service's client credentials, obtained before the renewal.
+    let credentials = Tls::load(&config.tls, &config.auth, "probe").unwrap().unwrap().client();
     let process = cloud.start("renewed").await;
-    let later = Client(InterceptedService::new(endpoint(&process, &own).connect_lazy(), own.bearer()));
-    let open = client(&process, &own).await;
-    let mut stream = open.stream(LAST).await.unwrap();
+    let lazy_client = Client(InterceptedService::new(
+        endpoint(&process, &credentials).connect_lazy(),
+        credentials.bearer(),
+    ));
+    let connected_client = client(&process, &credentials).await;
+    let mut stream = connected_client.stream(LAST).await.unwrap();
     assert_eq!(stream.message().await.unwrap().as_deref(), Some("first"));
 
-    certify(&cloud, "1", 100 * SHORT);
+    certify(&cloud, "1", 100 * SHORT_LIFETIME);
     until_expired(expires_s).await;
-    assert_eq!(later.call(WHO).await.unwrap(), "service probe/1");
-    timeout(LOOK_EVERY, stream.message()).await.expect_err("the stream has ended");
+    assert_eq!(lazy_client.call(WHO).await.unwrap(), "service probe/1");
+    timeout(POLL_INTERVAL, stream.message()).await.expect_err("the stream should stay open");
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn certificate_of_another_process_is_not_taken() {
+async fn renewal_with_other_identity_is_ignored() {
     let cloud = Cloud::new();
-    let expires_s = certify(&cloud, "1", SHORT);
+    let expires_s = certify(&cloud, "1", SHORT_LIFETIME);
     let process = cloud.start("another").await;
-    certify(&cloud, "2", 100 * SHORT);
+    certify(&cloud, "2", 100 * SHORT_LIFETIME);
     until_expired(expires_s).await;
-    let refused = endpoint(&process, &cloud.operator()).connect().await.unwrap_err();
-    assert!(format!("{refused:?}").contains("Expired"), "{refused:?}");
+    let error = endpoint(&process, &cloud.operator()).connect().await.unwrap_err();
+    assert!(format!("{error:?}").contains("Expired"), "{error:?}");
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn process_waits_for_a_certificate_that_the_cloud_renews_and_for_no_other() {
+async fn startup_waits_for_renewal_only_with_roster() {
     let cloud = Cloud::new();
     until_expired(certify(&cloud, "1", Duration::ZERO)).await;
-    let refused = Process::start::<Probe>(cloud.config("expired")).await.unwrap_err();
-    assert!(refused.to_string().contains("it has expired"), "{refused}");
-    let mut starting = Box::pin(Process::start::<Probe>(naming(&cloud, &[])));
-    timeout(50 * LOOK_EVERY, &mut starting).await.expect_err("it has not waited");
-    certify(&cloud, "1", 100 * SHORT);
-    soon("the start", starting).await.unwrap().stop().await.unwrap();
+    let error = Process::start::<Probe>(cloud.config("expired")).await.unwrap_err();
+    assert!(error.to_string().contains("it has expired"), "{error}");
+    let mut startup = Box::pin(Process::start::<Probe>(write_roster(&cloud, &[])));
+    timeout(50 * POLL_INTERVAL, &mut startup).await.expect_err("startup should wait for the renewal");
+    certify(&cloud, "1", 100 * SHORT_LIFETIME);
+    with_timeout("the start", startup).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn certificate_counts_while_the_roster_names_its_key_also_on_connections_that_are_open() {
+async fn roster_changes_apply_to_open_connections() {
     let cloud = Cloud::new();
-    let [stays, goes, comes] = ["flashdns"; 3].map(|service| leaf(&cloud.ca, "photon", service));
-    let process = Process::start::<Probe>(naming(&cloud, &[&stays, &goes])).await.unwrap();
-    let (staying, going) =
-        (client(&process, &cloud.holder(&stays)).await, client(&process, &cloud.holder(&goes)).await);
-    let mut stream = going.stream(LAST).await.unwrap();
+    let retained_cert = leaf(&cloud.ca, "photon", "flashdns");
+    let removed_cert = leaf(&cloud.ca, "photon", "flashdns");
+    let added_cert = leaf(&cloud.ca, "photon", "flashdns");
+    let process =
+        Process::start::<Probe>(write_roster(&cloud, &[&retained_cert, &removed_cert])).await.unwrap();
+    let retained_client = client(&process, &cloud.with_certificate(&retained_cert)).await;
+    let removed_client = client(&process, &cloud.with_certificate(&removed_cert)).await;
+    let mut stream = removed_client.stream(LAST).await.unwrap();
     assert_eq!(stream.message().await.unwrap().as_deref(), Some("first"));
 
-    // A new machine calls before this one has heard of it.
-    let coming = client(&process, &cloud.holder(&comes)).await;
-    naming(&cloud, &[&stays, &comes]);
-    assert_eq!(coming.call(WHO).await.unwrap(), "service flashdns/1");
-    soon("the end of the stream", stream.message()).await.unwrap_err();
-    going.call(WHO).await.unwrap_err();
+    // A new node connects before the local roster lists it.
+    let added_client = client(&process, &cloud.with_certificate(&added_cert)).await;
+    write_roster(&cloud, &[&retained_cert, &added_cert]);
+    assert_eq!(added_client.call(WHO).await.unwrap(), "service flashdns/1");
+    with_timeout("the end of the stream", stream.message()).await.unwrap_err();
+    removed_client.call(WHO).await.unwrap_err();
 
     cloud.write("machines.toml", "no roster");
-    going.call(WHO).await.unwrap_err();
-    for known in [staying, client(&process, &cloud.operator()).await] {
-        known.call(WHO).await.unwrap();
+    removed_client.call(WHO).await.unwrap_err();
+    for trusted_client in [retained_client, client(&process, &cloud.operator()).await] {
+        trusted_client.call(WHO).await.unwrap();
     }
     process.stop().await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! A cloud for one test: a CA, certificates, a token, a running probe, and clients with each kind of credentials.
+//! A cloud for one test: a CA, certificates, a token, a running probe, and clients with each kind of
+//! credentials.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -17,16 +18,16 @@ use tonic_prost::ProstCodec;
 
 use crate::probe::{Config, Probe, ProbeConfig};
 
-/// Longer than anything takes that works.
+/// Long enough that only a hang exceeds it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Cloud {
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) ca: Issued,
     pub(crate) token: Token,
 }
 
-/// A caller of one process.
+/// A gRPC client of one process.
 #[derive(Clone)]
 pub(crate) struct Client(pub(crate) InterceptedService<Channel, BearerToken>);
 
@@ -42,13 +43,13 @@ pub(crate) fn leaf(ca: &Issued, cluster: &str, service: &str) -> Issued {
 
 impl Cloud {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
-        let cloud = Self { folder, ca, token: Token::generate() };
-        let own = leaf(&cloud.ca, "photon", "probe");
+        let cloud = Self { dir, ca, token: Token::generate() };
+        let issued = leaf(&cloud.ca, "photon", "probe");
         cloud.write("ca.crt", &cloud.ca.cert_pem);
-        cloud.write("own.crt", &own.cert_pem);
-        cloud.write("own.key", &own.key_pem);
+        cloud.write("own.crt", &issued.cert_pem);
+        cloud.write("own.key", &issued.key_pem);
         let sha256 = cloud.token.sha256_hex();
         cloud.write(
             "tokens.toml",
@@ -58,13 +59,13 @@ impl Cloud {
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, text).unwrap();
         path
     }
 
     pub(crate) fn config(&self, gate: &str) -> Config {
-        let file = |name: &str| Some(self.folder.path().join(name));
+        let file = |name: &str| Some(self.dir.path().join(name));
         let mut config = Config::default();
         config.tls.cert = file("own.crt");
         config.tls.key = file("own.key");
@@ -78,7 +79,7 @@ impl Cloud {
         Process::start::<Probe>(self.config(gate)).await.unwrap()
     }
 
-    /// Credentials with nothing in them but whom to believe.
+    /// Credentials that contain only the CA certificate.
     pub(crate) fn anonymous(&self) -> ClientTls {
         ClientTls { ca_pem: Some(self.ca.cert_pem.clone().into()), ..ClientTls::default() }
     }
@@ -87,7 +88,7 @@ impl Cloud {
         ClientTls { token: Some(self.token.clone()), ..self.anonymous() }
     }
 
-    pub(crate) fn holder(&self, certificate: &Issued) -> ClientTls {
+    pub(crate) fn with_certificate(&self, certificate: &Issued) -> ClientTls {
         let identity = (certificate.cert_pem.clone().into(), certificate.key_pem.clone().into());
         ClientTls { identity_pem: Some(identity), ..self.anonymous() }
     }
@@ -127,7 +128,9 @@ impl Client {
     }
 }
 
-/// `work`, which must end within [`TIMEOUT`].
-pub(crate) async fn soon<T>(what: &str, work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, work).await.unwrap_or_else(|_elapsed| panic!("{what} takes too long"))
+/// Awaits `work`, and panics if it exceeds [`TIMEOUT`].
+pub(crate) async fn with_timeout<T>(description: &str, work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, work)
+        .await
+        .unwrap_or_else(|_elapsed| panic!("{description} takes too long"))
 }

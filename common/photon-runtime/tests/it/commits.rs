@@ -39,7 +39,7 @@ fn shell(dir: &Path, script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes a commit, and returns the version text that it should have.
+/// Creates a commit, and returns the expected version text.
 fn commit(dir: &Path) -> String {
     shell(dir, "git add Cargo.toml common");
     shell(dir, "git -c user.name=Ada -c user.email=ada@example.org commit --allow-empty -m private-subject");

@@ -1,4 +1,4 @@
-//! What a person reads when the configuration is wrong, to the letter.
+//! The exact error messages for invalid configurations.
 
 use std::fs;
 
@@ -11,35 +11,36 @@ use photon_runtime::{
 
 use crate::probe::{Config, Probe};
 
-const TLS: &str = "auth.tokens_file=/tokens.toml";
+const TOKENS_FILE_SETTING: &str = "auth.tokens_file=/tokens.toml";
 
-/// Loads a file with this text, these variables and these flags.
-fn loaded(file: &str, variables: &[(&str, &str)], settings: &[&str]) -> Result<Config, String> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("probe.toml");
+/// Loads a configuration from a file's text, environment variables and `--set` flags.
+fn load_config(file: &str, variables: &[(&str, &str)], settings: &[&str]) -> Result<Config, String> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("probe.toml");
     fs::write(&path, file).unwrap();
     let variables = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let settings = [TLS].iter().chain(settings).map(|&setting| setting.to_owned()).collect();
+    let settings = [TOKENS_FILE_SETTING].iter().chain(settings).map(|&setting| setting.to_owned()).collect();
     let sources = Sources { service: Probe::NAME, file: Some(path), variables, settings };
     load(&sources, Probe::validate)
-        .map_err(|error| chain(&error).to_string().replace(&folder.path().display().to_string(), "/etc"))
+        .map_err(|error| chain(&error).to_string().replace(&dir.path().display().to_string(), "/etc"))
 }
 
 fn check(file: &str, variables: &[(&str, &str)], settings: &[&str], expected: Expect) {
-    expected.assert_eq(&loaded(file, variables, settings).unwrap_err());
+    expected.assert_eq(&load_config(file, variables, settings).unwrap_err());
 }
 
 #[test]
 fn later_layers_win_key_by_key() {
     let file = "[probe]\nworkers = 1\ngate = \"file\"\n[log]\nfilter = \"warn\"\n";
     let config =
-        loaded(file, &[("PROBE__PROBE__WORKERS", "2"), ("OTHER__X", "1")], &["log.filter=debug"]).unwrap();
+        load_config(file, &[("PROBE__PROBE__WORKERS", "2"), ("OTHER__X", "1")], &["log.filter=debug"])
+            .unwrap();
     assert_eq!((config.probe.workers, config.probe.gate.as_str()), (2, "file"));
     assert_eq!(config.log.filter, "debug");
 }
 
 #[test]
-fn unknown_key_is_refused_with_the_nearest_known_one() {
+fn unknown_key_error_suggests_nearest_key() {
     check(
         "[server]\nlistn = \"127.0.0.1:1\"\n",
         &[],
@@ -69,7 +70,7 @@ fn unknown_key_is_refused_with_the_nearest_known_one() {
 }
 
 #[test]
-fn value_of_a_wrong_type_is_refused_with_what_was_found() {
+fn type_error_shows_actual_value() {
     check(
         "[server]\nrequests_max = \"many\"\n",
         &[],
@@ -123,7 +124,7 @@ fn value_of_a_wrong_type_is_refused_with_what_was_found() {
 }
 
 #[test]
-fn value_that_is_out_of_bounds_is_refused_with_where_it_was_set() {
+fn range_error_names_source_of_value() {
     check(
         "[server]\nmessage_bytes_max = 1\n",
         &[],
@@ -158,7 +159,7 @@ fn value_that_is_out_of_bounds_is_refused_with_where_it_was_set() {
 }
 
 #[test]
-fn what_is_not_safe_is_refused() {
+fn insecure_settings_are_rejected() {
     check(
         "[server]\nlisten = \"0.0.0.0:7000\"\n",
         &[],
@@ -184,13 +185,13 @@ fn what_is_not_safe_is_refused() {
 }
 
 #[test]
-fn server_that_nobody_could_authenticate_to_is_refused() {
+fn config_without_any_authentication_is_rejected() {
     let error = load(&Sources { service: Probe::NAME, ..Sources::default() }, Probe::validate).unwrap_err();
     expect!["auth.tokens_file: found nothing, expected a file of tokens, or a certificate under [tls]: with neither, no client could authenticate"].assert_eq(&error.to_string());
 }
 
 #[test]
-fn file_that_cannot_be_read_or_parsed_is_named() {
+fn read_and_parse_errors_name_the_file() {
     check("[server\n", &[], &[], expect!["/etc/probe.toml: line 1 ([server): unclosed table, expected `]`"]);
     let missing =
         Sources { service: Probe::NAME, file: Some("/nowhere/probe.toml".into()), ..Sources::default() };
@@ -200,7 +201,7 @@ fn file_that_cannot_be_read_or_parsed_is_named() {
 }
 
 #[test]
-fn setting_that_is_no_pair_is_refused() {
+fn set_flag_without_value_is_rejected() {
     check(
         "",
         &[],
@@ -210,10 +211,10 @@ fn setting_that_is_no_pair_is_refused() {
 }
 
 #[test]
-fn printed_configuration_hides_secrets_and_is_read_back() {
-    let config = loaded("", &[], &["probe.password=hunter2"]).unwrap();
-    let printed = toml::to_string_pretty(&config).unwrap();
-    assert!(!printed.contains("hunter2"), "{printed}");
-    assert!(printed.contains("password = \"<hidden>\""), "{printed}");
-    assert!(loaded(&printed, &[], &[]).is_ok());
+fn printed_config_hides_secrets_and_loads() {
+    let config = load_config("", &[], &["probe.password=hunter2"]).unwrap();
+    let text = toml::to_string_pretty(&config).unwrap();
+    assert!(!text.contains("hunter2"), "{text}");
+    assert!(text.contains("password = \"<hidden>\""), "{text}");
+    assert!(load_config(&text, &[], &[]).is_ok());
 }

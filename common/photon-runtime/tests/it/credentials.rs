@@ -1,4 +1,4 @@
-//! Nobody is answered who is not known, by any RPC.
+//! Every RPC requires authentication.
 
 use photon_runtime::{ClientTls, Token, pki, rpc_paths};
 use tonic::Code;
@@ -10,9 +10,10 @@ use crate::{
 
 /// Every RPC of the process: the probe's, and those that the runtime adds.
 fn every_rpc() -> Vec<&'static str> {
-    let added = [tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
-    let added = added.into_iter().flat_map(|set| rpc_paths(set).unwrap()).map(|rpc| &*rpc.path().leak());
-    added.chain([WHO, WAIT, COUNT, LAST, "/photon.test.Probe/None", "/nothing"]).collect()
+    let built_in = [tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
+    let built_in =
+        built_in.into_iter().flat_map(|set| rpc_paths(set).unwrap()).map(|rpc| &*rpc.path().leak());
+    built_in.chain([WHO, WAIT, COUNT, LAST, "/photon.test.Probe/None", "/nothing"]).collect()
 }
 
 async fn codes(client: &Client) -> Vec<Code> {
@@ -27,29 +28,29 @@ async fn codes(client: &Client) -> Vec<Code> {
 async fn every_rpc_without_credentials_is_unauthenticated() {
     let cloud = Cloud::new();
     let process = cloud.start("anonymous").await;
-    let stranger = client(&process, &cloud.anonymous()).await;
-    assert_eq!(codes(&stranger).await, vec![Code::Unauthenticated; every_rpc().len()]);
+    let anonymous = client(&process, &cloud.anonymous()).await;
+    assert_eq!(codes(&anonymous).await, vec![Code::Unauthenticated; every_rpc().len()]);
     assert_eq!(every_rpc().len(), 9);
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn every_rpc_with_a_wrong_token_is_unauthenticated_even_on_a_good_certificate() {
+async fn wrong_token_is_rejected_despite_valid_certificate() {
     let cloud = Cloud::new();
     let process = cloud.start("wrong-token").await;
-    let good = cloud.holder(&leaf(&cloud.ca, "photon", "flashdns"));
-    for base in [cloud.anonymous(), good] {
-        let wrong = client(&process, &ClientTls { token: Some(Token::generate()), ..base }).await;
-        assert_eq!(codes(&wrong).await, vec![Code::Unauthenticated; every_rpc().len()]);
+    let valid_certificate = cloud.with_certificate(&leaf(&cloud.ca, "photon", "flashdns"));
+    for base in [cloud.anonymous(), valid_certificate] {
+        let caller = client(&process, &ClientTls { token: Some(Token::generate()), ..base }).await;
+        assert_eq!(codes(&caller).await, vec![Code::Unauthenticated; every_rpc().len()]);
     }
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn caller_is_who_the_token_or_the_certificate_says() {
+async fn principal_comes_from_token_or_else_certificate() {
     let cloud = Cloud::new();
     let process = cloud.start("known").await;
-    let service = cloud.holder(&leaf(&cloud.ca, "photon", "flashdns"));
+    let service = cloud.with_certificate(&leaf(&cloud.ca, "photon", "flashdns"));
     let both = ClientTls { token: Some(cloud.token.clone()), ..service.clone() };
     for (credentials, expected) in
         [(cloud.operator(), "admin ada"), (service, "service flashdns/1"), (both, "admin ada")]
@@ -61,26 +62,26 @@ async fn caller_is_who_the_token_or_the_certificate_says() {
 }
 
 #[tokio::test]
-async fn certificate_of_another_cluster_by_the_same_ca_is_nobody() {
+async fn certificate_from_other_cluster_is_unauthenticated() {
     let cloud = Cloud::new();
     let process = cloud.start("other-cluster").await;
-    let other = client(&process, &cloud.holder(&leaf(&cloud.ca, "proton", "flashdns"))).await;
-    let refused = other.call(WHO).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unauthenticated);
+    let other = client(&process, &cloud.with_certificate(&leaf(&cloud.ca, "proton", "flashdns"))).await;
+    let error = other.call(WHO).await.unwrap_err();
+    assert_eq!(error.code(), Code::Unauthenticated);
     expect_test::expect![
         "the certificate has no valid identity: it is spiffe://proton/flashdns/1, of another cluster than photon"
     ]
-    .assert_eq(refused.message());
+    .assert_eq(error.message());
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn certificate_of_another_ca_does_not_get_through_the_handshake() {
+async fn certificate_from_other_ca_fails_handshake() {
     let cloud = Cloud::new();
     let process = cloud.start("other-ca").await;
-    let foreign = pki::create_ca("photon", pki::Validity::days(1).unwrap()).unwrap();
-    let credentials = cloud.holder(&leaf(&foreign, "photon", "flashdns"));
-    // In TLS 1.3 the client's part of the handshake ends before the server has judged it.
+    let other_ca = pki::create_ca("photon", pki::Validity::days(1).unwrap()).unwrap();
+    let credentials = cloud.with_certificate(&leaf(&other_ca, "photon", "flashdns"));
+    // In TLS 1.3, the client finishes its handshake before the server verifies its certificate.
     if let Ok(channel) = endpoint(&process, &credentials).connect().await {
         let client =
             Client(tonic::service::interceptor::InterceptedService::new(channel, credentials.bearer()));
@@ -90,14 +91,11 @@ async fn certificate_of_another_ca_does_not_get_through_the_handshake() {
 }
 
 #[tokio::test]
-async fn unknown_rpc_is_unimplemented_for_whoever_is_known() {
+async fn unknown_rpc_is_unimplemented_after_authentication() {
     let cloud = Cloud::new();
     let process = cloud.start("unknown-rpc").await;
     let operator = client(&process, &cloud.operator()).await;
-    let refused = operator.call("/photon.test.Probe/None").await.unwrap_err();
-    assert_eq!(
-        (refused.code(), refused.message()),
-        (Code::Unimplemented, "no RPC /photon.test.Probe/None here")
-    );
+    let error = operator.call("/photon.test.Probe/None").await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unimplemented, "no RPC /photon.test.Probe/None here"));
     process.stop().await.unwrap();
 }

@@ -5,19 +5,19 @@ use std::net::TcpListener;
 use photon_runtime::feature_level::{self, CURRENT, ENDPOINTS_FILE, FeatureLevelError};
 
 use crate::{
-    cloud::{Cloud, leaf, soon},
+    cloud::{Cloud, leaf, with_timeout},
     probe,
 };
 
 /// `Send`, because services call it from their tasks.
 fn require(cloud: &Cloud, level: u32) -> impl Future<Output = Result<(), FeatureLevelError>> + Send {
-    let ca_file = cloud.folder.path().join("ca.crt");
-    let service = cloud.holder(&leaf(&cloud.ca, "photon", "flashdns"));
+    let ca_file = cloud.dir.path().join("ca.crt");
+    let service = cloud.with_certificate(&leaf(&cloud.ca, "photon", "flashdns"));
     async move { feature_level::require(level, &ca_file, &service).await }
 }
 
 #[tokio::test]
-async fn level_needs_an_answer_from_every_process() {
+async fn level_requires_response_from_every_process() {
     let cloud = Cloud::new();
     let first = cloud.start("level-1").await;
     let second = cloud.start("level-2").await;
@@ -75,7 +75,7 @@ async fn gate_opens_when_every_node_has_the_level() {
 
     cloud.write(ENDPOINTS_FILE, &own_node);
     gate.require("a zone").await.unwrap();
-    soon("the gate", gate.opened()).await;
+    with_timeout("the gate", gate.opened()).await;
 
     let error = context.feature_gate(CURRENT + 1).require("a zone").await.unwrap_err();
     assert!(error.message().contains("upgrade its node"), "{error}");

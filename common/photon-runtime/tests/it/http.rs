@@ -1,4 +1,4 @@
-//! Plain HTTP and RPCs in JSON, behind the same gates as gRPC.
+//! Plain HTTP and JSON RPCs pass the same admission checks as gRPC.
 
 use std::future::poll_fn;
 
@@ -8,12 +8,12 @@ use tonic::{body::Body, transport::Channel};
 use tower::Service as _;
 
 use crate::{
-    cloud::{Cloud, client, endpoint, soon},
-    probe::{ALIVE, NOTHING, Probe, WAIT, WHO, WHO_IN_JSON, gate},
+    cloud::{Cloud, client, endpoint, with_timeout},
+    probe::{ALIVE, Probe, UNKNOWN_PATH, WAIT, WHO, WHO_IN_JSON, gate},
 };
 
-/// Asks over HTTP/2, as a client that was told nothing of gRPC.
-async fn ask(process: &Process, credentials: &ClientTls, method: &str, path: &str) -> Response<Body> {
+/// Sends a plain HTTP/2 request without gRPC headers.
+async fn send(process: &Process, credentials: &ClientTls, method: &str, path: &str) -> Response<Body> {
     let mut channel: Channel = endpoint(process, credentials).connect().await.unwrap();
     let mut request = Request::builder().method(method).uri(path);
     if let Some(token) = &credentials.token {
@@ -24,43 +24,43 @@ async fn ask(process: &Process, credentials: &ClientTls, method: &str, path: &st
 }
 
 #[tokio::test]
-async fn callers_of_every_path_are_known_and_what_nobody_serves_is_not_found() {
+async fn all_paths_require_authentication_and_unknown_path_is_404() {
     let cloud = Cloud::new();
     let process = cloud.start("pages").await;
     for (path, method, code) in [
         (ALIVE, "GET", StatusCode::OK),
         ("/page", "GET", StatusCode::OK),
-        (NOTHING, "GET", StatusCode::NOT_FOUND),
+        (UNKNOWN_PATH, "GET", StatusCode::NOT_FOUND),
         (WHO_IN_JSON, "POST", StatusCode::OK),
         (WHO_IN_JSON, "GET", StatusCode::METHOD_NOT_ALLOWED),
     ] {
-        assert_eq!(ask(&process, &cloud.operator(), method, path).await.status(), code, "{path}");
-        let stranger = ask(&process, &cloud.anonymous(), method, path).await;
-        assert_eq!(stranger.status(), StatusCode::UNAUTHORIZED, "{path}");
+        assert_eq!(send(&process, &cloud.operator(), method, path).await.status(), code, "{path}");
+        let anonymous = send(&process, &cloud.anonymous(), method, path).await;
+        assert_eq!(anonymous.status(), StatusCode::UNAUTHORIZED, "{path}");
     }
     process.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn pages_beyond_the_limit_are_refused_but_for_vital_ones() {
+async fn concurrency_limit_applies_to_http_except_vital_paths() {
     let cloud = Cloud::new();
     let mut config = cloud.config("pages-full");
     config.server.requests_max = 1;
     let process = Process::start::<Probe>(config).await.unwrap();
     let client = client(&process, &cloud.operator()).await;
-    let waiting = client.call(WAIT);
-    tokio::pin!(waiting);
-    let entered = gate("pages-full");
+    let blocked_call = client.call(WAIT);
+    tokio::pin!(blocked_call);
+    let call_gate = gate("pages-full");
     tokio::select! {
-        ended = &mut waiting => panic!("{ended:?}"),
-        permit = entered.entered.acquire() => permit.unwrap().forget(),
+        result = &mut blocked_call => panic!("{result:?}"),
+        permit = call_gate.entered.acquire() => permit.unwrap().forget(),
     }
-    let ask = async |path, method| ask(&process, &cloud.operator(), method, path).await.status();
-    assert_eq!(ask("/page", "GET").await, StatusCode::TOO_MANY_REQUESTS);
-    assert_eq!(ask(WHO_IN_JSON, "POST").await, StatusCode::TOO_MANY_REQUESTS);
-    assert_eq!(ask(ALIVE, "GET").await, StatusCode::OK);
-    entered.open.add_permits(1);
-    assert!(soon("the call", waiting).await.is_ok());
+    let status_of = async |path, method| send(&process, &cloud.operator(), method, path).await.status();
+    assert_eq!(status_of("/page", "GET").await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(status_of(WHO_IN_JSON, "POST").await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(status_of(ALIVE, "GET").await, StatusCode::OK);
+    call_gate.open.add_permits(1);
+    assert!(with_timeout("the call", blocked_call).await.is_ok());
     assert!(client.call(WHO).await.is_ok());
     process.stop().await.unwrap();
 }

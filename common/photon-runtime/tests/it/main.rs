@@ -1,4 +1,4 @@
-//! The runtime around a small real service: real TLS, real gRPC, ports of the system's choice.
+//! Tests the runtime with a small service, using real TLS and gRPC on ephemeral ports.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! A service as small as one can be: it says who calls, waits until it is let go, and streams.
+//! A minimal test service whose RPCs return the caller's identity, block until released, or stream.
 
 use std::{
     collections::HashMap,
@@ -29,18 +29,22 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+/// Returns the caller's principal.
 pub(crate) const WHO: &str = "/photon.test.Probe/Who";
-/// Like [`WHO`], and let in when there is no room.
+/// Like [`WHO`], but exempt from the concurrency limit.
 pub(crate) const VITAL: &str = "/photon.test.Probe/Vital";
+/// Blocks until its gate opens, then echoes the request.
 pub(crate) const WAIT: &str = "/photon.test.Probe/Wait";
+/// An endless stream that is subject to the server's deadline and concurrency limit.
 pub(crate) const COUNT: &str = "/photon.test.Probe/Count";
+/// An endless stream that is registered as long-lived.
 pub(crate) const LAST: &str = "/photon.test.Probe/Last";
-/// Ends by itself, once its gate is open.
+/// A stream that completes once its gate opens.
 pub(crate) const FINISH: &str = "/photon.test.Probe/Finish";
-/// Plain HTTP that is let in when there is no room; every other path but [`NOTHING`] is not.
+/// The only plain HTTP path that is exempt from the concurrency limit.
 pub(crate) const ALIVE: &str = "/alive";
-pub(crate) const NOTHING: &str = "/nothing";
-/// [`WHO`] in JSON.
+pub(crate) const UNKNOWN_PATH: &str = "/nothing";
+/// The JSON path of [`WHO`].
 pub(crate) const WHO_IN_JSON: &str = "/json/who";
 
 /// The service's configuration.
@@ -57,7 +61,7 @@ pub(crate) struct Config {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ProbeConfig {
-    /// Of which [`Gate`] its calls wait.
+    /// The name of the [`Gate`] on which calls block.
     pub(crate) gate: String,
     pub(crate) fail: bool,
     pub(crate) workers: u16,
@@ -70,7 +74,7 @@ impl HasCommon for Config {
     }
 }
 
-/// Where calls wait, and how a test knows that they do.
+/// Lets a test block calls. A call adds a permit to `entered`, then waits for a permit from `open`.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) entered: Semaphore,
@@ -80,7 +84,7 @@ pub(crate) struct Gate {
 
 static GATES: LazyLock<Mutex<HashMap<String, Arc<Gate>>>> = LazyLock::new(Mutex::default);
 
-/// The gate of that name.
+/// Returns the gate with this name, creating it if necessary.
 pub(crate) fn gate(name: &str) -> Arc<Gate> {
     let new =
         || Arc::new(Gate { entered: Semaphore::new(0), open: Semaphore::new(0), context: OnceLock::new() });
@@ -113,7 +117,7 @@ impl Service for Probe {
     fn validate(config: &Config) -> Result<(), ConfigError> {
         match config.probe.workers {
             0..=64 => Ok(()),
-            many => Err(ConfigError::invalid("probe.workers", many.to_string(), "0 to 64")),
+            workers => Err(ConfigError::invalid("probe.workers", workers.to_string(), "0 to 64")),
         }
     }
 
@@ -125,9 +129,9 @@ impl Service for Probe {
         gate.context.get_or_init(|| context.clone());
         let ready = context.health.condition("gate");
         let stopping = context.tasks.shutdown();
-        let watched = Arc::clone(&gate);
+        let task_gate = Arc::clone(&gate);
         context.tasks.spawn_critical("gatekeeper", async move {
-            ready.ok_with(format!("{} open", watched.open.available_permits()));
+            ready.ok_with(format!("{} open", task_gate.open.available_permits()));
             stopping.cancelled().await;
         });
         let server = GrpcServer::new()
@@ -135,15 +139,14 @@ impl Service for Probe {
             .streams(&[LAST])
             .finishing(&[FINISH])
             .vital(&[VITAL])
-            .service(Calls(gate))
+            .service(ProbeServer(gate))
             .json(descriptors(), 1_000, [(WHO_IN_JSON.to_owned(), WHO)])
-            .http(pages(), &[ALIVE]);
+            .http(http_routes(), &[ALIVE]);
         Ok(Started::new(server).tokens(Arc::new(Members)))
     }
 }
 
-/// What is answered by plain HTTP.
-fn pages() -> axum::Router {
+fn http_routes() -> axum::Router {
     let pages = axum::Router::new().route(ALIVE, axum::routing::get(|| async { "alive" }));
     pages.route("/page", axum::routing::get(|| async { "page" }))
 }
@@ -187,9 +190,9 @@ fn descriptors() -> &'static [u8] {
     &ENCODED
 }
 
-/// What tonic would generate for `service Probe`.
+/// A hand-written equivalent of the server that tonic would generate for `service Probe`.
 #[derive(Clone)]
-struct Calls(Arc<Gate>);
+struct ProbeServer(Arc<Gate>);
 
 struct Who;
 struct Wait(Arc<Gate>);
@@ -197,11 +200,11 @@ struct Count;
 struct Last;
 struct Finish(Arc<Gate>);
 
-impl NamedService for Calls {
+impl NamedService for ProbeServer {
     const NAME: &'static str = "photon.test.Probe";
 }
 
-impl tower::Service<http::Request<Body>> for Calls {
+impl tower::Service<http::Request<Body>> for ProbeServer {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -232,7 +235,7 @@ impl UnaryService<String> for Who {
     type Future = BoxFuture<'static, Result<Response<String>, Status>>;
 
     fn call(&mut self, request: Request<String>) -> Self::Future {
-        ready(principal(&request).map(|who| Response::new(who.to_string()))).boxed()
+        ready(principal(&request).map(|caller| Response::new(caller.to_string()))).boxed()
     }
 }
 
@@ -252,17 +255,17 @@ impl UnaryService<String> for Wait {
     }
 }
 
-type Texts = std::pin::Pin<Box<dyn Stream<Item = Result<String, Status>> + Send>>;
+type TextStream = std::pin::Pin<Box<dyn Stream<Item = Result<String, Status>> + Send>>;
 
-/// One message, and then none for ever.
-fn endless() -> Texts {
+/// Yields one message and then stays pending.
+fn endless() -> TextStream {
     stream::once(ready(Ok("first".to_owned()))).chain(stream::pending()).boxed()
 }
 
 impl ServerStreamingService<String> for Count {
     type Response = String;
-    type ResponseStream = Texts;
-    type Future = BoxFuture<'static, Result<Response<Texts>, Status>>;
+    type ResponseStream = TextStream;
+    type Future = BoxFuture<'static, Result<Response<TextStream>, Status>>;
 
     fn call(&mut self, _request: Request<String>) -> Self::Future {
         ready(Ok(Response::new(endless()))).boxed()
@@ -271,8 +274,8 @@ impl ServerStreamingService<String> for Count {
 
 impl ServerStreamingService<String> for Finish {
     type Response = String;
-    type ResponseStream = Texts;
-    type Future = BoxFuture<'static, Result<Response<Texts>, Status>>;
+    type ResponseStream = TextStream;
+    type Future = BoxFuture<'static, Result<Response<TextStream>, Status>>;
 
     fn call(&mut self, _request: Request<String>) -> Self::Future {
         let gate = Arc::clone(&self.0);
@@ -287,8 +290,8 @@ impl ServerStreamingService<String> for Finish {
 
 impl ServerStreamingService<String> for Last {
     type Response = String;
-    type ResponseStream = Texts;
-    type Future = BoxFuture<'static, Result<Response<Texts>, Status>>;
+    type ResponseStream = TextStream;
+    type Future = BoxFuture<'static, Result<Response<TextStream>, Status>>;
 
     fn call(&mut self, _request: Request<String>) -> Self::Future {
         ready(Ok(Response::new(endless()))).boxed()

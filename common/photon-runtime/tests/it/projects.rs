@@ -6,7 +6,7 @@ use tonic::Code;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{
-    cloud::{Cloud, client, soon},
+    cloud::{Cloud, client, with_timeout},
     probe::{COUNT, LAST, MEMBER_TOKEN, Probe, WHO},
 };
 
@@ -38,7 +38,7 @@ async fn operator_connects_to_a_port_full_of_idle_connections() {
     let process = Process::start::<Probe>(config).await.unwrap();
     let mut idle = TcpStream::connect(process.grpc_address()).await.unwrap();
     client(&process, &cloud.operator()).await.call(WHO).await.unwrap();
-    assert_eq!(soon("the eviction", idle.read(&mut [0])).await.unwrap(), 0);
+    assert_eq!(with_timeout("the eviction", idle.read(&mut [0])).await.unwrap(), 0);
     process.stop().await.unwrap();
 }
 

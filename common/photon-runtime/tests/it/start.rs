@@ -1,4 +1,4 @@
-//! Starts that fail: one message that says what to change, and nothing left behind.
+//! A failed startup gives one actionable message and releases its resources.
 
 use std::net::TcpListener;
 
@@ -9,18 +9,18 @@ use crate::{
     probe::{Config, Probe},
 };
 
-async fn refusal(config: Config) -> StartError {
+async fn start_error(config: Config) -> StartError {
     Process::start::<Probe>(config).await.unwrap_err()
 }
 
 #[tokio::test]
-async fn taken_port_is_named_with_its_key() {
+async fn bind_error_names_config_key() {
     let cloud = Cloud::new();
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = taken.local_addr().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
     let mut config = cloud.config("taken");
     config.server.listen = address;
-    let error = refusal(config).await;
+    let error = start_error(config).await;
     let expected = format!("server.listen: cannot listen on {address}: Address already in use (os error 98)");
     assert_eq!(error.to_string(), expected);
     assert!(!error.is_config());
@@ -35,32 +35,32 @@ async fn port_is_free_again_after_the_service_failed_to_start() {
         free.local_addr().unwrap()
     };
     config.probe.fail = true;
-    assert_eq!(refusal(config.clone()).await.to_string(), "the disk is on fire");
+    assert_eq!(start_error(config.clone()).await.to_string(), "the disk is on fire");
     config.probe.fail = false;
     Process::start::<Probe>(config).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn certificate_that_cannot_be_used_is_refused_with_its_file_and_reason() {
+async fn invalid_certificate_error_names_file_and_reason() {
     let cloud = Cloud::new();
     let other_ca =
         photon_runtime::pki::create_ca("photon", photon_runtime::pki::Validity::days(1).unwrap()).unwrap();
-    let foreign = leaf(&other_ca, "photon", "probe");
-    let neighbour = leaf(&cloud.ca, "photon", "flaredb");
-    let elsewhere = leaf(&cloud.ca, "proton", "probe");
+    let other_issuer = leaf(&other_ca, "photon", "probe");
+    let other_service = leaf(&cloud.ca, "photon", "flaredb");
+    let other_cluster = leaf(&cloud.ca, "proton", "probe");
     let mut messages = String::new();
     for (cert, key) in [
         ("nonsense", "nonsense"),
-        (&foreign.cert_pem, &foreign.key_pem),
-        (&neighbour.cert_pem, &neighbour.key_pem),
-        (&elsewhere.cert_pem, &elsewhere.key_pem),
-        (&leaf(&cloud.ca, "photon", "probe").cert_pem, &neighbour.key_pem),
+        (&other_issuer.cert_pem, &other_issuer.key_pem),
+        (&other_service.cert_pem, &other_service.key_pem),
+        (&other_cluster.cert_pem, &other_cluster.key_pem),
+        (&leaf(&cloud.ca, "photon", "probe").cert_pem, &other_service.key_pem),
     ] {
         cloud.write("own.crt", cert);
         cloud.write("own.key", key);
-        let error = refusal(cloud.config("certificates")).await;
+        let error = start_error(cloud.config("certificates")).await;
         assert!(error.is_config(), "{error}");
-        messages += &format!("{error}\n").replace(&cloud.folder.path().display().to_string(), "/pki");
+        messages += &format!("{error}\n").replace(&cloud.dir.path().display().to_string(), "/pki");
     }
     expect_test::expect![[r#"
         tls.cert: /pki/own.crt: found no certificate, expected PEM with BEGIN CERTIFICATE
@@ -73,15 +73,15 @@ async fn certificate_that_cannot_be_used_is_refused_with_its_file_and_reason() {
 }
 
 #[test]
-fn exit_codes_tell_configuration_from_success() {
+fn check_config_exits_with_0_or_64() {
     let cloud = Cloud::new();
     let file = cloud.write("good.toml", &toml::to_string(&cloud.config("exit")).unwrap());
-    let checked = |set: &[&str]| {
+    let check_config = |set: &[&str]| {
         let set = set.iter().map(|&setting| setting.to_owned()).collect();
         let args = ServeArgs { config: Some(file.clone()), set, check_config: true, ..ServeArgs::default() };
         format!("{:?}", run_with::<Probe>(args))
     };
-    assert_eq!(checked(&[]), "ExitCode(unix_exit_status(0))");
-    assert_eq!(checked(&["probe.workers=65"]), "ExitCode(unix_exit_status(64))");
-    assert_eq!(checked(&["tls.cert=/nowhere"]), "ExitCode(unix_exit_status(64))");
+    assert_eq!(check_config(&[]), "ExitCode(unix_exit_status(0))");
+    assert_eq!(check_config(&["probe.workers=65"]), "ExitCode(unix_exit_status(64))");
+    assert_eq!(check_config(&["tls.cert=/nowhere"]), "ExitCode(unix_exit_status(64))");
 }

@@ -1,4 +1,4 @@
-//! Each kind of setting that our configurations have.
+//! Tests schema generation for every kind of setting that the configurations use.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -21,14 +21,14 @@ struct Config {
 #[serde(default, deny_unknown_fields)]
 struct Section {
     format: LogFormat,
-    folder: Option<PathBuf>,
+    dir: Option<PathBuf>,
     size: u64,
     version: TlsVersion,
 }
 
 impl Default for Section {
     fn default() -> Self {
-        Self { format: LogFormat::Auto, folder: None, size: 7, version: TlsVersion::V1_2 }
+        Self { format: LogFormat::Auto, dir: None, size: 7, version: TlsVersion::V1_2 }
     }
 }
 
@@ -40,21 +40,21 @@ struct Member {
 }
 
 #[test]
-fn schema_has_the_keys_kinds_and_defaults_that_are_read() {
+fn schema_matches_deserialized_keys_types_and_defaults() {
     let mut section = json!({
         "type": "object",
         "additionalProperties": false,
         "properties": {
             "format": { "enum": ["auto", "human", "json"], "default": "auto" },
-            "folder": { "type": "string" },
+            "dir": { "type": "string" },
             "size": { "type": "integer", "minimum": 0, "default": 7 },
             "version": { "type": ["number", "string"], "default": "1.2" },
         },
     });
-    let found = schema::<Config>();
-    assert_eq!(found["properties"]["maybe"], section);
+    let actual = schema::<Config>();
+    assert_eq!(actual["properties"]["maybe"], section);
     section["default"] = json!({});
-    assert_eq!(found["properties"]["always"], section);
+    assert_eq!(actual["properties"]["always"], section);
     let member = json!({
         "type": "object",
         "additionalProperties": false,
@@ -64,9 +64,9 @@ fn schema_has_the_keys_kinds_and_defaults_that_are_read() {
         },
         "required": ["id"],
     });
-    assert_eq!(found["properties"]["members"], json!({ "type": "array", "items": member, "default": [] }));
+    assert_eq!(actual["properties"]["members"], json!({ "type": "array", "items": member, "default": [] }));
     let port = json!({ "type": "integer", "minimum": 0, "maximum": 65_535 });
     let names = json!({ "type": "object", "additionalProperties": port, "default": {} });
-    assert_eq!(found["properties"]["names"], names);
-    assert_eq!(found["properties"]["secret"], json!({ "type": "string", "writeOnly": true }));
+    assert_eq!(actual["properties"]["names"], names);
+    assert_eq!(actual["properties"]["secret"], json!({ "type": "string", "writeOnly": true }));
 }

@@ -1,4 +1,4 @@
-//! The document itself: what the API is about, its calls, and what they take and give.
+//! Builds the OpenAPI document: the API's description, operations and schemas.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use super::{
     schemas::{ERROR, Schema, Schemas, reference},
 };
 
-/// What holds for all calls.
-const CALLS: &str = "Every call is a POST with a JSON object. A request may leave out what is 0, false or empty; an answer \
+/// The conventions that apply to all calls, appended to the API's description.
+const CONVENTIONS: &str = "Every call is a POST with a JSON object. A request may leave out what is 0, false or empty; an answer \
                      has it. As in protobuf's JSON, 64-bit numbers are strings and bytes are Base64.";
 
 #[derive(Debug, Serialize)]
@@ -22,7 +22,7 @@ struct Document {
     info: Value,
     security: Value,
     tags: Vec<Value>,
-    paths: Named<Value>,
+    paths: OrderedMap<Value>,
     components: Components,
 }
 
@@ -34,11 +34,11 @@ struct Components {
     security_schemes: Value,
 }
 
-/// An object whose fields stay in order, because people read it.
+/// A JSON object that keeps its fields in insertion order, for readability.
 #[derive(Debug)]
-pub(super) struct Named<T>(pub(super) Vec<(String, T)>);
+pub(super) struct OrderedMap<T>(pub(super) Vec<(String, T)>);
 
-impl<T: Serialize> Serialize for Named<T> {
+impl<T: Serialize> Serialize for OrderedMap<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
@@ -56,17 +56,17 @@ impl Api {
             info: self.info(package, &comments),
             security: json!([{ "token": [] }, { "certificate": [] }]),
             tags: self.services.iter().map(|service| tag(service, &comments)).collect(),
-            paths: Named(paths.collect()),
+            paths: OrderedMap(paths.collect()),
             components: Components {
                 schemas: schemas.all(self.calls().map(|(_, call)| call)),
-                responses: json!({ "Error": answer("The call failed.", "application/json", &reference(ERROR)) }),
+                responses: json!({ "Error": response_object("The call failed.", "application/json", &reference(ERROR)) }),
                 security_schemes: json!({
                     "token": { "type": "http", "scheme": "bearer" },
                     "certificate": { "type": "mutualTLS" },
                 }),
             },
         };
-        // Texts and numbers can always be written.
+        // Serializing strings and numbers cannot fail.
         serde_json::to_string_pretty(&document).unwrap_or_default() + "\n"
     }
 
@@ -74,54 +74,59 @@ impl Api {
         let mut files: Vec<FileDescriptor> =
             self.services.iter().map(ServiceDescriptor::parent_file).collect();
         files.dedup();
-        let files = files.iter().map(|file| comments.about_file(file)).filter(|words| !words.is_empty());
-        let about = files.chain([CALLS.to_owned()]).collect::<Vec<_>>().join("\n\n");
+        let file_comments =
+            files.iter().map(|file| comments.for_file(file)).filter(|comment| !comment.is_empty());
+        let description = file_comments.chain([CONVENTIONS.to_owned()]).collect::<Vec<_>>().join("\n\n");
         let (title, version) = package.rsplit_once('.').unwrap_or_default();
-        json!({ "title": title, "version": version, "description": about })
+        json!({ "title": title, "version": version, "description": description })
     }
 }
 
-/// A service, as what its calls have in common.
+/// Builds the OpenAPI tag that groups a service's operations.
 fn tag(service: &ServiceDescriptor, comments: &Comments) -> Value {
-    let mut words = vec![comments.about(&service.parent_file(), service.path())];
+    let mut paragraphs = vec![comments.for_element(&service.parent_file(), service.path())];
     let streams = service.methods().filter(MethodDescriptor::is_client_streaming);
     let streams: Vec<_> = streams.map(|method| format!("`{}`", method.name())).collect();
     if !streams.is_empty() {
-        words.push(format!("By gRPC alone, because they take a stream of requests: {}.", streams.join(", ")));
+        paragraphs
+            .push(format!("By gRPC alone, because they take a stream of requests: {}.", streams.join(", ")));
     }
-    described(json!({ "name": service.name() }), words.join("\n\n").trim())
+    with_description(json!({ "name": service.name() }), paragraphs.join("\n\n").trim())
 }
 
 fn operation(call: &MethodDescriptor, schemas: &Schemas<'_>) -> Value {
-    let (taken, given) =
-        (schemas.of(&Kind::Message(call.input())), schemas.of(&Kind::Message(call.output())));
-    let answer = match call.is_server_streaming() {
-        false => answer("The answer.", "application/json", &given),
+    let request_schema = schemas.for_kind(&Kind::Message(call.input()));
+    let response_schema = schemas.for_kind(&Kind::Message(call.output()));
+    let success = match call.is_server_streaming() {
+        false => response_object("The answer.", "application/json", &response_schema),
         true => {
-            let line =
-                json!({ "type": "object", "properties": { "result": given, "error": reference(ERROR) } });
-            let words = "A line for each answer. If the call fails after that, the last line has the error.";
-            answer(words, "application/x-ndjson", &line)
+            let line = json!({ "type": "object", "properties": { "result": response_schema, "error": reference(ERROR) } });
+            let description =
+                "A line for each answer. If the call fails after that, the last line has the error.";
+            response_object(description, "application/x-ndjson", &line)
         }
     };
-    let (service, error) = (call.parent_service().name(), json!({ "$ref": "#/components/responses/Error" }));
+    let service = call.parent_service().name();
+    let error = json!({ "$ref": "#/components/responses/Error" });
     let operation = json!({
         "operationId": format!("{service}_{}", call.name()),
         "tags": [service],
-        "requestBody": { "content": { "application/json": { "schema": taken } } },
-        "responses": { "200": answer, "4XX": error, "5XX": error },
+        "requestBody": { "content": { "application/json": { "schema": request_schema } } },
+        "responses": { "200": success, "4XX": error, "5XX": error },
     });
-    described(operation, &schemas.comments.about(&call.parent_file(), call.path()))
+    with_description(operation, &schemas.comments.for_element(&call.parent_file(), call.path()))
 }
 
-fn answer(words: &str, kind: &str, schema: &Value) -> Value {
-    json!({ "description": words, "content": { kind: { "schema": schema } } })
+fn response_object(description: &str, content_type: &str, schema: &Value) -> Value {
+    json!({ "description": description, "content": { content_type: { "schema": schema } } })
 }
 
-/// Something with a description, if there is anything to say.
-pub(super) fn described(mut value: Value, words: &str) -> Value {
-    if let (Some(fields), false) = (value.as_object_mut(), words.is_empty()) {
-        fields.insert("description".to_owned(), words.into());
+/// Adds a `description` field to an object, unless the description is empty.
+pub(super) fn with_description(mut value: Value, description: &str) -> Value {
+    if let Some(fields) = value.as_object_mut()
+        && !description.is_empty()
+    {
+        fields.insert("description".to_owned(), description.into());
     }
     value
 }

@@ -1,6 +1,7 @@
 //! JSON Schemas of protobuf messages (protobuf.dev, "ProtoJSON Format").
 //!
-//! Later versions have more fields. So only what is never in an answer may have no others: a server refuses them.
+//! Later versions may add fields to responses. Only messages that never appear in a response therefore forbid
+//! additional properties, which the server rejects in requests.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +13,22 @@ use serde_json::{Value, json};
 
 use super::{
     comments::Comments,
-    document::{Named, described},
+    document::{OrderedMap, with_description},
 };
 use crate::grpc::form::CODES;
 
-/// The name of the schema of errors, which no message can have.
+/// The name of the error schema. It cannot collide with a message name.
 pub(super) const ERROR: &str = "rpc.Error";
 
-/// Writes the schemas of an API.
+/// Generates the schemas of an API.
 #[derive(Debug)]
 pub(super) struct Schemas<'a> {
-    /// What names in it do not begin with.
+    /// The package prefix to strip from schema names.
     pub(super) package: &'a str,
     pub(super) comments: &'a Comments,
 }
 
-/// What something with a name is.
+/// An entry of `components.schemas`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(super) enum Schema {
@@ -41,7 +42,7 @@ pub(super) struct Message {
     r#type: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     description: String,
-    properties: Named<Value>,
+    properties: OrderedMap<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     additional_properties: Option<bool>,
 }
@@ -53,55 +54,58 @@ pub(super) fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-/// Finds what a value is made of, and what that is made of.
-fn reach(kind: Kind, found: &mut Kinds) {
+/// Adds `kind` and all messages and enums that it references, recursively, to `kinds`.
+fn collect_kinds(kind: Kind, kinds: &mut Kinds) {
     let name = match &kind {
         Kind::Message(message) => message.full_name().to_owned(),
-        Kind::Enum(values) => values.full_name().to_owned(),
+        Kind::Enum(enumeration) => enumeration.full_name().to_owned(),
         _ => return,
     };
-    if found.insert(name, kind.clone()).is_some() {
+    if kinds.insert(name, kind.clone()).is_some() {
         return;
     }
     if let Kind::Message(message) = kind {
-        message.fields().for_each(|field| reach(field.kind(), found));
+        message.fields().for_each(|field| collect_kinds(field.kind(), kinds));
     }
 }
 
-/// That no two fields of a oneof may be there.
-fn choice(oneof: &OneofDescriptor) -> String {
+fn describe_oneof(oneof: &OneofDescriptor) -> String {
     let names: Vec<_> = oneof.fields().map(|field| format!("`{}`", field.name())).collect();
     format!("At most one of {}.", names.join(", "))
 }
 
 impl Schemas<'_> {
-    /// All that the calls take and give.
+    /// Returns the schemas of all types that the calls use in requests and responses.
     pub(super) fn all(&self, calls: impl Iterator<Item = MethodDescriptor>) -> BTreeMap<String, Schema> {
-        let (mut taken, mut given) = (Kinds::new(), Kinds::new());
+        let mut request_kinds = Kinds::new();
+        let mut response_kinds = Kinds::new();
         for call in calls {
-            reach(Kind::Message(call.input()), &mut taken);
-            reach(Kind::Message(call.output()), &mut given);
+            collect_kinds(Kind::Message(call.input()), &mut request_kinds);
+            collect_kinds(Kind::Message(call.output()), &mut response_kinds);
         }
-        let taken = taken.into_iter().filter(|(name, _)| !given.contains_key(name)).collect::<Kinds>();
-        let taken = taken.iter().map(|(name, kind)| (name, kind, true));
-        let all = taken.chain(given.iter().map(|(name, kind)| (name, kind, false)));
-        let schemas = all.filter_map(|(name, kind, is_taken_alone)| {
+        let request_kinds = request_kinds
+            .into_iter()
+            .filter(|(name, _)| !response_kinds.contains_key(name))
+            .collect::<Kinds>();
+        let request_kinds = request_kinds.iter().map(|(name, kind)| (name, kind, true));
+        let all = request_kinds.chain(response_kinds.iter().map(|(name, kind)| (name, kind, false)));
+        let schemas = all.filter_map(|(name, kind, is_request_only)| {
             let schema = match kind {
                 Kind::Message(message) if message.is_map_entry() => return None,
-                Kind::Message(message) => Schema::Message(self.message(message, is_taken_alone)),
-                Kind::Enum(values) => Schema::Other(self.values(values)),
+                Kind::Message(message) => Schema::Message(self.message_schema(message, is_request_only)),
+                Kind::Enum(enumeration) => Schema::Other(self.enum_schema(enumeration)),
                 _ => return None,
             };
-            Some((self.short(name).to_owned(), schema))
+            Some((self.strip_package(name).to_owned(), schema))
         });
-        schemas.chain([(ERROR.to_owned(), Schema::Other(error()))]).collect()
+        schemas.chain([(ERROR.to_owned(), Schema::Other(error_schema()))]).collect()
     }
 
-    /// The schema of a value, which is a reference if it has a name.
-    pub(super) fn of(&self, kind: &Kind) -> Value {
+    /// Returns an inline schema for a scalar, or a reference for a message or enum.
+    pub(super) fn for_kind(&self, kind: &Kind) -> Value {
         match kind {
-            Kind::Message(message) => reference(self.short(message.full_name())),
-            Kind::Enum(values) => reference(self.short(values.full_name())),
+            Kind::Message(message) => reference(self.strip_package(message.full_name())),
+            Kind::Enum(enumeration) => reference(self.strip_package(enumeration.full_name())),
             Kind::Bool => json!({ "type": "boolean" }),
             Kind::String => json!({ "type": "string" }),
             Kind::Bytes => json!({ "type": "string", "format": "byte" }),
@@ -117,52 +121,53 @@ impl Schemas<'_> {
         }
     }
 
-    /// A name within the API.
-    fn short<'n>(&self, name: &'n str) -> &'n str {
+    fn strip_package<'n>(&self, name: &'n str) -> &'n str {
         let rest = name.strip_prefix(self.package).and_then(|rest| rest.strip_prefix('.'));
         rest.unwrap_or(name)
     }
 
-    fn field(&self, field: &FieldDescriptor) -> Value {
+    fn field_schema(&self, field: &FieldDescriptor) -> Value {
         let value = match field.kind() {
             Kind::Message(entry) if field.is_map() => {
-                let value = self.of(&entry.map_entry_value_field().kind());
+                let value = self.for_kind(&entry.map_entry_value_field().kind());
                 json!({ "type": "object", "additionalProperties": value })
             }
-            kind if field.is_list() => json!({ "type": "array", "items": self.of(&kind) }),
-            kind => self.of(&kind),
+            kind if field.is_list() => json!({ "type": "array", "items": self.for_kind(&kind) }),
+            kind => self.for_kind(&kind),
         };
-        described(value, &self.comments.about(&field.parent_file(), field.path()))
+        with_description(value, &self.comments.for_element(&field.parent_file(), field.path()))
     }
 
-    fn message(&self, message: &MessageDescriptor, is_taken_alone: bool) -> Message {
-        let about = self.comments.about(&message.parent_file(), message.path());
+    fn message_schema(&self, message: &MessageDescriptor, is_request_only: bool) -> Message {
+        let comment = self.comments.for_element(&message.parent_file(), message.path());
         let oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic());
-        let words: Vec<_> = [about].into_iter().chain(oneofs.map(|oneof| choice(&oneof))).collect();
-        let fields = message.fields().map(|field| (field.name().to_owned(), self.field(&field)));
+        let paragraphs: Vec<_> =
+            [comment].into_iter().chain(oneofs.map(|oneof| describe_oneof(&oneof))).collect();
+        let fields = message.fields().map(|field| (field.name().to_owned(), self.field_schema(&field)));
         Message {
             r#type: "object",
-            description: words.join("\n\n").trim().to_owned(),
-            properties: Named(fields.collect()),
-            additional_properties: is_taken_alone.then_some(false),
+            description: paragraphs.join("\n\n").trim().to_owned(),
+            properties: OrderedMap(fields.collect()),
+            additional_properties: is_request_only.then_some(false),
         }
     }
 
-    fn values(&self, values: &EnumDescriptor) -> Value {
-        let (file, mut words) = (values.parent_file(), String::new());
-        let names: Vec<_> = values.values().map(|value| value.name().to_owned()).collect();
-        for value in values.values() {
-            let about = self.comments.about(&file, value.path());
-            if !about.is_empty() {
-                words += &format!("- `{}`: {about}\n", value.name());
+    fn enum_schema(&self, enumeration: &EnumDescriptor) -> Value {
+        let file = enumeration.parent_file();
+        let mut value_list = String::new();
+        let names: Vec<_> = enumeration.values().map(|value| value.name().to_owned()).collect();
+        for value in enumeration.values() {
+            let comment = self.comments.for_element(&file, value.path());
+            if !comment.is_empty() {
+                value_list += &format!("- `{}`: {comment}\n", value.name());
             }
         }
-        let words = [self.comments.about(&file, values.path()), words].join("\n\n");
-        described(json!({ "type": "string", "enum": names }), words.trim())
+        let description = [self.comments.for_element(&file, enumeration.path()), value_list].join("\n\n");
+        with_description(json!({ "type": "string", "enum": names }), description.trim())
     }
 }
 
-fn error() -> Value {
+fn error_schema() -> Value {
     json!({
         "type": "object",
         "properties": { "code": { "type": "string", "enum": CODES[1..] }, "message": { "type": "string" } },

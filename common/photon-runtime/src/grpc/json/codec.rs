@@ -1,4 +1,4 @@
-//! Messages that only their descriptors know, on the way to an RPC and back.
+//! Encodes and decodes dynamic protobuf messages for JSON transcoding.
 
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
@@ -8,19 +8,19 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::grpc::form::Form;
+use crate::grpc::form::Protocol;
 
-/// Fields have the names that the protobuf files give them, as in grpc-gateway's first version.
-const OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
-/// Also those of the control API, so that its answers are called as in its comments; and they are there when they are 0 or
-/// empty.
-const WHOLE: SerializeOptions = OPTIONS.skip_default_fields(false);
+/// Uses the field names of the protobuf files, as grpc-gateway v1 does.
+const GATEWAY_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
+/// The control API also uses protobuf field names, so that responses match their documentation. It includes
+/// fields that are 0 or empty.
+const CONTROL_API_OPTIONS: SerializeOptions = GATEWAY_OPTIONS.skip_default_fields(false);
 
-/// Writes any message, and reads those of one kind.
+/// A codec that encodes any message and decodes messages of the given type.
 #[derive(Clone, Debug)]
-pub(super) struct Described(pub(super) MessageDescriptor);
+pub(super) struct DynamicCodec(pub(super) MessageDescriptor);
 
-impl Codec for Described {
+impl Codec for DynamicCodec {
     type Encode = DynamicMessage;
     type Decode = DynamicMessage;
     type Encoder = Self;
@@ -35,7 +35,7 @@ impl Codec for Described {
     }
 }
 
-impl Encoder for Described {
+impl Encoder for DynamicCodec {
     type Item = DynamicMessage;
     type Error = Status;
 
@@ -44,7 +44,7 @@ impl Encoder for Described {
     }
 }
 
-impl Decoder for Described {
+impl Decoder for DynamicCodec {
     type Item = DynamicMessage;
     type Error = Status;
 
@@ -54,9 +54,13 @@ impl Decoder for Described {
     }
 }
 
-/// Appends a message in JSON.
-pub(super) fn print(message: &DynamicMessage, form: Form, out: &mut Vec<u8>) -> Result<(), Status> {
-    let options = if form == Form::Json { WHOLE } else { OPTIONS };
-    let printed = message.serialize_with_options(&mut Serializer::new(out), &options);
-    printed.map_err(|error| Status::internal(error.to_string()))
+/// Appends the message to `out` as JSON.
+pub(super) fn write_json(
+    message: &DynamicMessage,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) -> Result<(), Status> {
+    let options = if protocol == Protocol::Json { CONTROL_API_OPTIONS } else { GATEWAY_OPTIONS };
+    let result = message.serialize_with_options(&mut Serializer::new(out), &options);
+    result.map_err(|error| Status::internal(error.to_string()))
 }

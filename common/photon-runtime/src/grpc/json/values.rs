@@ -1,4 +1,4 @@
-//! Messages out of a body in JSON: values one after the other, each read as soon as it is whole.
+//! Incrementally decodes protobuf messages from a request body of concatenated JSON values.
 
 use std::{mem, pin::Pin};
 
@@ -9,81 +9,80 @@ use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
 use tonic::{Status, body::Body};
 
-/// What a client knows and this server does not is passed over, as in protobuf itself.
-const OPTIONS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
-/// Or it is refused, so that nobody takes for done what was mistyped.
+/// Ignores unknown fields, as binary protobuf does.
+const LENIENT: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
+/// Rejects unknown fields, so that a misspelled field is not silently ignored.
 const STRICT: DeserializeOptions = DeserializeOptions::new();
 
-/// A body that is read value by value.
-pub(super) struct Values {
+/// Reads a body one JSON message at a time.
+pub(super) struct MessageReader {
     body: Body,
-    kind: MessageDescriptor,
+    descriptor: MessageDescriptor,
     bytes_max: usize,
     options: DeserializeOptions,
-    read: Vec<u8>,
-    end: End,
+    buffer: Vec<u8>,
+    scanner: ValueScanner,
 }
 
-/// Looks for the end of a value; each byte is looked at once, however the body comes.
+/// Finds the end of a JSON value. Each byte is scanned once, however the body is chunked.
 #[derive(Debug, Default)]
-struct End {
-    looked_at: usize,
+struct ValueScanner {
+    offset: usize,
     depth: usize,
-    in_text: bool,
+    in_string: bool,
     is_escaped: bool,
 }
 
-impl Values {
-    /// Messages of one kind, each of at most `bytes_max` bytes of JSON.
-    pub(super) fn new(body: Body, kind: MessageDescriptor, bytes_max: usize) -> Self {
-        Self { body, kind, bytes_max, options: OPTIONS, read: Vec::new(), end: End::default() }
+impl MessageReader {
+    /// Creates a reader for messages of one type, each limited to `bytes_max` bytes of JSON.
+    pub(super) fn new(body: Body, descriptor: MessageDescriptor, bytes_max: usize) -> Self {
+        Self {
+            body,
+            descriptor,
+            bytes_max,
+            options: LENIENT,
+            buffer: Vec::new(),
+            scanner: ValueScanner::default(),
+        }
     }
 
-    /// The next message; `None` when there are no more.
-    ///
-    /// # Errors
-    /// What is no message of that kind, or is too large.
+    /// Returns the next message, or `None` at the end of the body. Fails if the message is invalid or too
+    /// large.
     pub(super) async fn next(&mut self) -> Result<Option<DynamicMessage>, Status> {
         loop {
-            if let Some(end) = self.end.find(&self.read) {
-                return self.take(end).map(Some);
+            if let Some(end) = self.scanner.find_end(&self.buffer) {
+                return self.decode_prefix(end).map(Some);
             }
-            self.check_size(self.read.len())?;
-            match self.more().await? {
-                Some(more) => self.read.extend_from_slice(&more),
-                None => return self.last(),
+            self.check_size(self.buffer.len())?;
+            match self.next_chunk().await? {
+                Some(chunk) => self.buffer.extend_from_slice(&chunk),
+                None => return self.decode_remainder(),
             }
         }
     }
 
-    /// The one message of a body, which is read to its end: the connection can be used again only then.
-    ///
-    /// # Errors
-    /// As [`Values::next`].
-    pub(super) async fn only(mut self) -> Result<DynamicMessage, Status> {
-        let Some(message) = self.next().await? else { return Ok(DynamicMessage::new(self.kind)) };
-        let mut rest = self.read.len();
-        while let Some(more) = self.more().await? {
-            rest += more.len();
-            self.check_size(rest)?;
+    /// Returns the first message and discards the rest of the body, so that the connection can be reused.
+    pub(super) async fn single_lenient(mut self) -> Result<DynamicMessage, Status> {
+        let Some(message) = self.next().await? else { return Ok(DynamicMessage::new(self.descriptor)) };
+        let mut trailing_bytes = self.buffer.len();
+        while let Some(chunk) = self.next_chunk().await? {
+            trailing_bytes += chunk.len();
+            self.check_size(trailing_bytes)?;
         }
         Ok(message)
     }
 
-    /// The one message of a body that has nothing else, and no field that is not known.
-    ///
-    /// # Errors
-    /// As [`Values::next`], or what there is beside it.
-    pub(super) async fn sole(mut self) -> Result<DynamicMessage, Status> {
+    /// Returns the body's only message. Rejects unknown fields and trailing data.
+    pub(super) async fn single_strict(mut self) -> Result<DynamicMessage, Status> {
         self.options = STRICT;
-        let Some(message) = self.next().await? else { return Ok(DynamicMessage::new(self.kind)) };
-        let mut rest = Bytes::from(mem::take(&mut self.read));
+        let Some(message) = self.next().await? else { return Ok(DynamicMessage::new(self.descriptor)) };
+        let mut rest = Bytes::from(mem::take(&mut self.buffer));
         loop {
             if !rest.trim_ascii().is_empty() {
                 return Err(Status::invalid_argument("trailing data after the JSON object"));
             }
-            match self.more().await? {
-                Some(more) => rest = more,
+            match self.next_chunk().await? {
+                Some(chunk) => rest = chunk,
                 None => return Ok(message),
             }
         }
@@ -92,41 +91,45 @@ impl Values {
     fn check_size(&self, bytes: usize) -> Result<(), Status> {
         match bytes > self.bytes_max {
             true => {
-                let words = format!("message larger than max ({bytes} vs. {})", self.bytes_max);
-                Err(Status::resource_exhausted(format!("grpc: received {words}")))
+                let message = format!("message larger than max ({bytes} vs. {})", self.bytes_max);
+                Err(Status::resource_exhausted(format!("grpc: received {message}")))
             }
             false => Ok(()),
         }
     }
 
-    /// The messages that are left. What cannot be read ends them, as grpc-gateway has it.
-    pub(super) fn rest(self) -> impl Stream<Item = DynamicMessage> + Send {
-        stream::unfold(self, |mut values| async move {
-            let next = values.next().await.inspect_err(|error| tracing::debug!(%error, "a request ends"));
-            next.ok().flatten().map(|message| (message, values))
+    /// Streams the remaining messages. An invalid one ends the stream, as in grpc-gateway.
+    pub(super) fn into_stream(self) -> impl Stream<Item = DynamicMessage> + Send {
+        stream::unfold(self, |mut reader| async move {
+            let next = reader.next().await.inspect_err(|error| tracing::debug!(%error, "a request ends"));
+            next.ok().flatten().map(|message| (message, reader))
         })
     }
 
-    fn take(&mut self, end: usize) -> Result<DynamicMessage, Status> {
-        let rest = self.read.split_off(end);
-        let value = mem::replace(&mut self.read, rest);
-        self.end = End::default();
-        let mut value = Deserializer::from_slice(&value);
-        let read = DynamicMessage::deserialize_with_options(self.kind.clone(), &mut value, &self.options);
-        read.map_err(|error| Status::invalid_argument(error.to_string()))
+    fn decode_prefix(&mut self, end: usize) -> Result<DynamicMessage, Status> {
+        let rest = self.buffer.split_off(end);
+        let value = mem::replace(&mut self.buffer, rest);
+        self.scanner = ValueScanner::default();
+        let mut deserializer = Deserializer::from_slice(&value);
+        let result = DynamicMessage::deserialize_with_options(
+            self.descriptor.clone(),
+            &mut deserializer,
+            &self.options,
+        );
+        result.map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
-    /// What is left when the body has ended.
-    fn last(&mut self) -> Result<Option<DynamicMessage>, Status> {
-        match self.read.trim_ascii() {
-            // As grpc-gateway has it, `null` says as much as nothing.
+    /// Decodes the bytes that remain in the buffer at the end of the body.
+    fn decode_remainder(&mut self) -> Result<Option<DynamicMessage>, Status> {
+        match self.buffer.trim_ascii() {
+            // grpc-gateway treats `null` like an empty body.
             b"" | b"null" => Ok(None),
-            _ if self.end.is_within() => Err(Status::invalid_argument("unexpected EOF")),
-            _ => self.take(self.read.len()).map(Some),
+            _ if self.scanner.is_inside_value() => Err(Status::invalid_argument("unexpected EOF")),
+            _ => self.decode_prefix(self.buffer.len()).map(Some),
         }
     }
 
-    async fn more(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let frame = poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await;
             match frame.transpose()?.map(http_body::Frame::into_data) {
@@ -138,35 +141,35 @@ impl Values {
     }
 }
 
-impl End {
-    /// Behind the first value of `read`, once it is all there.
-    fn find(&mut self, read: &[u8]) -> Option<usize> {
-        let new = read.get(self.looked_at..)?;
-        let ends = new.iter().position(|&byte| self.is_end(byte));
-        let end = ends.map(|place| self.looked_at + place + 1);
-        self.looked_at = end.unwrap_or(read.len());
+impl ValueScanner {
+    /// Returns the offset just past the first value in `buffer`, or `None` if the value is incomplete.
+    fn find_end(&mut self, buffer: &[u8]) -> Option<usize> {
+        let unscanned = buffer.get(self.offset..)?;
+        let last_index = unscanned.iter().position(|&byte| self.advance(byte));
+        let end = last_index.map(|index| self.offset + index + 1);
+        self.offset = end.unwrap_or(buffer.len());
         end
     }
 
-    /// Whether a value has begun and not ended.
-    fn is_within(&self) -> bool {
-        self.depth > 0 || self.in_text
+    fn is_inside_value(&self) -> bool {
+        self.depth > 0 || self.in_string
     }
 
-    fn is_end(&mut self, byte: u8) -> bool {
+    /// Consumes one byte, and returns whether it completes a value.
+    fn advance(&mut self, byte: u8) -> bool {
         if mem::take(&mut self.is_escaped) {
             return false;
         }
         match byte {
-            b'\\' => self.is_escaped = self.in_text,
-            b'"' => self.in_text = !self.in_text,
-            _ if self.in_text => {}
+            b'\\' => self.is_escaped = self.in_string,
+            b'"' => self.in_string = !self.in_string,
+            _ if self.in_string => {}
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth = self.depth.saturating_sub(1),
             _ => return false,
         }
-        // What is no object is no message: its reader says so.
-        !self.is_within()
+        // A top-level string or array also ends here. The deserializer rejects it later.
+        !self.is_inside_value()
     }
 }
 
@@ -178,17 +181,17 @@ mod tests {
 
     use super::*;
 
-    /// A request of gRPC's health service: one text, `service`.
-    fn kind() -> MessageDescriptor {
+    /// The gRPC health check request, which has one string field, `service`.
+    fn request_descriptor() -> MessageDescriptor {
         let pool = DescriptorPool::decode(tonic_health::pb::FILE_DESCRIPTOR_SET).unwrap();
         pool.get_message_by_name("grpc.health.v1.HealthCheckRequest").unwrap()
     }
 
-    fn values(pieces: &[&str], bytes_max: usize) -> Values {
-        let pieces: Vec<_> =
-            pieces.iter().map(|piece| Ok::<_, Status>(Bytes::from((*piece).to_owned()))).collect();
-        let body = Body::new(axum::body::Body::from_stream(stream::iter(pieces)));
-        Values::new(body, kind(), bytes_max)
+    fn reader(chunks: &[&str], bytes_max: usize) -> MessageReader {
+        let chunks: Vec<_> =
+            chunks.iter().map(|chunk| Ok::<_, Status>(Bytes::from((*chunk).to_owned()))).collect();
+        let body = Body::new(axum::body::Body::from_stream(stream::iter(chunks)));
+        MessageReader::new(body, request_descriptor(), bytes_max)
     }
 
     fn service(message: &DynamicMessage) -> String {
@@ -196,15 +199,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn values_are_read_one_by_one_wherever_the_body_is_cut() {
-        let pieces = [" {\"serv", "ice\":\"a}\\\"", "\"}{\"service\":\"b\",\"new\":[{}]} ", "\n{}"];
-        let found: Vec<_> = values(&pieces, 100).rest().map(|message| service(&message)).collect().await;
-        assert_eq!(found, ["a}\"", "b", ""]);
+    async fn reads_values_across_chunk_boundaries() {
+        let chunks = [" {\"serv", "ice\":\"a}\\\"", "\"}{\"service\":\"b\",\"new\":[{}]} ", "\n{}"];
+        let actual: Vec<_> =
+            reader(&chunks, 100).into_stream().map(|message| service(&message)).collect().await;
+        assert_eq!(actual, ["a}\"", "b", ""]);
     }
 
     #[tokio::test]
-    async fn what_is_no_message_is_refused_in_words() {
-        for (text, words) in [
+    async fn invalid_message_fails_with_description() {
+        for (text, expected) in [
             ("{\"service\":", "unexpected EOF"),
             ("[]", "invalid type"),
             ("\"a\"", "invalid type"),
@@ -212,40 +216,42 @@ mod tests {
             ("service=a", "expected value"),
             ("{\"service\":\"012345678901234567890123456789", "received message larger than max (42 vs. 40)"),
         ] {
-            let refused = values(&[text], 40).next().await.unwrap_err();
-            assert!(refused.message().contains(words), "{text}: {refused}");
+            let error = reader(&[text], 40).next().await.unwrap_err();
+            assert!(error.message().contains(expected), "{text}: {error}");
         }
         for text in [" \n", "null"] {
-            assert!(values(&[text], 40).next().await.unwrap().is_none(), "{text:?}");
+            assert!(reader(&[text], 40).next().await.unwrap().is_none(), "{text:?}");
         }
     }
 
     #[tokio::test]
-    async fn sole_message_has_known_fields_alone_and_nothing_behind_it() {
-        for (pieces, wanted) in [
+    async fn strict_mode_rejects_unknown_fields_and_trailing_data() {
+        for (chunks, expected) in [
             (["{\"service\":\"a\"}", " \n"], Ok("a")),
             (["", " "], Ok("")),
             (["{\"servise\":\"a\"", "}"], Err("unrecognized field name 'servise'")),
             (["{}", "{}"], Err("trailing data")),
             (["{}", "x"], Err("trailing data")),
         ] {
-            let found = values(&pieces, 100).sole().await;
-            match (&found, wanted) {
-                (Ok(message), Ok(wanted)) => assert_eq!(service(message), wanted, "{pieces:?}"),
-                (Err(error), Err(wanted)) => assert!(error.message().contains(wanted), "{pieces:?}: {error}"),
-                _ => panic!("{pieces:?}: {found:?}"),
+            let actual = reader(&chunks, 100).single_strict().await;
+            match (&actual, expected) {
+                (Ok(message), Ok(expected)) => assert_eq!(service(message), expected, "{chunks:?}"),
+                (Err(error), Err(expected)) => {
+                    assert!(error.message().contains(expected), "{chunks:?}: {error}")
+                }
+                _ => panic!("{chunks:?}: {actual:?}"),
             }
         }
     }
 
     proptest! {
         #[test]
-        fn end_of_a_value_is_found_whatever_its_text_is(text: String, cut in 0_usize..64) {
+        fn finds_end_of_value_with_any_string(text: String, cut in 0_usize..64) {
             let value = serde_json::json!({ "a": [text, { "b": 1 }] }).to_string();
-            let mut end = End::default();
+            let mut scanner = ValueScanner::default();
             let cut = cut.min(value.len() - 1);
-            prop_assert_eq!(end.find(&value.as_bytes()[..cut]), None);
-            prop_assert_eq!(end.find(format!("{value}{{}}").as_bytes()), Some(value.len()));
+            prop_assert_eq!(scanner.find_end(&value.as_bytes()[..cut]), None);
+            prop_assert_eq!(scanner.find_end(format!("{value}{{}}").as_bytes()), Some(value.len()));
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Requests whose `:authority` names no host, mended where they lie.
+//! Rewrites invalid `:authority` headers in place, before the HTTP/2 library parses them.
 //!
-//! etcd's client 3.5.0 and some calls of older ones send the name of a list of endpoints, such as
-//! `#initially=[127.0.0.1:2379]` or `etcd-endpoints://0xc0000e/127.0.0.1:2379` (etcd's issue 13192). Servers in Go take
-//! it; the HTTP/2 library here refuses the request before anybody sees it, and has no option.
+//! etcd's client 3.5.0, and some calls of older versions, send the name of an endpoint list as the authority,
+//! such as `#initially=[127.0.0.1:2379]` or `etcd-endpoints://0xc0000e/127.0.0.1:2379` (etcd issue 13192). Go
+//! servers accept that. Our HTTP/2 library rejects the request before it reaches a handler, and has no option
+//! to allow it.
 //!
-//! Another name of as many letters takes its place, encoded in as many bytes. So no frame changes its length, and the
-//! tables of both sides, in which the header may be kept for later requests (RFC 7541 §4), stay in step. Who speaks
-//! properly is looked at once: in the first request of the connection.
+//! The replacement has the same length, both encoded and decoded. Frame lengths are therefore unchanged, and
+//! the HPACK dynamic tables of both sides (RFC 7541 §4) stay in sync. If a connection's first request needs
+//! no rewrite, its later requests are not inspected.
 
 use std::ops::Range;
 
@@ -14,144 +15,146 @@ use http::uri::Authority;
 
 use super::huffman;
 
-/// What a client begins HTTP/2 with (RFC 9113 §3.4).
+/// The HTTP/2 client connection preface (RFC 9113 §3.4).
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// RFC 9113 §4.1: the length in 3 bytes, the type, flags, the stream.
 const FRAME_HEAD_BYTES: usize = 9;
-/// No frame is longer unless the server says that it may be, which ours does not.
+/// The default maximum frame size, which this server does not raise.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 /// RFC 9113 §6.2.
 const HEADERS: u8 = 1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
-/// `:authority` among the headers that everybody knows (RFC 7541, Appendix A).
-const AUTHORITY: usize = 1;
+/// The index of `:authority` in the HPACK static table (RFC 7541, Appendix A).
+const AUTHORITY_INDEX: usize = 1;
 
-/// Goes over what a client sends.
+/// Scans a client's HTTP/2 frames and replaces invalid authorities.
 #[derive(Debug)]
-pub(super) struct Mender {
-    /// What is still to come of something that needs no look.
-    passes: usize,
-    /// This client does it, so each of its requests is looked at.
-    has_mended: bool,
+pub(super) struct AuthorityRewriter {
+    /// The number of bytes left before the next frame header.
+    bytes_to_skip: usize,
+    /// Whether this client has sent an invalid authority. If so, all its requests are inspected.
+    has_rewritten: bool,
 }
 
-/// How far the bytes were looked at.
+/// The result of scanning a buffer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Looked {
-    /// So many may be passed on; the others are a request of which more must come.
+pub(super) enum ScanProgress {
+    /// The bytes before this offset can be forwarded. The rest is an incomplete frame.
     Until(usize),
-    /// All may be passed on, and whatever comes.
-    Over,
+    /// Scanning is finished: all current and future bytes can be forwarded.
+    Done,
 }
 
-impl Mender {
+impl AuthorityRewriter {
     pub(super) fn new() -> Self {
-        Self { passes: PREFACE.len(), has_mended: false }
+        Self { bytes_to_skip: PREFACE.len(), has_rewritten: false }
     }
 
-    /// Looks at what comes next, and mends it.
-    pub(super) fn look(&mut self, bytes: &mut [u8]) -> Looked {
-        let mut place = 0;
+    /// Scans the next bytes from the client and rewrites them in place.
+    pub(super) fn scan(&mut self, bytes: &mut [u8]) -> ScanProgress {
+        let mut offset = 0;
         loop {
-            let passing = self.passes.min(bytes.len() - place);
-            (self.passes, place) = (self.passes - passing, place + passing);
+            let skipped = self.bytes_to_skip.min(bytes.len() - offset);
+            self.bytes_to_skip -= skipped;
+            offset += skipped;
             let Some(&[high, middle, low, kind, flags, ..]) =
-                bytes[place..].first_chunk::<FRAME_HEAD_BYTES>()
+                bytes[offset..].first_chunk::<FRAME_HEAD_BYTES>()
             else {
-                return Looked::Until(place);
+                return ScanProgress::Until(offset);
             };
             let length = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
-            let frame = place + FRAME_HEAD_BYTES..place + FRAME_HEAD_BYTES + length;
+            let frame = offset + FRAME_HEAD_BYTES..offset + FRAME_HEAD_BYTES + length;
             if kind == HEADERS {
                 if length > FRAME_BYTES_MAX {
-                    return Looked::Over;
+                    return ScanProgress::Done;
                 }
-                let Some(payload) = bytes.get_mut(frame) else { return Looked::Until(place) };
-                self.has_mended |= mend(payload, flags).is_some();
-                if !self.has_mended {
-                    return Looked::Over;
+                let Some(payload) = bytes.get_mut(frame) else { return ScanProgress::Until(offset) };
+                self.has_rewritten |= rewrite_authority(payload, flags).is_some();
+                if !self.has_rewritten {
+                    return ScanProgress::Done;
                 }
             }
-            self.passes = FRAME_HEAD_BYTES + length;
+            self.bytes_to_skip = FRAME_HEAD_BYTES + length;
         }
     }
 }
 
-/// Mends a frame of headers; `None` if there is nothing to mend, or no way to.
-fn mend(payload: &mut [u8], flags: u8) -> Option<()> {
+/// Replaces an invalid authority in a HEADERS payload. Returns `None` if it is valid or cannot be replaced.
+fn rewrite_authority(payload: &mut [u8], flags: u8) -> Option<()> {
     let padding = if flags & PADDED == 0 { 0 } else { 1 };
     let priority = if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES };
-    let mut fields = Fields { block: payload, place: padding + priority };
-    let Text { place, is_huffman } = fields.authority()?;
-    let text = payload.get_mut(place)?;
+    let mut fields = HpackReader { block: payload, offset: padding + priority };
+    let StringLiteral { range, is_huffman } = fields.find_authority()?;
+    let text = payload.get_mut(range)?;
     let name = if is_huffman { huffman::decode(text)? } else { text.to_vec() };
     if name.is_empty() || Authority::try_from(&name[..]).is_ok() {
         return None;
     }
     match is_huffman {
-        true => text.copy_from_slice(&huffman::filling(name.len(), text.len())?),
+        true => text.copy_from_slice(&huffman::encode_placeholder(name.len(), text.len())?),
         false => text.fill(b'0'),
     }
     Some(())
 }
 
-/// The fields of a block of headers (RFC 7541 §6).
-struct Fields<'a> {
+/// A cursor over the fields of an HPACK header block (RFC 7541 §6).
+struct HpackReader<'a> {
     block: &'a [u8],
-    place: usize,
+    offset: usize,
 }
 
-/// A text in a block (RFC 7541 §5.2).
-struct Text {
-    place: Range<usize>,
+/// The location of an HPACK string literal (RFC 7541 §5.2).
+struct StringLiteral {
+    range: Range<usize>,
     is_huffman: bool,
 }
 
-impl Fields<'_> {
-    /// Where the value of `:authority` is, if it is spelled out.
-    fn authority(&mut self) -> Option<Text> {
+impl HpackReader<'_> {
+    /// Locates the value of `:authority`, if it is sent as a literal.
+    fn find_authority(&mut self) -> Option<StringLiteral> {
         loop {
-            let (name_bits, is_spelled_out) = match self.block.get(self.place)? {
+            let (name_bits, is_literal) = match self.block.get(self.offset)? {
                 0x80.. => (7, false),
                 0x40.. => (6, true),
                 0x20.. => (5, false),
                 _ => (4, true),
             };
-            let name = self.number(name_bits)?;
-            if !is_spelled_out {
+            let name_index = self.read_integer(name_bits)?;
+            if !is_literal {
                 continue;
             }
-            if name == 0 {
-                self.text()?;
+            if name_index == 0 {
+                self.read_string()?;
             }
-            let value = self.text()?;
-            if name == AUTHORITY {
+            let value = self.read_string()?;
+            if name_index == AUTHORITY_INDEX {
                 return Some(value);
             }
         }
     }
 
-    fn text(&mut self) -> Option<Text> {
-        let is_huffman = self.block.get(self.place)? & 0x80 != 0;
-        let length = self.number(7)?;
-        let place = self.place..self.place.checked_add(length)?;
-        self.place = place.end;
-        Some(Text { place, is_huffman })
+    fn read_string(&mut self) -> Option<StringLiteral> {
+        let is_huffman = self.block.get(self.offset)? & 0x80 != 0;
+        let length = self.read_integer(7)?;
+        let range = self.offset..self.offset.checked_add(length)?;
+        self.offset = range.end;
+        Some(StringLiteral { range, is_huffman })
     }
 
-    /// A number whose first bits share a byte (RFC 7541 §5.1); none here is longer than a frame.
-    fn number(&mut self, bits: u32) -> Option<usize> {
-        let most = (1 << bits) - 1;
-        let mut number = usize::from(self.next()?) & most;
-        if number < most {
+    /// Reads an integer with a prefix of `bits` bits (RFC 7541 §5.1). Three continuation bytes cover any
+    /// length within a frame.
+    fn read_integer(&mut self, bits: u32) -> Option<usize> {
+        let prefix_max = (1 << bits) - 1;
+        let mut number = usize::from(self.read_byte()?) & prefix_max;
+        if number < prefix_max {
             return Some(number);
         }
-        for place in [0, 7, 14] {
-            let byte = usize::from(self.next()?);
-            number += (byte & 0x7f) << place;
+        for shift in [0, 7, 14] {
+            let byte = usize::from(self.read_byte()?);
+            number += (byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Some(number);
             }
@@ -159,9 +162,9 @@ impl Fields<'_> {
         None
     }
 
-    fn next(&mut self) -> Option<u8> {
-        let byte = self.block.get(self.place).copied();
-        self.place += 1;
+    fn read_byte(&mut self) -> Option<u8> {
+        let byte = self.block.get(self.offset).copied();
+        self.offset += 1;
         byte
     }
 }
@@ -179,59 +182,63 @@ mod tests {
         [&[0, length[0], length[1], kind, 4, 0, 0, 0, 1], payload].concat()
     }
 
-    /// POST, http, and then the authority as it is.
+    /// A HEADERS frame with `:method: POST`, `:scheme: http` and the authority without Huffman coding.
     fn request(authority: &[u8]) -> Vec<u8> {
         let length = u8::try_from(authority.len()).unwrap();
         frame(HEADERS, &[&[0x83, 0x86, 0x41, length], authority, &[0x0f, 0x0d, 0x01, b'0']].concat())
     }
 
-    fn opening(requests: &[Vec<u8>]) -> Vec<u8> {
+    fn client_bytes(requests: &[Vec<u8>]) -> Vec<u8> {
         [PREFACE, &SETTINGS, &requests.concat()].concat()
     }
 
     #[test]
-    fn proper_client_is_looked_at_once_and_nothing_is_changed() {
-        let bytes = opening(&[request(b"127.0.0.1:2379"), request(b"#initially=[]")]);
-        let mut looked = bytes.clone();
-        assert_eq!(Mender::new().look(&mut looked), Looked::Over);
-        assert_eq!(looked, bytes);
+    fn scanning_stops_after_valid_first_request() {
+        let bytes = client_bytes(&[request(b"127.0.0.1:2379"), request(b"#initially=[]")]);
+        let mut output = bytes.clone();
+        assert_eq!(AuthorityRewriter::new().scan(&mut output), ScanProgress::Done);
+        assert_eq!(output, bytes);
     }
 
     #[test]
-    fn names_that_are_no_hosts_are_replaced_in_each_request() {
+    fn replaces_invalid_authority_in_every_request() {
         let names: [&[u8]; 2] = [b"#initially=[127.0.0.1:2379]", b"etcd-endpoints://0xc00/127.0.0.1:2379"];
-        let mut bytes = opening(&names.map(request));
-        let (length, mut mender) = (bytes.len(), Mender::new());
-        assert_eq!(mender.look(&mut bytes), Looked::Until(length));
+        let mut bytes = client_bytes(&names.map(request));
+        let length = bytes.len();
+        let mut rewriter = AuthorityRewriter::new();
+        assert_eq!(rewriter.scan(&mut bytes), ScanProgress::Until(length));
         assert!(names.iter().all(|name| !bytes.windows(name.len()).any(|part| part == *name)));
         assert_eq!(bytes.iter().filter(|byte| **byte == b'0').count(), names.concat().len() + 3);
     }
 
     #[test]
-    fn name_in_huffmans_code_keeps_its_letters_and_its_bytes() {
+    fn huffman_authority_keeps_encoded_and_decoded_length() {
         // RFC 7541, C.6.1.
-        let place = [
+        let encoded_url = [
             0x9d, 0x29, 0xad, 0x17, 0x18, 0x63, 0xc7, 0x8f, 0x0b, 0x97, 0xc8, 0xe9, 0xae, 0x82, 0xae, 0x43,
             0xd3,
         ];
-        let block = [&[0x83, 0x41, 0x80 | 17], &place[..]].concat();
-        let mut mended = block.clone();
-        mend(&mut mended, 0).unwrap();
-        assert_eq!(mended[..3], block[..3]);
-        assert_eq!(huffman::decode(&mended[3..]).unwrap().len(), "https://www.example.com".len());
+        let block = [&[0x83, 0x41, 0x80 | 17], &encoded_url[..]].concat();
+        let mut output = block.clone();
+        rewrite_authority(&mut output, 0).unwrap();
+        assert_eq!(output[..3], block[..3]);
+        assert_eq!(huffman::decode(&output[3..]).unwrap().len(), "https://www.example.com".len());
     }
 
     proptest! {
         #[test]
-        fn request_is_mended_however_it_comes_in_pieces(cuts in prop::collection::vec(1_usize..40, 0..20)) {
-            let mut bytes = opening(&[request(b"a/b"), frame(0, b"data"), request(b"#")]);
-            let whole = { let mut whole = bytes.clone(); Mender::new().look(&mut whole); whole };
-            let (mut mender, mut from, mut to) = (Mender::new(), 0, 0);
+        fn rewrite_is_independent_of_chunking(cuts in prop::collection::vec(1_usize..40, 0..20)) {
+            let mut bytes = client_bytes(&[request(b"a/b"), frame(0, b"data"), request(b"#")]);
+            let mut whole = bytes.clone();
+                        AuthorityRewriter::new().scan(&mut whole);
+            let mut rewriter = AuthorityRewriter::new();
+                        let mut from = 0;
+                        let mut to = 0;
             for cut in cuts.into_iter().chain([bytes.len()]) {
                 to = (to + cut).min(bytes.len());
-                match mender.look(&mut bytes[from..to]) {
-                    Looked::Until(place) => from += place,
-                    Looked::Over => prop_assert!(false, "it is looked at for ever"),
+                match rewriter.scan(&mut bytes[from..to]) {
+                    ScanProgress::Until(offset) => from += offset,
+                    ScanProgress::Done => prop_assert!(false, "scanning must continue after a rewrite"),
                 }
             }
             prop_assert_eq!(from, bytes.len());
@@ -239,11 +246,11 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_passed_on(mut bytes: Vec<u8>, flags: u8) {
-            mend(&mut bytes, flags);
-            let mut mender = Mender { passes: 0, has_mended: false };
-            if let Looked::Until(place) = mender.look(&mut bytes) {
-                prop_assert!(place <= bytes.len());
+        fn arbitrary_bytes_do_not_panic(mut bytes: Vec<u8>, flags: u8) {
+            rewrite_authority(&mut bytes, flags);
+            let mut rewriter = AuthorityRewriter { bytes_to_skip: 0, has_rewritten: false };
+            if let ScanProgress::Until(offset) = rewriter.scan(&mut bytes) {
+                prop_assert!(offset <= bytes.len());
             }
         }
     }
