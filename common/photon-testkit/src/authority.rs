@@ -8,10 +8,10 @@ use photon_runtime::{
 };
 use tempfile::TempDir;
 
-/// The CA, and the folder of everything.
+/// A test CA and the temporary directory that holds its files.
 #[derive(Debug)]
 pub struct Authority {
-    folder: TempDir,
+    dir: TempDir,
     /// The CA's certificate and key.
     pub ca: Issued,
 }
@@ -20,9 +20,9 @@ impl Authority {
     /// Creates a CA.
     #[expect(clippy::new_without_default, reason = "it creates files")]
     pub fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
-        let authority = Self { folder, ca };
+        let authority = Self { dir, ca };
         authority.write("ca.crt", &authority.ca.cert_pem);
         authority
     }
@@ -39,7 +39,7 @@ impl Authority {
 
     /// The path of a file in the directory.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Writes a file into the directory.
@@ -48,7 +48,7 @@ impl Authority {
         self.path(name)
     }
 
-    /// The files of a new certificate of a service.
+    /// Issues a certificate for a service, and returns the paths of its files.
     pub fn tls(&self, service: &str) -> TlsConfig {
         let issued = self.issue(service);
         let cert = self.write(&format!("{service}.crt"), &issued.cert_pem);
@@ -56,14 +56,14 @@ impl Authority {
         TlsConfig { cert: Some(cert), key: Some(key), ca: Some(self.path("ca.crt")) }
     }
 
-    /// Credentials with nothing in them but whom to believe.
+    /// Client credentials that contain only the CA certificate.
     pub fn anonymous(&self) -> ClientTls {
         ClientTls { ca_pem: Some(self.ca.cert_pem.clone().into()), ..ClientTls::default() }
     }
 
-    /// The certificate of a service.
+    /// Client credentials with a new certificate for the service `name`.
     pub fn service(&self, name: &str) -> ClientTls {
-        let own = self.issue(name);
-        ClientTls { identity_pem: Some((own.cert_pem.into(), own.key_pem.into())), ..self.anonymous() }
+        let issued = self.issue(name);
+        ClientTls { identity_pem: Some((issued.cert_pem.into(), issued.key_pem.into())), ..self.anonymous() }
     }
 }

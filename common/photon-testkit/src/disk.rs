@@ -1,4 +1,4 @@
-//! A disk of a few megabytes that a test fills and empties: a tmpfs of its own, which takes root to mount.
+//! A small tmpfs for testing full disks. Mounting it requires root.
 
 use std::{
     fs::{self, File},
@@ -9,41 +9,41 @@ use std::{
 
 use tempfile::TempDir;
 
-/// A small disk.
+/// A size-limited tmpfs, unmounted on drop.
 #[derive(Debug)]
 pub struct Disk {
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Disk {
-    /// Mounts one.
+    /// Mounts a tmpfs of `size` MiB.
     pub fn of_mib(size: u32) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let options = format!("size={size}m,mode=700");
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(folder.path());
+        mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(dir.path());
         let output = mount.output().unwrap();
-        let words = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "this test mounts a small tmpfs and has to run as root: {words}");
-        Self { folder }
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "this test mounts a small tmpfs and has to run as root: {stderr}");
+        Self { dir }
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     fn filler(&self) -> PathBuf {
         self.path().join("filler")
     }
 
-    /// Leaves no byte free.
+    /// Uses up all free space with a filler file.
     pub fn fill(&self) {
         let mut filler = File::options().create(true).append(true).open(self.filler()).unwrap();
-        for piece in [1 << 20, 4 << 10] {
-            let piece = vec![7; piece];
+        for chunk_bytes in [1 << 20, 4 << 10] {
+            let chunk = vec![7; chunk_bytes];
             loop {
-                match filler.write(&piece) {
+                match filler.write(&chunk) {
                     Ok(_written) => {}
                     Err(error) if error.kind() == ErrorKind::StorageFull => break,
                     Err(error) => panic!("{error}"),
@@ -52,7 +52,7 @@ impl Disk {
         }
     }
 
-    /// Gives back what [`Disk::fill`] has taken.
+    /// Frees the space that [`Disk::fill`] used.
     pub fn free(&self) {
         fs::remove_file(self.filler()).unwrap();
     }
@@ -60,8 +60,8 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // What a stopped node has still open goes when it is closed.
-        let unmounted = Command::new("umount").arg("--lazy").arg(self.path()).status();
-        assert!(unmounted.is_ok_and(|status| status.success()), "{} stays mounted", self.path().display());
+        // Unmount lazily, because a stopped node may still have files open.
+        let result = Command::new("umount").arg("--lazy").arg(self.path()).status();
+        assert!(result.is_ok_and(|status| status.success()), "{} stays mounted", self.path().display());
     }
 }

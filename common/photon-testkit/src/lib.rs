@@ -1,4 +1,5 @@
-//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, and checks that apply to every server.
+//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, and checks that apply to every
+//! server.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a helper fails its test by panicking")]
 

@@ -1,4 +1,5 @@
-//! Dashboards and alerts name only metrics that there are, and the dashboard of a service shows all of its own.
+//! Checks that dashboards and alerts use only existing metrics, and that a service's dashboard covers all its
+//! metrics.
 
 use std::{
     collections::BTreeSet,
@@ -7,12 +8,12 @@ use std::{
     net::{SocketAddr, TcpStream},
 };
 
-/// From a package's folder, in which tests run.
-const FOLDER: &str = "../../nix/monitoring";
-/// Parts of a histogram that a dashboard can do without.
-const PARTS: [&str; 3] = ["_sum", "_count", "_created"];
+/// Relative to the package directory, in which tests run.
+const MONITORING_DIR: &str = "../../nix/monitoring";
+/// The suffixes of histogram series that a dashboard may omit.
+const OPTIONAL_SUFFIXES: [&str; 3] = ["_sum", "_count", "_created"];
 
-/// What a process answers at `/metrics`.
+/// Returns the raw HTTP response for `/metrics`.
 pub fn scrape(admin: SocketAddr) -> String {
     let mut stream = TcpStream::connect(admin).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").unwrap();
@@ -21,38 +22,42 @@ pub fn scrape(admin: SocketAddr) -> String {
     text
 }
 
-/// Compares what a process of the service shows with `<service>-dashboard.json` and `alerts.yaml`. Metrics that are told only once
-/// something has happened have to be there already.
+/// Compares a process's metrics with `<service>-dashboard.json` and `alerts.yaml`. The caller must first
+/// trigger any metrics that appear only after an event.
 pub fn check(service: &str, admin: SocketAddr) {
     let text = scrape(admin);
-    let there = series(&text);
-    let dashboard = fs::read_to_string(format!("{FOLDER}/{service}-dashboard.json")).unwrap();
-    let alerts = fs::read_to_string(format!("{FOLDER}/alerts.yaml")).unwrap();
-    let shown: BTreeSet<&str> = names(&dashboard, service).collect();
-    let unknown: Vec<&str> =
-        names(&alerts, service).chain(shown.iter().copied()).filter(|name| !there.contains(name)).collect();
+    let exported = series(&text);
+    let dashboard = fs::read_to_string(format!("{MONITORING_DIR}/{service}-dashboard.json")).unwrap();
+    let alerts = fs::read_to_string(format!("{MONITORING_DIR}/alerts.yaml")).unwrap();
+    let on_dashboard: BTreeSet<&str> = referenced_metrics(&dashboard, service).collect();
+    let unknown: Vec<&str> = referenced_metrics(&alerts, service)
+        .chain(on_dashboard.iter().copied())
+        .filter(|name| !exported.contains(name))
+        .collect();
     assert!(unknown.is_empty(), "{service} has no {unknown:?}");
-    let is_part = |name: &str| PARTS.iter().any(|part| name.ends_with(part));
-    let hidden: Vec<&&str> =
-        there.difference(&shown).filter(|name| is_of(name, service) && !is_part(name)).collect();
-    assert!(hidden.is_empty(), "the dashboard of {service} does not show {hidden:?}");
+    let is_optional = |name: &str| OPTIONAL_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    let missing: Vec<&&str> = exported
+        .difference(&on_dashboard)
+        .filter(|name| has_service_prefix(name, service) && !is_optional(name))
+        .collect();
+    assert!(missing.is_empty(), "the dashboard of {service} does not show {missing:?}");
 }
 
-/// The names of the series of an exposition.
+/// Returns the series names in a Prometheus text exposition.
 fn series(text: &str) -> BTreeSet<&str> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split(['{', ' ']).next()).collect()
 }
 
-/// The metrics of a process of this service that a text names.
-fn names<'a>(text: &'a str, service: &str) -> impl Iterator<Item = &'a str> {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    words.filter(move |word| {
-        let is_etcds = service == "chainfire" && word.starts_with("etcd_");
-        is_of(word, service) || is_etcds || word.starts_with("process_")
+/// Returns the names in `text` of metrics that this service's process should export.
+fn referenced_metrics<'a>(text: &'a str, service: &str) -> impl Iterator<Item = &'a str> {
+    let tokens = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    tokens.filter(move |token| {
+        let is_etcd_metric = service == "chainfire" && token.starts_with("etcd_");
+        has_service_prefix(token, service) || is_etcd_metric || token.starts_with("process_")
     })
 }
 
-fn is_of(name: &str, service: &str) -> bool {
+fn has_service_prefix(name: &str, service: &str) -> bool {
     name.strip_prefix(service).is_some_and(|rest| rest.starts_with('_'))
 }

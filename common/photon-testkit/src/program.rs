@@ -2,7 +2,8 @@
 
 use std::{fs, process::Command};
 
-/// Checks that the program at `path`, which users know as `name`, generates shell completions and manual pages.
+/// Checks that the program at `path`, which users know as `name`, generates shell completions and manual
+/// pages.
 pub fn check_completions_and_manual(path: &str, name: &str) {
     let run = |arguments: &[&str]| {
         let output = Command::new(path).args(arguments).env_clear().output().unwrap();
@@ -11,8 +12,8 @@ pub fn check_completions_and_manual(path: &str, name: &str) {
     };
     assert!(run(&["completions", "bash"]).contains(&format!("complete -F _{name}")));
 
-    let folder = tempfile::tempdir().unwrap();
-    let pages = folder.path().join("share/man1");
+    let dir = tempfile::tempdir().unwrap();
+    let pages = dir.path().join("share/man1");
     run(&["man", pages.to_str().unwrap()]);
     for page in [name.to_owned(), format!("{name}-completions")] {
         let text = fs::read_to_string(pages.join(format!("{page}.1"))).unwrap();
